@@ -380,8 +380,8 @@ MUTATIONS = (
     Mutation(
         "result stored after the completion shows",
         "engines/memory/ops/finish.py",
-        r"        state\.results\.put\(job_id, data\)",
-        "        shard.after.append(lambda: state.results.put(job_id, data))",
+        r"        state\.results\.put\(record\.id, data\)",
+        "        shard.after.append(lambda: state.results.put(record.id, data))",
         ("tests/engines/memory/test_transitions.py",),
     ),
     Mutation(
@@ -585,7 +585,7 @@ MUTATIONS = (
     Mutation(
         "a completion forgets those of its shard that wait",
         "engines/memory/ops/finish.py",
-        r"if freed is not None:",
+        r"if met_dependents is not None:",
         "if False:",
         ("tests/contract/test_dependencies.py",),
     ),

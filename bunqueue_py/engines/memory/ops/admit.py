@@ -60,29 +60,44 @@ def admit(
     this one depends on were admitted just now, under the same lock.
     """
     record.created_ms = record.run_at_ms = record.entered_ms = now
-    ready = True
-    failure = None
-    shard = queue.shard
     if per_job is None:
+        # A job without options of its own is ready at once, behind all others.
         queue.admitted += 1
-        queue.seq = seq = queue.seq + 1
+        queue.seq += 1
         state.index[record.id] = record
-        queue.ready.add_new(record, seq)
+        queue.ready.add_new(record, queue.seq)
+        return record, _announce(state, queue, record, now, ready=True)
+    holder = _apply_per_job_options(state, queue, record, per_job, now)
+    if holder is not None:
+        return holder, _report_duplicate(state, queue, holder, now)
+    _index_record(state, queue, record, now)
+    links = links_of(record)
+    failure = None
+    if links is not None:
+        failure = _register_links(state, record, links, done_on_file, fresh=fresh)
+    if links is not None and (links.unmet or failure is not None):
+        record.block(now, new=True)
+        queue.block(record)
+        ready = False
     else:
-        holder = _apply_per_job_options(state, queue, record, per_job, now)
-        if holder is not None:
-            return holder, _report_duplicate(state, queue, holder, now)
-        _index_record(state, queue, record, now)
-        links = None if record.extras is None else record.extras.links
-        if links is not None:
-            failure = _register_links(state, record, links, done_on_file, fresh=fresh)
-        if links is not None and (links.unmet or failure is not None):
-            ready = False
-            record.block(now, new=True)
-            queue.block(record)
-        else:
-            # A job with a `run_at` in the past goes before the jobs that are already waiting.
-            ready = queue.place(record, now, in_order=record.run_at_ms >= now)
+        # A job with a `run_at` in the past goes before the jobs that are already waiting.
+        ready = queue.place(record, now, in_order=record.run_at_ms >= now)
+    job_state = _announce(state, queue, record, now, ready=ready)
+    if failure is None:
+        return record, job_state
+    data = record.data
+    fail_permanently(state, queue, record, failure, now)
+    # The caller's `Job` needs the data, even if `remove_on_fail` has deleted the job.
+    record.data = data
+    return record, JobState.FAILED
+
+
+def _announce(
+    state: State, queue: QueueState, record: JobRecord, now: int, *, ready: bool
+) -> JobState:
+    """Makes a job that is in its place known to the backlog, the file, listeners and waiting
+    workers. Returns its state."""
+    shard = queue.shard
     # `grow_backlog`, inlined because every add passes here
     shard.backlog_bytes += len(record.data)
     if shard.backlog_bytes > shard.review_above:
@@ -99,18 +114,12 @@ def admit(
     if publish is not None:
         details = PUSHED[record.priority > 0] if ready else {"state": str(job_state)}
         publish(queue, record.id, now, details)
-    if failure is not None:
-        data = record.data
-        fail_permanently(state, queue, record, failure, now)
-        # The caller's `Job` needs the data, even if `remove_on_fail` has deleted the job.
-        record.data = data
-        return record, JobState.FAILED
     if queue.waiters.line and not queue.paused:
         if ready:
             queue.wake(1, now)
         else:
             queue.update_timer(now, state.wall())
-    return record, job_state
+    return job_state
 
 
 def _index_record(state: State, queue: QueueState, record: JobRecord, now: int) -> None:

@@ -39,13 +39,12 @@ def complete(
     state: State, queue: QueueState, record: JobRecord, data: bytes | None, now: int
 ) -> None:
     """Completes the job with that encoded result, and notifies all callers that wait for it."""
-    job_id = record.id
     shard = queue.shard
-    size = -1
+    result_size = -1  # no result
     if data is not None:
         # Store the result first: whoever sees the job as completed must find its result.
-        state.results.put(job_id, data)
-        size = len(data)
+        state.results.put(record.id, data)
+        result_size = len(data)
     if now >= queue.counters_due_ms:
         record_minute(state, queue, now)
     if record.state == ACTIVE:
@@ -54,7 +53,7 @@ def complete(
         queue.leave_active(record, now)
     else:
         remove_from_place(queue, record, now)
-    record.complete(now, size)
+    record.complete(now, result_size)
     if record.extras is None:
         shard.backlog_bytes -= len(record.data)
         has_links = False
@@ -65,14 +64,24 @@ def complete(
     shard.completions += 1
     if record.unique_key is not None:
         queue.unique_keys.free(record)
-    freed = None
-    if has_links or job_id in state.dependencies.dependents:
-        freed = note_end(state, queue, record, now)
+    met_dependents = None
+    if has_links or record.id in state.dependencies.dependents:
+        met_dependents = note_end(state, queue, record, now)
     if record.options.remove_on_complete is True:
         delete_record(state, queue, record, remember=True)
     else:
         _keep_completed(state, queue, record, data, now)
-    if shard.watched:
+    _announce_completion(state, queue, record.id, data, now)
+    if met_dependents is not None:
+        settle_met(state, record.id, met_dependents, now)
+
+
+def _announce_completion(
+    state: State, queue: QueueState, job_id: str, data: bytes | None, now: int
+) -> None:
+    """Tells the callers that wait for the result, listeners, workers that a limit has held back,
+    and callers that wait for an empty queue."""
+    if queue.shard.watched:
         notify_watchers(queue, job_id, "completed", data)
     publish = state.events.completed
     if publish is not None:
@@ -81,8 +90,6 @@ def complete(
         queue.freed(now)
     if (queue.empty_waiters or state.events.empty is not None) and not queue.active:
         notify_if_empty(state, queue, now)
-    if freed is not None:
-        settle_met(state, job_id, freed, now)
 
 
 def _keep_completed(
