@@ -651,6 +651,7 @@ def test_dependents_are_released_even_if_the_releasing_thread_is_stuck(
 
 
 @pytest.mark.not_on("postgres", reason="it interrupts a change in memory")
+@pytest.mark.parametrize("config", [ManagerConfig(shards=2)], ids=["a shard for each queue"])
 def test_applying_a_completion_twice_has_no_effect(
     manager: QueueManager, queue: Queue, other: Queue, monkeypatch: pytest.MonkeyPatch
 ) -> None:
