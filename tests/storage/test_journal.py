@@ -242,7 +242,12 @@ def test_a_batch_that_is_too_large_waits_for_its_commit(
 
 @pytest.mark.slow
 @pytest.mark.parametrize("call", ["add", "pull", "ack", "remove", "durable add", "durable ack"])
-def test_ctrl_c_at_any_line_loses_no_later_call(path: Path, small: None, call: str) -> None:
+def test_ctrl_c_at_any_line_loses_no_later_call(
+    path: Path, small: None, call: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # If the ownership check is due, the writer thread commits for a durable add. The call then has
+    # fewer lines, which would end the loop early.
+    monkeypatch.setattr(writer, "_GUARD_EVERY", 3600.0)
     files = (
         "storage/sqlite/journal",
         "engines/memory/ops/journaling",
