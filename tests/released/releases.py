@@ -22,6 +22,9 @@ NEEDS_PYDANTIC = pytest.mark.skipif(not importlib.util.find_spec("pydantic"), re
 MARKS = {
     # An outbox and its queue name each other by the paths of the system that wrote them.
     "outbox.sqlite": [pytest.mark.posix],
+    "everything.sqlite": [pytest.mark.slow],
+    "values_json.sqlite": [pytest.mark.slow],
+    "values_pickle.sqlite": [pytest.mark.slow],
     # Only the slow tests run with pydantic in CI.
     "models.sqlite": [pytest.mark.slow, NEEDS_PYDANTIC],
 }

@@ -49,13 +49,28 @@ for number, program in enumerate(sys.argv[1:]):
 """
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(("folder", "name"), FILES, ids=lambda value: getattr(value, "name", value))
 def test_a_file_from_a_release_keeps_its_contents_and_its_jobs_run(
     folder: Path, name: str, tmp_path: Path
 ) -> None:
     path = copied(folder, name, tmp_path)
     assert_same(program_of(folder).story(path), STORIES[folder][name])
+
+
+@pytest.mark.parametrize(
+    "name", ["everything.sqlite", "values_json.sqlite", "values_pickle.sqlite"]
+)
+@pytest.mark.parametrize("folder", sorted(STORIES), ids=lambda folder: folder.name)
+def test_a_large_file_from_a_release_opens_with_all_its_jobs(
+    folder: Path, name: str, tmp_path: Path
+) -> None:
+    """The short form of the test above, which is slow for these files."""
+    program = program_of(min(STORIES))  # The later programs use this one for these files.
+    manager, _ = program.open_manager(copied(folder, name, tmp_path), program.LATER)
+    with manager:
+        assert manager.verify().problems == ()
+        ids = {job.id for queue in manager.queues() for job in manager.iter_jobs(queue)}
+    assert ids == STORIES[folder][name]["opened"]["jobs"].keys()
 
 
 @pytest.mark.parametrize("path", sorted(HERE.glob("*/journal.sqlite")), ids=lambda p: p.parent.name)

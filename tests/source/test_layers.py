@@ -105,12 +105,19 @@ class Source:
     is_package: bool = False
 
     @cached_property
-    def tree(self) -> ast.Module:
-        return ast.parse(self.text)
+    def nodes(self) -> list[ast.AST]:
+        """The imports, and the attributes that begin with an imported name. The rules read nothing
+        else, so each file is parsed and searched only once."""
+        nodes = list(ast.walk(ast.parse(self.text)))
+        imports = [node for node in nodes if isinstance(node, ast.Import | ast.ImportFrom)]
+        aliases = [alias for node in imports for alias in node.names]
+        bound = {alias.asname or alias.name.partition(".")[0] for alias in aliases}
+        attributes = [node for node in nodes if isinstance(node, ast.Attribute)]
+        return [*imports, *(node for node in attributes if first_name(node) in bound)]
 
     def imports(self) -> Iterator[Import]:
         """All of them, those inside functions and under `if TYPE_CHECKING:` too."""
-        for node in ast.walk(self.tree):
+        for node in self.nodes:
             if isinstance(node, ast.Import):
                 for alias in node.names:
                     yield Import(alias.name, None, node.lineno)
@@ -128,6 +135,14 @@ class Source:
         return ".".join([*here, node.module] if node.module else here)
 
 
+def first_name(node: ast.expr) -> str | None:
+    """The `a` of `a.b.c`; None if the attribute begins with something other than a name."""
+    while isinstance(node, ast.Attribute):
+        node = node.value
+    return node.id if isinstance(node, ast.Name) else None
+
+
+@cache
 def layer_of(module: str) -> str | None:
     """The entry of `LAYERS` for a module that is named from below the package."""
     name = f"{module}.__init__".lstrip(".")
@@ -203,7 +218,7 @@ def time_and_dice(source: Source, banned: frozenset[str]) -> list[str]:
         return []
     known: dict[str, str] = {}  # the name in this file -> the name in full
     uses: list[tuple[int, str]] = []
-    for node in ast.walk(source.tree):
+    for node in source.nodes:
         if isinstance(node, ast.Import):
             for alias in node.names:
                 bound = alias.asname or alias.name.partition(".")[0]
@@ -213,7 +228,7 @@ def time_and_dice(source: Source, banned: frozenset[str]) -> list[str]:
             for alias in node.names:
                 known[alias.asname or alias.name] = f"{node.module}.{alias.name}"
                 uses.append((node.lineno, f"{node.module}.{alias.name}"))
-    for node in ast.walk(source.tree):
+    for node in source.nodes:
         if isinstance(node, ast.Attribute):
             dotted = ast.unparse(node)
             first, _, rest = dotted.partition(".")
@@ -221,9 +236,10 @@ def time_and_dice(source: Source, banned: frozenset[str]) -> list[str]:
                 uses.append((node.lineno, f"{known[first]}.{rest}"))
 
     lines = source.text.splitlines()
+    prefixes = tuple(f"{ban}." for ban in banned)
     complaints = []
     for line, name in sorted(set(uses)):
-        if not any(name == ban or name.startswith(f"{ban}.") for ban in banned):
+        if not f"{name}.".startswith(prefixes):
             continue
         if source.name in EXCEPTED_WITH_A_REASON and REASON.search(lines[line - 1]):
             continue
@@ -252,20 +268,18 @@ def report(complaints: list[str]) -> str:
 # -- the package keeps them ------------------------------------------------------------------------
 
 
-@pytest.mark.slow
 def test_modules_import_downward_only() -> None:
     sources = read_package()
-    found = [line for source in sources for line in upward_imports(source, modules_of(sources))]
+    modules = modules_of(sources)
+    found = [line for source in sources for line in upward_imports(source, modules)]
     assert not found, report(found)
 
 
-@pytest.mark.slow
 def test_third_party_packages_are_imported_only_where_allowed() -> None:
     found = [line for source in read_package() for line in foreign_imports(source)]
     assert not found, report(found)
 
 
-@pytest.mark.slow
 def test_clocks_and_randomness_are_read_only_in_their_two_modules() -> None:
     banned = banned_names()
     found = [line for source in read_package() for line in time_and_dice(source, banned)]

@@ -198,8 +198,13 @@ class LetterMachine(RuleBasedStateMachine):
             assert self.manager.get_state(job_id) is JobState.WAITING
 
 
-TestLetters = pytest.mark.slow(LetterMachine.TestCase)
-TestLetters.settings = settings(max_examples=15, stateful_step_count=30)
+TestLetters = LetterMachine.TestCase
+TestLetters.settings = settings(max_examples=4, stateful_step_count=15)
+
+
+@pytest.mark.slow
+class TestLettersAtLength(LetterMachine.TestCase):  # type: ignore[misc, name-defined]
+    settings = settings(max_examples=15, stateful_step_count=30)
 
 
 class SilenceMachine(RuleBasedStateMachine):
@@ -281,5 +286,10 @@ class SilenceMachine(RuleBasedStateMachine):
             assert due.timestamp() * 1000 <= min(map(self.judged_at, self.runs.values()))
 
 
-TestSilence = pytest.mark.slow(SilenceMachine.TestCase)
-TestSilence.settings = settings(max_examples=15, stateful_step_count=30)
+TestSilence = SilenceMachine.TestCase
+TestSilence.settings = settings(max_examples=4, stateful_step_count=15)
+
+
+@pytest.mark.slow
+class TestSilenceAtLength(SilenceMachine.TestCase):  # type: ignore[misc, name-defined]
+    settings = settings(max_examples=15, stateful_step_count=30)

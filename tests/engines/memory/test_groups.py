@@ -260,8 +260,8 @@ class GroupedQueue(RuleBasedStateMachine):
         )
 
 
-TestGroupedQueue = pytest.mark.slow(GroupedQueue.TestCase)
-TestGroupedQueue.settings = settings(max_examples=15, stateful_step_count=50)
+TestGroupedQueue = GroupedQueue.TestCase
+TestGroupedQueue.settings = settings(max_examples=5, stateful_step_count=20)
 
 
 @pytest.mark.slow

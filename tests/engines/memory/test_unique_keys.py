@@ -221,8 +221,8 @@ class UniqueKeysMachine(RuleBasedStateMachine):
             assert self.queue.deduplication.owner(key) == (None if hold is None else hold.owner)
 
 
-TestUniqueKeys = pytest.mark.slow(UniqueKeysMachine.TestCase)
-TestUniqueKeys.settings = settings(max_examples=15, stateful_step_count=40)
+TestUniqueKeys = UniqueKeysMachine.TestCase
+TestUniqueKeys.settings = settings(max_examples=5, stateful_step_count=20)
 
 
 @pytest.mark.slow
