@@ -5,6 +5,7 @@
 
 import types
 from importlib import import_module
+from importlib.metadata import version
 from operator import attrgetter
 from pathlib import Path
 from types import ModuleType
@@ -41,6 +42,10 @@ def test_the_package_has_exactly_the_recorded_public_names() -> None:
         "look at the difference, and say so in CHANGELOG.md."
     )
     assert listed == actual, f"the list is not sorted or repeats a name; run `{REFRESH}`"
+
+
+def test_the_version_is_that_of_the_installed_package() -> None:
+    assert bunqueue_py.__version__ == version("bunqueue-py")
 
 
 def test_a_star_import_gives_only_the_public_names() -> None:
