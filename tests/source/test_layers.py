@@ -301,6 +301,14 @@ def test_the_declared_dependencies_are_the_core() -> None:
     assert {match[0].replace("-", "_") for match in names if match} == CORE
 
 
+def test_the_dependency_groups_and_the_extra_dev_have_the_same_bounds() -> None:
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
+    dev = project["project"]["optional-dependencies"]["dev"]
+    bounded = {line.partition(">")[0]: line for line in dev}
+    for group in project["dependency-groups"].values():
+        assert group == [bounded.get(line.partition(">")[0], line) for line in group]
+
+
 # -- and the rules can fail ------------------------------------------------------------------------
 
 
