@@ -4,6 +4,7 @@ on:
   push:
     branches: [main]
   pull_request:
+  workflow_call: # from release.yml
 
 permissions:
   contents: read
@@ -23,7 +24,7 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version: "3.11"
-      - uses: mamba-org/setup-micromamba@v2 # for other versions of Python, also for Windows, and of SQLite
+      - uses: mamba-org/setup-micromamba@v2 # for actionlint, and other versions of Python (also for Windows) and SQLite
       - run: bash .ci/run ${{ matrix.step }}
 
   # .ci/run needs bash 4 and GNU timeout.
