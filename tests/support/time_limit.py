@@ -4,8 +4,8 @@ As a plugin, this module remembers the tests that took longer, and fails none of
 
     python -m tests.support.time_limit [TOLERANCE]
 
-runs each of those tests three more times in one process, and fails if its best time is still above
-the limit, multiplied by the tolerance. The repetition leaves out first imports and a busy machine.
+runs those above the limit, multiplied by the tolerance, three more times in one process, and fails
+if a best time is still above that. The repetition leaves out first imports and a busy machine.
 """
 
 import json
@@ -64,18 +64,24 @@ def pytest_terminal_summary(terminalreporter, config):
         )
 
 
+def tests_above(seconds, record):
+    times = json.loads(record.read_bytes())
+    return {test: took for test, took in times.items() if took > seconds}
+
+
 def main(tolerance="1"):
     record = Path(".pytest_cache", "v", KEY)
     if not record.exists():
         sys.exit("Run pytest first, in this folder.")
-    if json.loads(record.read_bytes()):
+    allowed_s = LIMIT_S * float(tolerance)
+    if over := tests_above(allowed_s, record):
+        record.write_text(json.dumps(over))
         # Only the times count here: a test need not pass when one process runs it repeatedly.
         subprocess.run([sys.executable, "-m", "pytest", "-q", "-n0", "--measure-again"])
-    times = json.loads(record.read_bytes()).items()
-    over = [f"{took:5.2f} s  {test}" for test, took in times if took > LIMIT_S * float(tolerance)]
-    if over:
+    if over := tests_above(allowed_s, record):
+        lines = [f"{took:5.2f} s  {test}" for test, took in over.items()]
         sys.exit(
-            "\n".join([f"Make these tests take at most {LIMIT_S} s, or mark them slow:", *over])
+            "\n".join([f"Make these tests take at most {LIMIT_S} s, or mark them slow:", *lines])
         )
 
 
