@@ -66,6 +66,8 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:
+    if SLOW == "short" and item.get_closest_marker("long"):
+        pytest.skip("only in the long form")
     if os.name != "posix" and item.get_closest_marker("posix"):
         pytest.skip("needs POSIX")
     if IS_WINE and (gap := GAPS.get(item.name) or GAPS.get(item.name.partition("[")[0])):

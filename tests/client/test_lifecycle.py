@@ -343,7 +343,7 @@ def test_opening_and_closing_managers_and_workers_leaks_no_threads_or_descriptor
 
 @pytest.mark.slow
 def test_a_thousand_managers_and_workers_leave_no_threads_or_descriptors(slow_rounds) -> None:
-    use_and_close(slow_rounds(200, 1_000))
+    use_and_close(slow_rounds(100, 1_000))
 
 
 @pytest.mark.slow

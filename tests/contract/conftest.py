@@ -10,6 +10,8 @@ engine says why, with one of two markers:
     @pytest.mark.not_on("postgres", reason="...")               it depends on how an engine is built
 """
 
+import shutil
+from functools import cache
 from pathlib import Path
 
 import pytest
@@ -20,23 +22,34 @@ HERE = Path(__file__).parent
 
 
 def pytest_generate_tests(metafunc):
-    config = metafunc.config
+    metafunc.parametrize("engine", chosen_engines(metafunc.config), indirect=True)
+
+
+@cache
+def chosen_engines(config):
     paths = [
         (config.invocation_params.dir / arg.partition("::")[0]).resolve() for arg in config.args
     ]
     is_named = any(path.is_relative_to(HERE) for path in paths)
-    engines = config.getoption("--engine") or (ENGINES if is_named else ["memory"])
-    metafunc.parametrize("engine", engines, indirect=True)
+    return config.getoption("--engine") or (ENGINES if is_named else ["memory"])
+
+
+@pytest.fixture
+def engine_folder(tmp_path_factory):
+    """Holds the files of one test. The files of all tests together would take gigabytes."""
+    folder = tmp_path_factory.mktemp("engine")
+    yield folder
+    shutil.rmtree(folder, ignore_errors=True)
 
 
 @pytest.fixture(autouse=True)
-def engine(request, monkeypatch, tmp_path_factory, no_leaked_threads):
+def engine(request, monkeypatch, no_leaked_threads):
     """The name of the engine on which `QueueManager()` and `Harness()` are in this test."""
     opened = ()
     if request.param == "file":
-        use_files(monkeypatch, tmp_path_factory.mktemp("file"))
+        use_files(monkeypatch, request.getfixturevalue("engine_folder"))
     elif request.param == "shared":
-        opened = use_shared_files(monkeypatch, tmp_path_factory.mktemp("shared"))
+        opened = use_shared_files(monkeypatch, request.getfixturevalue("engine_folder"))
     elif request.param == "postgres":
         address, schemas = map(request.getfixturevalue, ("address", "schemas"))
         opened = use_postgres(monkeypatch, address, schemas)

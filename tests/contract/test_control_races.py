@@ -25,6 +25,7 @@ from tests.support.waiting import TIMEOUT
 
 LONG = [
     pytest.mark.slow,
+    pytest.mark.long,
     pytest.mark.not_on("file shared postgres", reason="the same case with more rounds"),
 ]
 pytestmark = pytest.mark.usefixtures("busy_switching")

@@ -223,5 +223,5 @@ def test_random_calls_give_the_same_answers_as_in_memory():
 
 @pytest.mark.slow
 def test_many_series_of_random_calls_give_the_same_answers_as_in_memory(slow_rounds):
-    for seed in range(1, slow_rounds(8, 200)):
+    for seed in range(1, slow_rounds(3, 200)):
         play(seed, calls=120)

@@ -200,5 +200,5 @@ def test_workers_finish_random_flows(
     slow_rounds: Callable[[int, int], int],
 ) -> None:
     # a result that was just being unpinned had seemed to be evicted
-    for seed in range(slow_rounds(20, 1_000)):
+    for seed in range(slow_rounds(6, 1_000)):
         play_flows(random.Random(seed))

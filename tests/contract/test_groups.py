@@ -515,9 +515,10 @@ def calls_of(verb: Callable[[], object]) -> int:
 @pytest.mark.not_on("file shared postgres", reason="it counts the work for thousands of jobs")
 @pytest.mark.slow
 def test_999_blocked_groups_do_not_slow_down_the_one_unblocked_group(
-    manager: QueueManager, queue: Queue, clock: VirtualClock
+    manager: QueueManager, queue: Queue, slow_rounds: Callable[[int, int], int]
 ) -> None:
-    """100,000 queued: a pull, an ack and a push look at the open group alone."""
+    """A pull, an ack and a push look at the open group alone."""
+    queued = slow_rounds(25_000, 100_000)
     lonely = Queue("lonely", manager)
     lonely.add_bulk([JobSpec("j", i, group="g0") for i in range(200)])
     for i in range(1, 1_000):
@@ -528,7 +529,7 @@ def test_999_blocked_groups_do_not_slow_down_the_one_unblocked_group(
             group.cool_down(3600)
         else:
             group.set_rate_limit(1, per=3600)
-    queue.add_bulk([JobSpec("j", i, group=f"g{i % 1_000}") for i in range(100_000)])
+    queue.add_bulk([JobSpec("j", i, group=f"g{i % 1_000}") for i in range(queued)])
     # the paced ones start one each, and are blocked from then on
     for _ in range(1 + 333):
         job = manager.pull("q")

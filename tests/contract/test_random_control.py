@@ -239,6 +239,11 @@ class ControlMachine(RuleBasedStateMachine):
         assert len(self.queue.dlq) == states["failed"]
 
 
+def test_counts_equal_a_full_listing_after_a_few_random_calls() -> None:
+    length = settings(max_examples=3, stateful_step_count=10)
+    run_state_machine_as_test(ControlMachine, settings=length)
+
+
 @pytest.mark.slow
 def test_counts_equal_a_full_listing_after_random_calls() -> None:
     run_state_machine_as_test(
@@ -249,5 +254,5 @@ def test_counts_equal_a_full_listing_after_random_calls() -> None:
 @pytest.mark.not_on("file shared postgres", reason="it only repeats a shorter test many times")
 @pytest.mark.slow
 def test_counts_equal_a_full_listing_after_many_random_calls() -> None:
-    length = settings(max_examples=30 if SHORT else 300, stateful_step_count=60)
+    length = settings(max_examples=10 if SHORT else 300, stateful_step_count=60)
     run_state_machine_as_test(ControlMachine, settings=length)

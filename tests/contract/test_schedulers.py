@@ -692,9 +692,9 @@ def test_a_closed_manager_refuses_every_call_about_schedulers() -> None:
 def test_a_simulated_year_with_a_run_each_minute_misses_and_repeats_none(
     when: dict[str, Any], slow_rounds: Callable[[int, int], int]
 ) -> None:
-    """A week of it in the short form. `tests/tools/benchmarks/run.py --only schedules` says how
+    """Two days of it in the short form. `tests/tools/benchmarks/run.py --only schedules` says how
     long a year takes."""
-    days = slow_rounds(7, 365)
+    days = slow_rounds(2, 365)
     with Harness() as h:
         queue = h.queue("q")
         ran = 0

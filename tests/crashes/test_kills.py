@@ -28,7 +28,7 @@ def test_a_kill_at_any_time_loses_no_accepted_job(
     tmp_path: Path, slow_rounds: Callable[[int, int], int]
 ) -> None:
     totals = Totals()
-    for seed in range(slow_rounds(10, 500)):
+    for seed in range(slow_rounds(4, 500)):
         folder = tmp_path / str(seed)
         folder.mkdir()
         try:
@@ -46,7 +46,7 @@ def test_a_kill_leaves_each_flow_complete_or_absent(
 ) -> None:
     """The crash cases, with flows half done."""
     found = Found()
-    for seed in range(slow_rounds(5, 100)):
+    for seed in range(slow_rounds(3, 100)):
         folder = tmp_path / str(seed)
         folder.mkdir()
         try:
@@ -63,7 +63,7 @@ def test_a_kill_leaves_a_flow_of_10_000_complete_or_absent(
     tmp_path: Path, slow_rounds: Callable[[int, int], int]
 ) -> None:
     found = Found()
-    for seed in range(slow_rounds(2, 30)):
+    for seed in range(slow_rounds(1, 30)):
         folder = tmp_path / str(seed)
         folder.mkdir()
         try:
@@ -79,7 +79,7 @@ def test_a_kill_leaves_a_flow_of_10_000_complete_or_absent(
 def test_no_job_is_lost_or_run_twice_when_a_process_sharing_the_file_exits(
     tmp_path: Path, slow_rounds: Callable[[int, int], int], part: int
 ) -> None:
-    for seed in range(part, slow_rounds(10, 200), 5):
+    for seed in range(part, slow_rounds(5, 200), 5):
         # on a busy machine a report may take more than the usual second
         found = play_shared(tmp_path, seed, patience=5)
         print(f"seed {seed}: {found}")

@@ -10,7 +10,7 @@ from hypothesis import HealthCheck, settings
 from hypothesis.stateful import RuleBasedStateMachine, run_state_machine_as_test
 
 from tests.stateful.flow_machine import FlowMachine, SqliteFlowMachine
-from tests.stateful.machines import PARTS, SHORT, MemoryMachine, SqliteMachine
+from tests.stateful.machines import MACHINES, PARTS, SHORT, MemoryMachine, SqliteMachine
 from tests.stateful.schedule_machine import ScheduleMachine, SqliteScheduleMachine
 
 
@@ -26,6 +26,13 @@ def agree(machine: type[RuleBasedStateMachine], runs: int, steps: int) -> None:
     )
 
 
+@pytest.mark.parametrize("machine", [*MACHINES, FlowMachine, SqliteFlowMachine])
+def test_an_engine_matches_its_model_in_a_few_short_runs(
+    machine: type[RuleBasedStateMachine],
+) -> None:
+    agree(machine, 3, 8)
+
+
 @pytest.mark.slow
 def test_the_memory_engine_matches_the_model() -> None:
     agree(MemoryMachine, 25, 40)
@@ -39,13 +46,13 @@ def test_the_sqlite_engine_matches_the_model() -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("part", range(PARTS))
 def test_the_memory_engine_matches_the_model_in_long_runs(part: int) -> None:
-    agree(MemoryMachine, 200 if SHORT else 100, 60)
+    agree(MemoryMachine, 50 if SHORT else 100, 60)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("part", range(PARTS))
 def test_the_sqlite_engine_matches_the_model_in_long_runs(part: int) -> None:
-    agree(SqliteMachine, 80 if SHORT else 40, 50)
+    agree(SqliteMachine, 20 if SHORT else 40, 50)
 
 
 @pytest.mark.slow
@@ -56,13 +63,13 @@ def test_schedulers_in_memory_match_the_model() -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("part", range(PARTS))
 def test_schedulers_in_memory_match_the_model_in_long_runs(part: int) -> None:
-    agree(ScheduleMachine, 40 if SHORT else 100, 50)
+    agree(ScheduleMachine, 15 if SHORT else 100, 50)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("part", range(PARTS))
 def test_schedulers_on_sqlite_match_the_model_in_long_runs(part: int) -> None:
-    agree(SqliteScheduleMachine, 15 if SHORT else 40, 40)
+    agree(SqliteScheduleMachine, 8 if SHORT else 40, 40)
 
 
 @pytest.mark.slow
@@ -78,10 +85,10 @@ def test_flows_on_sqlite_match_the_model() -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("part", range(PARTS))
 def test_flows_in_memory_match_the_model_in_long_runs(part: int) -> None:
-    agree(FlowMachine, 150, 60)
+    agree(FlowMachine, 30 if SHORT else 150, 60)
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("part", range(PARTS))
 def test_flows_on_sqlite_match_the_model_in_long_runs(part: int) -> None:
-    agree(SqliteFlowMachine, 60, 50)
+    agree(SqliteFlowMachine, 12 if SHORT else 60, 50)

@@ -98,12 +98,20 @@ def busy_switching():
     sys.setswitchinterval(before)
 
 
+OLDEST_PAGES, *LATER_PAGES = sorted(ROOT.glob("tests/released/*/pages"))
+
+
 @pytest.fixture(
-    params=[ROOT / "docs", *sorted(ROOT.glob("tests/released/*/pages"))],
+    params=[
+        ROOT / "docs",
+        OLDEST_PAGES,
+        *(pytest.param(folder, marks=pytest.mark.long) for folder in LATER_PAGES),
+    ],
     ids=lambda folder: "docs" if folder.name == "docs" else folder.parent.name,
 )
 def manual(request):
-    """The folder of today's pages, then that of each release: their programs must all work."""
+    """The folder of today's pages, then that of each release: their programs must all work.
+    The short form has only the oldest release, which differs most."""
     return request.param
 
 

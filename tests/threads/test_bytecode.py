@@ -54,6 +54,8 @@ def unprotected_loops(source: str) -> list[int]:
     for code in functions_in(compile(source, "source", "exec")):
         if code.co_name.startswith("<"):
             continue  # A generator expression has its own frame, which holds no lock.
+        if not any("JUMP_BACKWARD" in dis.opname[number] for number in set(code.co_code[::2])):
+            continue  # Most functions have no loop, and disassembling them is slow.
         bytecode = dis.Bytecode(code)
         lines = {each.offset: each.positions.lineno for each in bytecode}
         for jump in bytecode:

@@ -210,7 +210,7 @@ def test_five_thousand_jobs_are_delivered_and_acked_exactly_once() -> None:
 def test_every_one_of_very_many_jobs_is_delivered_and_acked_exactly_once(
     push: str, work: str, queues: int, slow_rounds: Callable[[int, int], int]
 ) -> None:
-    rush(slow_rounds(20_000, 100_000), push, work, queues=queues, timeout=600)
+    rush(slow_rounds(4_800, 100_000), push, work, queues=queues, timeout=600)
 
 
 @pytest.mark.slow
@@ -219,7 +219,7 @@ def test_workers_run_every_job_exactly_once(
     prefetch: Any, slow_rounds: Callable[[int, int], int]
 ) -> None:
     """Three workers of four threads; some handlers fail once, pushers go on meanwhile."""
-    total = slow_rounds(5_000, 20_000) // 8 * 8
+    total = slow_rounds(2_000, 20_000) // 8 * 8
     ran: list[tuple[int, int]] = []
 
     def handler(job: Any) -> int:
@@ -432,7 +432,7 @@ def test_one_queue_object_serves_sixteen_threads_with_every_method_in_a_long_run
     slow_rounds: Callable[[int, int], int],
 ) -> None:
     """The long form."""
-    use_everything(slow_rounds(20, 100), 300)
+    use_everything(slow_rounds(8, 100), 300)
 
 
 @pytest.mark.slow

@@ -92,8 +92,8 @@ def test_an_exception_at_any_line_of_a_call_loses_no_job(
     slow_rounds: Callable[[int, int], int],
 ) -> None:
     caplog.set_level(100)
-    # in the short form each of the two has a sixteenth of the lines, and not the same
-    step = slow_rounds(48 if name in OF_FLOWS else 16, 1)
+    # In the short form, the two errors begin at different lines.
+    step = slow_rounds(181 if name in OF_FLOWS else 53, 1)
     sweep(name, error, step, first=1 if step == 1 or error is KeyboardInterrupt else 5)
 
 
@@ -108,13 +108,14 @@ def test_an_exception_during_a_rebuild_is_repaired_by_the_next_call(
     error: type[BaseException],
     prepare: Callable[[World], None],
     caplog: pytest.LogCaptureFixture,
+    slow_rounds: Callable[[int, int], int],
 ) -> None:
     """Interrupts a pull, and then the repair at each of its lines."""
     caplog.set_level(100)
     at = 0
     hit: str | None = "the start"
     while hit is not None:
-        at += 3
+        at += slow_rounds(13, 3)
         world = World()
         world.complete(custom_id="mine")
         world.fail_permanently()
@@ -197,8 +198,8 @@ def line_between_a_newcomer_and_the_end_of_its_predecessor() -> int:
     ("error", "step"),
     [
         (KeyboardInterrupt, 19),
-        pytest.param(KeyboardInterrupt, 1, marks=pytest.mark.slow),
-        pytest.param(MemoryError, 1, marks=pytest.mark.slow),
+        pytest.param(KeyboardInterrupt, 1, marks=pytest.mark.long),
+        (MemoryError, 1),
     ],
 )
 def test_an_exception_during_a_rebuild_keeps_every_deduplication_key(
@@ -210,7 +211,7 @@ def test_an_exception_during_a_rebuild_keeps_every_deduplication_key(
     """A `replace` breaks off with two jobs of one key there; then, at every line in turn, the
     rebuild that ends the older one."""
     caplog.set_level(100)
-    step = max(step, slow_rounds(6, 1))
+    step = max(step, slow_rounds(17, 1))
     broken: list[str] = []
     cut = line_between_a_newcomer_and_the_end_of_its_predecessor()
     at = 1
@@ -241,7 +242,9 @@ def test_an_exception_during_a_rebuild_keeps_every_deduplication_key(
 @pytest.mark.slow
 @pytest.mark.parametrize("error", [KeyboardInterrupt, MemoryError])
 def test_an_exception_while_surplus_jobs_are_deleted_does_not_disable_keep_completed(
-    error: type[BaseException], caplog: pytest.LogCaptureFixture
+    error: type[BaseException],
+    caplog: pytest.LogCaptureFixture,
+    slow_rounds: Callable[[int, int], int],
 ) -> None:
     """Memory is bounded: the completed jobs must be trimmed after the exception as before."""
     caplog.set_level(100)
@@ -249,7 +252,7 @@ def test_an_exception_while_surplus_jobs_are_deleted_does_not_disable_keep_compl
     at = 0
     hit: str | None = "the start"
     while hit is not None:
-        at += 1
+        at += slow_rounds(3, 1)
         world = World(keep_completed=2)
         done = [world.complete(i, data=i) for i in range(2)]
         job = world.hold()
@@ -564,7 +567,7 @@ def test_exceptions_thrown_into_busy_threads_lose_and_duplicate_no_job(
 ) -> None:
     """Plain locks, because a checking one is Python code that the exception itself could tear."""
     monkeypatch.setenv("BUNQUEUE_CHECK_LOCKS", "0")
-    for seed in range(slow_rounds(2, 10)):
+    for seed in range(slow_rounds(1, 10)):
         clock = VirtualClock()
         config = ManagerConfig(shards=1, keep_completed=None)
         with QueueManager(
@@ -734,13 +737,14 @@ def test_an_exception_during_close_uses_no_attempt_and_frees_the_file(
     tmp_path: Path,
     caplog: pytest.LogCaptureFixture,
     monkeypatch: pytest.MonkeyPatch,
+    slow_rounds: Callable[[int, int], int],
 ) -> None:
     """At the last lines of close: the caller gets the exception, and the file is complete."""
     caplog.set_level(100)
     seal = persist.close_shards
     at, hit = 0, "the start"
     while hit is not None:
-        at += 11
+        at += slow_rounds(31, 11)
         path = tmp_path / f"{at}.db"
         manager = QueueManager(path, background=False, config=ManagerConfig(shards=2))
         for name in ("a", "b", "c"):

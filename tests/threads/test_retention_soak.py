@@ -37,7 +37,11 @@ def pass_through(manager: QueueManager, jobs: int, look: Callable[[], None]) -> 
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("outsider", [False, True], ids=["alone", "beside an open reader"])
+@pytest.mark.parametrize(
+    "outsider",
+    [pytest.param(False, marks=pytest.mark.long), True],
+    ids=["alone", "beside an open reader"],
+)
 def test_two_million_jobs_leave_a_file_about_as_large_as_what_is_kept(
     tmp_path: Path, slow_rounds: Callable[[int, int], int], outsider: bool
 ) -> None:

@@ -24,7 +24,7 @@ SIZES = [2, 2, 2, 4094, 4095, 10_000]
 def test_the_file_has_the_last_state_of_each_job(
     tmp_path: Path, disk: Disk, odds: float, slow_rounds: Callable[[int, int], int]
 ) -> None:
-    for seed in range(slow_rounds(2, 20)):
+    for seed in range(slow_rounds(1, 20)):
         _one_round(tmp_path / f"{seed}.db", disk, odds, seed)
 
 

@@ -43,15 +43,12 @@ HANDLERS = {
 }
 
 
-LONG = pytest.mark.skipif(os.environ.get("BUNQUEUE_SLOW") == "short", reason="the long form")
-
-
 @pytest.fixture
 def config():
     return ManagerConfig(shards=1)
 
 
-@pytest.fixture(params=["sqlite", pytest.param("memory", marks=LONG)])
+@pytest.fixture(params=["sqlite", pytest.param("memory", marks=pytest.mark.long)])
 def storage(request, path):
     return None if request.param == "memory" else path
 
@@ -418,7 +415,7 @@ def test_a_serializer_that_a_process_cannot_create_is_refused() -> None:
 
 
 @pytest.mark.slow
-@LONG
+@pytest.mark.long
 def test_a_process_is_stopped_if_its_run_ended_during_the_claim(queue, monkeypatch) -> None:
     claim = queue.manager.backend.claim
 

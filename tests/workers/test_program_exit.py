@@ -22,7 +22,6 @@ from tests.support import ROOT
 from tests.support.processes import KILLED
 from tests.support.waiting import TIMEOUT, until
 
-LONG = pytest.mark.skipif(os.environ.get("BUNQUEUE_SLOW") == "short", reason="the long form")
 KINDS = {
     "thread": ("threading.Event().wait()", "plain", ""),
     "async": ("await asyncio.sleep(3600)", "async", ""),
@@ -82,7 +81,7 @@ def script(tmp_path: Path, way: str, kind: str, storage: str) -> Path:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("storage", ["sqlite", pytest.param("memory", marks=LONG)])
+@pytest.mark.parametrize("storage", ["sqlite", pytest.param("memory", marks=pytest.mark.long)])
 @pytest.mark.parametrize("kind", list(KINDS))
 @pytest.mark.parametrize(
     "way",

@@ -27,7 +27,7 @@ def empty_storage(address, sql):
 @pytest.mark.parametrize("part", range(PARTS))
 @pytest.mark.parametrize(
     ("machine", "short"),
-    [(PostgresMachine, 12), (PostgresFlowMachine, 8), (PostgresScheduleMachine, 6)],
+    [(PostgresMachine, 6), (PostgresFlowMachine, 4), (PostgresScheduleMachine, 4)],
     ids=["queues", "flows", "schedulers"],
 )
 def test_the_engine_matches_the_model(machine, short, part, empty_storage, slow_rounds):

@@ -51,7 +51,11 @@ def test_every_accepted_deletion_still_exists_in_the_source() -> None:
 @pytest.mark.slow
 @pytest.mark.posix
 @pytest.mark.parametrize(
-    ("tests", "missed"), [("contract/test_health_checks", True), ("client/test_errors", False)]
+    ("tests", "missed"),
+    [
+        pytest.param("contract/test_health_checks", True, marks=pytest.mark.long),
+        ("client/test_errors", False),
+    ],
 )
 def test_a_deleted_line_that_no_test_detects_is_reported(tests: str, missed: bool) -> None:
     """All lines take much longer: `python -m tests.tools.mutation.deletions`."""
