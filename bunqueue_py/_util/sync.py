@@ -268,6 +268,12 @@ def check_no_lock_held() -> None:
         raise LockOrderError(f"foreign code is about to run while {names} is held")
 
 
+def check_lock_held(lock: AnyLock) -> None:
+    """Raises `LockOrderError` if `lock` is a `CheckingLock` that this thread does not hold."""
+    if isinstance(lock, CheckingLock) and lock not in _held.locks:
+        raise LockOrderError(f"{lock.name} must be held here")
+
+
 class LibraryThread(threading.Thread):
     """A thread that this package has started. Its flags say when it may wait for the disk; its name
     is only for people who read a traceback."""

@@ -3,7 +3,6 @@ job."""
 
 from __future__ import annotations
 
-import gc
 from pathlib import Path
 from typing import Any
 
@@ -421,22 +420,6 @@ def test_empty_queues_can_be_kept_forever(clock: VirtualClock) -> None:
         Queue("q", manager).add("n").remove()
         pass_time(manager, clock, 86_400)
         assert manager.queues() == ["q"]
-
-
-@pytest.mark.slow
-@pytest.mark.not_on("postgres", reason="it looks into the memory engine")
-def test_a_queue_that_a_call_is_about_to_use_is_not_deleted(
-    manager: QueueManager, clock: VirtualClock
-) -> None:
-    """A verb looks its queue up without a lock, and may wait for it while the clean-up has it."""
-    Queue("q", manager).add("n").remove()
-    verb_has = manager._state.queues["q"]
-    pass_time(manager, clock, 20_000)
-    assert manager._state.queues["q"] is verb_has
-    del verb_has
-    gc.collect()
-    pass_time(manager, clock, 8_000)
-    assert manager.queues() == []
 
 
 def test_a_queue_whose_finished_jobs_are_only_in_the_file_is_kept(

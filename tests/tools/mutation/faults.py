@@ -525,13 +525,11 @@ MUTATIONS = (
         ("tests/engines/memory/test_long_passes.py",),
     ),
     Mutation(
-        "a queue deleted while a call uses it",
+        "a call adds to a deleted queue",
         "engines/memory/ops/cleanup.py",
-        r"gone = sys\.getrefcount\(queue\) <= expected \+ sys\.getrefcount\(baseline\)",
-        "gone = baseline is not None",
-        (
-            "tests/contract/test_cleanup.py::test_a_queue_that_a_call_is_about_to_use_is_not_deleted",
-        ),
+        r"queue\.deleted = True",
+        "pass",
+        ("tests/engines/memory/test_deleted_queues.py",),
     ),
     Mutation(
         "a broken task tried at every wake-up",

@@ -22,7 +22,7 @@ from bunqueue_py.engines.memory.ops.locking import (
 )
 from bunqueue_py.engines.memory.ops.marks import mark_group, mark_queue
 from bunqueue_py.engines.memory.ops.notify import emit
-from bunqueue_py.engines.memory.ops.push import ensure_queue
+from bunqueue_py.engines.memory.ops.push import ensure_queue, shard_of, unlocked_queue
 from bunqueue_py.engines.memory.shard.groups import Group
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.state import State
@@ -37,8 +37,9 @@ _DRAIN_BATCH = 1000
 
 
 def set_paused(state: State, queue_name: str, paused: bool) -> None:
-    queue = ensure_queue(state, queue_name)
-    with queue.lock, changing(state, queue.shard):
+    shard = shard_of(state, queue_name)
+    with shard.lock, changing(state, shard):
+        queue = ensure_queue(state, shard, queue_name)
         if queue.paused is paused:
             return
         queue.paused_ms = state.now() if paused else None
@@ -53,7 +54,7 @@ def set_paused(state: State, queue_name: str, paused: bool) -> None:
 
 def drain(state: State, queue_name: str, *, delayed: bool) -> int:
     """Works in batches, so that other threads get the lock in between."""
-    queue = ensure_queue(state, queue_name)
+    queue = unlocked_queue(state, queue_name)
     shard = queue.shard
     gone = 0
     left = None
@@ -114,9 +115,9 @@ def _pending_batch(
 def obliterate(state: State, queue_name: str, *, force: bool) -> int:
     """Deletes the jobs in memory under one lock, then in batches those that are only in the
     file."""
-    queue = ensure_queue(state, queue_name)
-    shard = queue.shard
-    with queue.lock, changing(state, shard):
+    shard = shard_of(state, queue_name)
+    with shard.lock, changing(state, shard):
+        queue = ensure_queue(state, shard, queue_name)
         if queue.active and not force:
             raise active_jobs_error(queue_name, len(queue.active))
         records = sorted(queue.records(), key=lambda record: continues_parent(links_of(record)))
@@ -138,7 +139,7 @@ _CLEAN_BATCH = 250
 
 def clean(state: State, queue_name: str, age_ms: int, job_state: JobState, limit: int) -> list[str]:
     """Includes completed jobs that are only in the file. Works in batches, like `drain`."""
-    queue = ensure_queue(state, queue_name)
+    queue = unlocked_queue(state, queue_name)
     shard = queue.shard
     gone: list[str] = []
     bound: int | None = None
@@ -230,8 +231,9 @@ def set_group_paused(state: State, queue_name: str, group: str, paused: bool) ->
 def set_worker_group_concurrency(
     state: State, queue_name: str, worker: object, bound: int | None
 ) -> None:
-    queue = ensure_queue(state, queue_name)
-    with queue.lock, changing(state, queue.shard):
+    shard = shard_of(state, queue_name)
+    with shard.lock, changing(state, shard):
+        queue = ensure_queue(state, shard, queue_name)
         groups = queue.need_groups()
         now = state.now()
         if bound is None:
@@ -244,7 +246,7 @@ def set_worker_group_concurrency(
 
 
 def limits_of(state: State, queue_name: str) -> LimitsView:
-    queue = ensure_queue(state, queue_name)
+    queue = unlocked_queue(state, queue_name)
     with queue.lock:
         check_status(state, queue.shard)
         return limits_view(queue, state.now())
@@ -267,7 +269,7 @@ def limits_view(queue: QueueState, now: int) -> LimitsView:
 
 
 def group_of(state: State, queue_name: str, group: str) -> GroupView:
-    queue = ensure_queue(state, queue_name)
+    queue = unlocked_queue(state, queue_name)
     with queue.lock:
         check_status(state, queue.shard)
         entry = None if queue.groups is None else queue.groups.by_name.get(group)
@@ -277,7 +279,7 @@ def group_of(state: State, queue_name: str, group: str) -> GroupView:
 
 
 def group_names(state: State, queue_name: str) -> list[str]:
-    queue = ensure_queue(state, queue_name)
+    queue = unlocked_queue(state, queue_name)
     with queue.lock:
         check_status(state, queue.shard)
         if queue.groups is None:
@@ -292,8 +294,9 @@ def _change_limits(
     if group is not None:
         _change_group(state, queue_name, group, lambda entry, now: change(entry.need_limits(), now))
         return
-    queue = ensure_queue(state, queue_name)
-    with queue.lock, changing(state, queue.shard):
+    shard = shard_of(state, queue_name)
+    with shard.lock, changing(state, shard):
+        queue = ensure_queue(state, shard, queue_name)
         now = state.now()
         limits = queue.limits or Limits()
         change(limits, now)
@@ -308,8 +311,9 @@ def _change_limits(
 def _change_group(
     state: State, queue_name: str, name: str, change: Callable[[Group, int], None]
 ) -> None:
-    queue = ensure_queue(state, queue_name)
-    with queue.lock, changing(state, queue.shard):
+    shard = shard_of(state, queue_name)
+    with shard.lock, changing(state, shard):
+        queue = ensure_queue(state, shard, queue_name)
         now = state.now()
         groups = queue.need_groups()
         group = groups.get(name)

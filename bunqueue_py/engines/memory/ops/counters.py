@@ -26,6 +26,8 @@ def begin_counting(state: State, queue: QueueState) -> None:
 def keep_counters(queue: QueueState) -> None:
     """Keeps the counts of a queue that is deleted."""
     counters = queue.counters
+    # The next queue of this name continues these counters, so the deleted queue must not use them.
+    queue.counters = None
     kept = queue.shard.deleted_counters
     totals = totals_of(queue)
     queue.shard.deleted_totals = sum_totals(queue.shard.deleted_totals, totals)

@@ -20,7 +20,7 @@ from bunqueue_py.engines.memory.ops.locking import (
     log_without_waiting,
     look_up,
 )
-from bunqueue_py.engines.memory.ops.push import ensure_queue
+from bunqueue_py.engines.memory.ops.push import unlocked_queue
 from bunqueue_py.engines.memory.ops.query import decode_result
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.shard import CLOSED, Watcher
@@ -153,7 +153,7 @@ def _set_in_loop(loop: asyncio.AbstractEventLoop, done: asyncio.Event) -> None:
 
 def wait_until_empty(state: State, queue_name: str, timeout_ms: int | None) -> None:
     state.outboxes.take_committed()
-    queue = ensure_queue(state, queue_name)
+    queue = unlocked_queue(state, queue_name)
     deadline = None if timeout_ms is None else state.now() + timeout_ms
     waiter = Waiter()
     warned = timeout_ms == 0

@@ -28,7 +28,7 @@ from bunqueue_py.engines.memory.ops.marks import (
     wake_schedules,
 )
 from bunqueue_py.engines.memory.ops.notify import cancel_reason, emit
-from bunqueue_py.engines.memory.ops.push import ensure_queue
+from bunqueue_py.engines.memory.ops.push import ensure_queue, shard_of
 from bunqueue_py.engines.memory.shard.deadlines import LEASE
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.state import State
@@ -88,8 +88,9 @@ def _emit_worker_event(state: State, entry: WorkerEntry, kind: str, reason: str 
     if not state.events.any:
         return
     try:
-        queue: QueueState = ensure_queue(state, entry.queue)
-        with queue.lock, changing(state, queue.shard):
+        shard = shard_of(state, entry.queue)
+        with shard.lock, changing(state, shard):
+            queue = ensure_queue(state, shard, entry.queue)
             emit(state, queue, kind, None, state.now(), {"subject": entry.id, "reason": reason})
     except ManagerClosedError:
         # a closed queue has no listeners
