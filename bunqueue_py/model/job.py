@@ -9,16 +9,15 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any, NamedTuple, cast
+from typing import Any, Generic, NamedTuple, Protocol
+
+from typing_extensions import TypeVar
 
 from bunqueue_py.model.cancel import Cancellation
 from bunqueue_py.model.failure import Failure
 from bunqueue_py.model.links import Links, LinksRow, links_from
 from bunqueue_py.model.options import AnyDedupPolicy, Options
 from bunqueue_py.model.steps import JobSteps, StepState
-
-if TYPE_CHECKING:
-    from bunqueue_py.engines.memory.shard.queue_state import QueueState
 
 PENDING, BLOCKED, ACTIVE, COMPLETED, FAILED, REMOVED = range(6)
 STATE_NAMES = ("pending", "blocked", "active", "completed", "failed", "removed")
@@ -35,12 +34,22 @@ MAX_RETIRED = 8
 MAX_ATTEMPT_HISTORY = 50
 
 
+class NamedQueue(Protocol):
+    """All that code outside the memory engine knows of a record's queue."""
+
+    @property
+    def name(self) -> str: ...
+
+
+QueueT = TypeVar("QueueT", bound=NamedQueue, default=NamedQueue, covariant=True)
+
+
 class IllegalTransition(RuntimeError):
     """A state change that no job can make. This is a bug in the library."""
 
 
 @dataclass(slots=True, init=False, repr=False, eq=False)
-class Delivery:
+class Delivery(Generic[QueueT]):
     """One run of a job, handed to a worker.
 
     `token`: names the run in later calls. `owner`: its lock owner, the name of its worker.
@@ -63,7 +72,7 @@ class Delivery:
     spared: tuple[int, int]
     suspected_ms: int | None
 
-    record: JobRecord
+    record: JobRecord[QueueT]
     token: str
     owner: str | None
     lease_ms: int | None
@@ -75,15 +84,15 @@ class Delivery:
 
 
 def new_delivery(
-    record: JobRecord,
+    record: JobRecord[QueueT],
     token: str,
     owner: str | None,
     lease_ms: int | None,
     expires_ms: int | None,
     begun: bool,
-) -> Delivery:
+) -> Delivery[QueueT]:
     """Creates a delivery without a timeout."""
-    delivery = Delivery()
+    delivery: Delivery[QueueT] = Delivery()
     delivery.record = record
     delivery.token = token
     delivery.owner = owner
@@ -94,13 +103,13 @@ def new_delivery(
     return delivery
 
 
-def named_queue(name: str) -> QueueState:
+def named_queue(name: str) -> NamedQueue:
     """Returns a stand-in for `JobRecord.queue` outside the memory engine. It has only a `name`."""
-    return cast("QueueState", SimpleNamespace(name=name))
+    return SimpleNamespace(name=name)
 
 
 @dataclass(slots=True, init=False, repr=False, eq=False)
-class JobRecord:
+class JobRecord(Generic[QueueT]):
     """The live job. Times are timeline milliseconds.
 
     `queue`: its queue in the memory engine. The other engines use records only as drafts or to
@@ -114,7 +123,7 @@ class JobRecord:
     """
 
     id: str
-    queue: QueueState
+    queue: QueueT
     name: str
     options: Options
     priority: int
@@ -126,7 +135,7 @@ class JobRecord:
     key: int
     result_size: int
     started_ms: int | None
-    delivery: Delivery | None
+    delivery: Delivery[QueueT] | None
     last_token: str | None
     custom_id: str | None
     unique_key: str | None
@@ -135,7 +144,7 @@ class JobRecord:
     state: int
 
     def __init__(
-        self, job_id: str, queue: Any, name: str, options: Options, priority: int, data: bytes
+        self, job_id: str, queue: QueueT, name: str, options: Options, priority: int, data: bytes
     ) -> None:
         self.id = job_id
         self.queue = queue
@@ -152,7 +161,7 @@ class JobRecord:
 
     # -- transitions -------------------------------------------------------------------------
 
-    def start(self, delivery: Delivery, now: int) -> None:
+    def start(self, delivery: Delivery[Any], now: int) -> None:
         """pending -> active."""
         if self.state != PENDING:
             raise self._illegal("active")

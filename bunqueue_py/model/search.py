@@ -12,7 +12,7 @@ from typing_extensions import TypedDict
 
 from bunqueue_py._util.reprs import shown
 from bunqueue_py.errors import ValidationError
-from bunqueue_py.model.job import JobRecord
+from bunqueue_py.model.job import JobRecord, QueueT
 
 SEARCHED_BYTES = 65_536
 """How much of a job's data is searched for a text."""
@@ -123,7 +123,7 @@ def count_causes(records: Iterable[JobRecord]) -> list[CauseCount]:
     return sorted(groups.values(), key=lambda group: (-group.count, group.queue))
 
 
-def flow_roots(records: Iterable[JobRecord]) -> list[JobRecord]:
+def flow_roots(records: Iterable[JobRecord[QueueT]]) -> list[JobRecord[QueueT]]:
     """The jobs that wait or have waited for others, and for which none of the given jobs does.
     Newest first: ids begin with their time."""
     tops = []

@@ -56,9 +56,6 @@ LAYERS = [
 DEPTH = {entry: depth for depth, line in enumerate(LAYERS) for entry in line.split()}
 ENTRIES = {name: entry for entry in DEPTH for name in entry.split("+")}
 
-# The modules that name a class of a higher layer in annotations, under `if TYPE_CHECKING:`.
-TYPES_FROM_ABOVE = frozenset({("model.job", "QueueState")})
-
 # The four that the core depends on, and each extra's one module.
 CORE = frozenset({"cachetools", "sortedcontainers", "typing_extensions", "uuid_utils"})
 STANDARD = sys.stdlib_module_names | {"annotationlib"}  # since Python 3.14
@@ -189,7 +186,7 @@ def upward_imports(source: Source, modules: frozenset[str]) -> list[str]:
     for imported in source.imports():
         module = own_module(imported, modules)
         there = None if module is None else layer_of(module)
-        if (source.name, imported.name) in TYPES_FROM_ABOVE or source.name == "_util.lazy_types":
+        if source.name == "_util.lazy_types":
             continue
         if there is not None and there != here and DEPTH[there] <= DEPTH[here]:
             complaints.append(

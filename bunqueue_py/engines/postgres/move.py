@@ -26,6 +26,7 @@ from bunqueue_py.engines.memory.ops.outbox import take_row
 from bunqueue_py.engines.memory.ops.persist import restore
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.ready_queue import seq_of
+from bunqueue_py.engines.memory.shard.records import JobRecord
 from bunqueue_py.engines.memory.shard.unique_keys import policy_applies
 from bunqueue_py.engines.memory.state import State, build_state
 from bunqueue_py.engines.postgres.connection import Address, Disconnected, ServerError
@@ -35,7 +36,7 @@ from bunqueue_py.engines.postgres.schema import prepare
 from bunqueue_py.engines.postgres.upgrade import SchemaConnection
 from bunqueue_py.errors import BunqueueError, StorageError, StorageLockedError
 from bunqueue_py.model.codec import extras_parts, options_text
-from bunqueue_py.model.job import JobRecord, extras_row, links_of
+from bunqueue_py.model.job import extras_row, links_of
 from bunqueue_py.model.limits import Limits
 from bunqueue_py.model.minutes import MINUTE_MS, unpacked
 from bunqueue_py.model.options import Options

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from bunqueue_py.engines.rules.drafts import draft
 from bunqueue_py.engines.rules.errors import error_at
@@ -20,14 +20,14 @@ class FlowDraft(NamedTuple):
     options."""
 
     plan: FlowPlan
-    records: list[JobRecord]
+    records: list[JobRecord[Any]]
     per_job_options: list[PerJobOptions]
     special: list[int]
 
 
 def draft_flow(context: Context, plan: FlowPlan) -> FlowDraft:
     """Makes a record for each node. Errors name the node's path."""
-    records: list[JobRecord] = []
+    records: list[JobRecord[Any]] = []
     per_job_options: list[PerJobOptions] = []
     special: list[int] = []
     try:

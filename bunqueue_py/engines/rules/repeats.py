@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from bunqueue_py.engines.runtime.context import Context
 from bunqueue_py.errors import CronError, ValidationError
-from bunqueue_py.model.job import JobRecord
+from bunqueue_py.model.job import JobRecord, QueueT
 from bunqueue_py.model.options import (
     ONLY_NAMES,
     AnyDedupPolicy,
@@ -51,8 +51,11 @@ def first_run(
 
 
 def next_run(
-    context: Context, record: JobRecord, now: int, later: Callable[[Callable[[], None]], object]
-) -> tuple[JobRecord, PerJobOptions] | None:
+    context: Context,
+    record: JobRecord[QueueT],
+    now: int,
+    later: Callable[[Callable[[], None]], object],
+) -> tuple[JobRecord[QueueT], PerJobOptions] | None:
     """The job that follows one with `repeat`, if any. `later` defers a call until no lock is
     held."""
     plan = record.options.repeat

@@ -77,7 +77,7 @@ def template_of(context: Context, definition: Definition) -> Template:
 
 def scheduled_record(
     job_id: str, queue: Any, template: Template
-) -> tuple[JobRecord, PerJobOptions | None]:
+) -> tuple[JobRecord[Any], PerJobOptions | None]:
     name, data, options, priority, per_job, custom_id, key, dedup = template
     record = JobRecord(job_id, queue, name, options, priority, data)
     if per_job is None:

@@ -20,6 +20,7 @@ from bunqueue_py.engines.memory.ops.notify import emit
 from bunqueue_py.engines.memory.registries.dependencies import GONE
 from bunqueue_py.engines.memory.shard.deadlines import TTL
 from bunqueue_py.engines.memory.shard.queue_state import QueueState, unfinished_size
+from bunqueue_py.engines.memory.shard.records import JobRecord
 from bunqueue_py.engines.memory.shard.unique_keys import key_conflict, key_of
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.rules.repeats import next_run
@@ -31,7 +32,7 @@ from bunqueue_py.errors import (
     GroupFullError,
 )
 from bunqueue_py.model.failure import Failure
-from bunqueue_py.model.job import ACTIVE, REMOVED, JobRecord, has_begun, links_of
+from bunqueue_py.model.job import ACTIVE, REMOVED, has_begun, links_of
 from bunqueue_py.model.links import Links
 from bunqueue_py.model.options import REPLACE, DedupPolicy, PerJobOptions
 from bunqueue_py.types import JobState

@@ -25,10 +25,11 @@ from bunqueue_py.engines.memory.ops.notify import emit
 from bunqueue_py.engines.memory.ops.push import ensure_queue, shard_of, unlocked_queue
 from bunqueue_py.engines.memory.shard.groups import Group
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
+from bunqueue_py.engines.memory.shard.records import JobRecord
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.rules.errors import active_jobs_error
 from bunqueue_py.engines.values import CLEANABLE, GroupView, LimitsView
-from bunqueue_py.model.job import ACTIVE, JobRecord, links_of, survives_drain
+from bunqueue_py.model.job import ACTIVE, links_of, survives_drain
 from bunqueue_py.model.limits import Limits
 from bunqueue_py.model.links import continues_parent
 from bunqueue_py.types import JobState

@@ -5,10 +5,11 @@ from __future__ import annotations
 from bunqueue_py.engines.memory.ops.marks import mark_new
 from bunqueue_py.engines.memory.ops.notify import emit
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
+from bunqueue_py.engines.memory.shard.records import JobRecord
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.model.codec import encode, row_parts
 from bunqueue_py.model.failure_calls import ON_FAILURE_TAG, name_of_failure_call
-from bunqueue_py.model.job import JobExtras, JobRecord
+from bunqueue_py.model.job import JobExtras
 from bunqueue_py.model.options import MAX_PRIORITY
 from bunqueue_py.model.rows import row_of
 from bunqueue_py.types import JobState

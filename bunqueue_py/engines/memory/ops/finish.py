@@ -13,6 +13,7 @@ from bunqueue_py.engines.memory.ops.notify import cancel_reason, emit, interrupt
 from bunqueue_py.engines.memory.shard.deadlines import RETENTION
 from bunqueue_py.engines.memory.shard.queue_state import QueueState, finished_size, unfinished_size
 from bunqueue_py.engines.memory.shard.ready_queue import departed_key, seq_of
+from bunqueue_py.engines.memory.shard.records import Delivery, JobRecord
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.runtime.diagnostics import note_run
 from bunqueue_py.model.cancel import LOCK_LOST
@@ -25,8 +26,6 @@ from bunqueue_py.model.job import (
     FAILED,
     PENDING,
     AttemptRow,
-    Delivery,
-    JobRecord,
     links_of,
     max_attempts,
 )

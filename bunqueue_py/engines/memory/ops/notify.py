@@ -5,11 +5,11 @@ from __future__ import annotations
 from typing import Any
 
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
+from bunqueue_py.engines.memory.shard.records import Delivery
 from bunqueue_py.engines.memory.shard.shard import Shard
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.model.cancel import CANCELLED, LOCK_LOST, STALLED, TIMEOUT, DeliveryOwner
 from bunqueue_py.model.failure import Failure
-from bunqueue_py.model.job import Delivery
 from bunqueue_py.types import FailureReason
 
 _REASONS = {

@@ -8,13 +8,14 @@ from bunqueue_py.engines.memory.ops.locking import check_status
 from bunqueue_py.engines.memory.ops.query import get_job
 from bunqueue_py.engines.memory.shard.groups import Group
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
+from bunqueue_py.engines.memory.shard.records import JobRecord
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.rules import explain
 from bunqueue_py.engines.rules.errors import not_found_error
 from bunqueue_py.engines.rules.health import overdue_of
 from bunqueue_py.engines.runtime.worker_registry import RunningHandler, WorkerEntry
 from bunqueue_py.errors import WaitTimeoutError
-from bunqueue_py.model.job import ACTIVE, COMPLETED, PENDING, JobRecord
+from bunqueue_py.model.job import ACTIVE, COMPLETED, PENDING
 from bunqueue_py.model.limits import Limits
 from bunqueue_py.types import JobState
 

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from bunqueue_py.engines.memory.ops.admit import grow_backlog
 from bunqueue_py.engines.memory.ops.marks import mark, mark_step, mark_steps_deleted
+from bunqueue_py.engines.memory.shard.records import JobRecord
 from bunqueue_py.engines.memory.state import State
-from bunqueue_py.model.job import ACTIVE, JobRecord
+from bunqueue_py.model.job import ACTIVE
 from bunqueue_py.model.links import IGNORED, STATUS, Links, status_of
 from bunqueue_py.model.steps import (
     MAX_STEPS,

@@ -31,6 +31,7 @@ from bunqueue_py.engines.memory.ops.notify import cancel_reason, emit
 from bunqueue_py.engines.memory.ops.push import ensure_queue, shard_of
 from bunqueue_py.engines.memory.shard.deadlines import LEASE
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
+from bunqueue_py.engines.memory.shard.records import Delivery, JobRecord
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.rules.errors import cancel_text, looked_up_error
 from bunqueue_py.engines.runtime.worker_registry import WorkerEntry
@@ -38,7 +39,7 @@ from bunqueue_py.engines.values import NOT_ISSUED
 from bunqueue_py.errors import JobNotFoundError, LockError, ManagerClosedError
 from bunqueue_py.model.cancel import CLOSING, LOCK_LOST, STALLED, Cancellation, DeliveryOwner
 from bunqueue_py.model.failure import Failure
-from bunqueue_py.model.job import ACTIVE, COMPLETED, FAILED, REMOVED, Delivery, JobRecord
+from bunqueue_py.model.job import ACTIVE, COMPLETED, FAILED, REMOVED
 from bunqueue_py.model.logs import LogLine
 from bunqueue_py.types import FailureReason
 
