@@ -459,6 +459,11 @@ class ThreadExecutor(Executor):
                 slot.next_jobs = []
         finally:
             self._isolation.leave(slot)
+            if slot.next_jobs:
+                # An error has ended the loop. Nothing would run these jobs or renew their locks.
+                jobs = slot.next_jobs
+                slot.next_jobs = []
+                self._requeue_unstarted(jobs)
 
     def _serve_isolation(self, slot: Slot) -> bool:
         """Runs an isolated job if one may start, or else waits briefly while no job may start.
