@@ -16,6 +16,7 @@ from bunqueue_py import (
     Recycle,
     Repeat,
     SerializationError,
+    StorageError,
     ValidationError,
     Worker,
 )
@@ -169,6 +170,68 @@ def test_a_worker_that_is_paused_during_its_ack_starts_no_job(queue, handler):
         assert (first.refresh().state, second.refresh().attempts_made) == ("completed", 0)
         worker.resume()
         assert second.result(TIMEOUT) == 2
+
+
+@pytest.mark.parametrize("is_report_due", [False, True])
+def test_the_owner_counts_a_completed_job_while_the_next_one_runs(owner, queue, is_report_due):
+    queue.manager.backend.batch_ms = 0 if is_report_due else 3_600_000
+    jobs = queue.add_bulk([("job", 1), ("job", 2), ("job", 3)])
+
+    def handler(job):
+        (worker,) = owner.workers.list()
+        return [worker.active, worker.processed]
+
+    with Worker(queue, handler, prefetch=1):
+        assert [job.result(TIMEOUT) for job in jobs] == [[1, 0], [1, 1], [1, 2]]
+
+
+@pytest.mark.slow
+def test_a_handler_is_no_longer_overdue_once_it_has_returned(owner, queue):
+    # With this setting, no report of the worker's status is due when the handler returns.
+    queue.manager.backend.batch_ms = 3_600_000
+    queue.add("late", timeout=0.05, attempts=1)
+    check = queue.add("check")
+
+    def handler(job):
+        if job.name == "late":
+            until(lambda: owner.health().overdue, "the handler is overdue")
+        return len(owner.health().overdue)
+
+    with Worker(queue, handler, prefetch=1):
+        assert check.result(TIMEOUT) == 0
+
+
+@pytest.mark.slow
+def test_a_job_that_came_with_an_ack_runs_although_an_earlier_ack_fails(queue):
+    jobs = queue.add_bulk([("job", 1), ("job", 2), ("job", 3)])
+    queue.manager.backend.return_after_ms = 3_600_000
+    heartbeat_acks = threading.Event()
+    claimed = threading.Event()
+    refused = threading.Event()
+
+    def handler(job):
+        if job.data == 2:
+            heartbeat_acks.wait(TIMEOUT)
+        return job.data
+
+    def refuse_first_acks(name, send):
+        if name == "ack_and_claim" and not claimed.is_set():
+            reply = send()
+            claimed.set()
+            until(lambda: worker._executor.slots[0].unacked, "the failed ack is kept")
+            return reply
+        if name == "ack_batch" and not refused.is_set():
+            if threading.current_thread() is worker._executor.slots[0].thread:
+                refused.set()
+            heartbeat_acks.set()
+            claimed.wait(TIMEOUT)
+            raise StorageError("the ack cannot be sent")
+        return send()
+
+    intercept(queue, refuse_first_acks)
+    worker = Worker(queue, handler, prefetch=2, lock_duration=3600)
+    with worker:
+        assert [job.result(TIMEOUT) for job in jobs] == [1, 2, 3]
 
 
 @pytest.mark.slow
