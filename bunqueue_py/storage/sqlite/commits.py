@@ -124,7 +124,8 @@ class Committer:
 
     def _write(self, statements: Iterator[FilledStatement]) -> None:
         execute = self.connection.execute
-        first, second = next(statements, None), next(statements, None)
+        first = next(statements, None)
+        second = next(statements, None)
         if first is None:
             return
         if second is None:
@@ -144,7 +145,8 @@ class Committer:
             raise
 
     def _statements_for(self, marks: Marks) -> Iterator[FilledStatement]:
-        sql, jobs = self._statements, marks.jobs
+        sql = self._statements
+        jobs = marks.jobs
         rows = [row for row in jobs.values() if row is not None]
         for batch in _batches(rows, sql.put_jobs.max_rows):
             values: list[Any] = []
@@ -165,7 +167,8 @@ class Committer:
     def _statements_for_metadata(
         self, metadata: dict[tuple[str, str], Any]
     ) -> Iterator[FilledStatement]:
-        put, delete = self._statements.put_metadata, self._statements.delete_metadata
+        put = self._statements.put_metadata
+        delete = self._statements.delete_metadata
         present = [(kind, key, body) for (kind, key), body in metadata.items() if body is not None]
         for batch in _batches(present, put.max_rows):
             values: list[Any] = []
@@ -208,7 +211,8 @@ class Committer:
 
     def _checkpoint(self, *, idle: bool = False) -> None:
         execute = self.connection.execute
-        before, written = self.log_bytes, self._written_bytes
+        before = self.log_bytes
+        written = self._written_bytes
         _, log, done = execute("PRAGMA wal_checkpoint(PASSIVE)").fetchone()
         self._commits = self._written_bytes = 0
         size = max(0, log) * self._page_size
@@ -298,7 +302,8 @@ def _insertions(put: Statement, blobs: dict[str, bytes | None]) -> Iterator[Fill
             continue
         if values and (size + len(data) > MAX_STATEMENT_BYTES or len(values) == 2 * put.max_rows):
             yield put.filled(values)
-            values, size = [], 0
+            values = []
+            size = 0
         values += (job_id, data)
         size += len(data)
     if values:
