@@ -5,8 +5,7 @@ from __future__ import annotations
 
 import os
 import threading
-from collections import deque
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from contextvars import Context
 from functools import partial
@@ -31,6 +30,7 @@ from bunqueue_py.model.limits import RateWindow
 from bunqueue_py.model.rows import CURRENT_JOB, OPTIONS
 from bunqueue_py.model.steps import IN_BATCH
 from bunqueue_py.types import FailureReason
+from bunqueue_py.workers.claims import KEEP_CLAIM_LOCK_AT, ClaimLock, PrefetchTuner, SharedClaims
 from bunqueue_py.workers.executor import (
     FIRST_PAUSE_MS,
     Executor,
@@ -53,145 +53,8 @@ from bunqueue_py.workers.outcomes import (
 )
 
 LET_OTHERS_RUN_MS = 1
-AUTO_PREFETCH = 256
-"""Maximum number of jobs that a thread takes at once with `prefetch="auto"`."""
-KEEP_CLAIM_LOCK_AT = 16
-"""If a thread takes at least this many jobs at once, they are so short that a second thread would
-only compete for the GIL."""
-PROBE_EVERY = 64
-"""If short handlers wait for I/O, their threads run in parallel. In every 64th round, one thread
-keeps the claim lock anyway, to measure whether the handlers still wait."""
 
 _set_current_job = CURRENT_JOB.set
-
-
-class ClaimLock:
-    """Decides which slot (thread) may claim jobs. The other slots wait without using the CPU.
-
-    A slot releases the lock before it runs its jobs. If jobs are very short, it keeps the lock
-    while it runs them, because a second thread would only compete for the GIL. If such a handler
-    blocks, the heartbeat thread revokes the lock.
-    """
-
-    __slots__ = ("_guard", "_keeper", "idle_slots", "lock")
-
-    def __init__(self) -> None:
-        #: held by the slot that may claim jobs
-        self.lock = threading.Lock()
-        self._guard = make_lock("claim lock", LEAF)
-        self._keeper: Slot | None = None
-        #: the slots that wait for the lock
-        self.idle_slots: set[Slot] = set()
-
-    def acquire(self, slot: Slot) -> None:
-        self.idle_slots.add(slot)
-        self.lock.acquire()
-        self.idle_slots.discard(slot)
-        slot.has_claim_lock = True
-
-    def release(self, slot: Slot) -> None:
-        slot.has_claim_lock = False
-        self.lock.release()
-
-    def keep(self, slot: Slot) -> None:
-        """Called when the slot runs jobs without releasing the lock."""
-        slot.has_claim_lock = False
-        with self._guard:
-            self._keeper = slot
-
-    def stop_keeping(self, slot: Slot) -> bool:
-        """Ends `keep`. Returns whether the slot still has the lock."""
-        with self._guard:
-            kept = self._keeper is slot
-            if kept:
-                self._keeper = None
-            return kept
-
-    @property
-    def is_kept(self) -> bool:
-        """Whether a slot keeps the lock while it runs jobs."""
-        return self._keeper is not None
-
-    def revoke(self, slot: Slot) -> None:
-        """Releases the lock if the slot keeps it."""
-        if self._keeper is slot and self.stop_keeping(slot):
-            self.lock.release()
-
-
-class PrefetchTuner:
-    """Decides how many jobs a slot claims at once, from the duration of earlier jobs. All slots
-    share one `PrefetchTuner` without a lock: the worst effect is a bad guess."""
-
-    def __init__(self, fixed: int | None, batch_ms: int) -> None:
-        #: the target for the total duration of the jobs that a slot claims at once
-        self.batch_ms = batch_ms
-        self.is_adaptive = fixed is None
-        self.jobs_at_once = 1 if fixed is None else fixed
-        #: false if the handlers run in processes, which gain nothing from running one at a time
-        self.shares_gil = True
-        self._handlers_wait = False
-        self._rounds = 0
-
-    def keeps_claim_lock(self, claimed: int) -> bool:
-        """Whether a slot that has claimed that many jobs keeps the claim lock while it runs
-        them."""
-        if not self.is_adaptive or not self.shares_gil:
-            return False
-        if claimed < self.jobs_at_once or claimed < KEEP_CLAIM_LOCK_AT:
-            return False
-        self._rounds += 1
-        return not self._handlers_wait or not self._rounds % PROBE_EVERY
-
-    def record(self, ran: int, took_ms: float, cpu_ms: float, *, alone: bool) -> None:
-        """Records how long `ran` jobs took. `alone`: the slot kept the claim lock meanwhile."""
-        if took_ms > self.batch_ms:
-            self.jobs_at_once = max(1, min(self.jobs_at_once, int(ran * self.batch_ms / took_ms)))
-        elif ran >= self.jobs_at_once and took_ms * 2 <= self.batch_ms:
-            self.jobs_at_once = min(AUTO_PREFETCH, self.jobs_at_once * 2)
-        if alone:
-            # Handlers count as waiting for I/O if they use the CPU less than a third of the time.
-            # Half would be too strict: a busy handler gets only half beside one other busy thread.
-            self._handlers_wait = cpu_ms * 3 < took_ms
-
-
-class SharedClaims:
-    """Lets the slots of a worker share their round trips to a remote engine.
-
-    A timeout or a limit can forbid prefetching, and each slot would then need a round trip for
-    each job. Instead, the slot with the claim lock claims one job for itself and one for each idle
-    slot. The slots that run these jobs also send their acks together; see `_flush_shared`.
-    """
-
-    def __init__(self, slots: int, idle_slots: set[Slot], yield_cpu: Callable[[], None]) -> None:
-        self._slots = slots
-        self._idle_slots = idle_slots
-        self._yield_cpu = yield_cpu
-        #: jobs that were claimed for idle slots. Each slot takes one when it gets the claim lock
-        self.jobs: deque[Job] = deque()
-        #: completed jobs whose acks wait for the other jobs of the same claim
-        self.acks: deque[Finished] = deque()
-        self.acks_lock = threading.Lock()
-        self._last_size = 0
-        #: how many more claims are shared before prefetching is tried again
-        self._claims_left = 0
-
-    def claim(self, claim_jobs: Callable[..., list[Job]], prefetch: int) -> list[Job]:
-        """Returns the jobs for the calling slot, which holds the claim lock."""
-        if prefetch > 1 and self._claims_left <= 0:
-            jobs = claim_jobs(prefetch)
-            if len(jobs) == 1 and self._slots > 1:
-                # Only one job came back, so prefetching may be forbidden. A shared claim would have
-                # got about `_last_size` jobs. Make that many shared claims before trying again.
-                self._claims_left = max(1, self._last_size)
-            return jobs
-        if len(self._idle_slots) + 1 < self._last_size:
-            # Jobs that began together often end together, so let the other slots become idle.
-            self._yield_cpu()
-        jobs = claim_jobs(1 + len(self._idle_slots), begun=True)
-        self._last_size = len(jobs)
-        self._claims_left = min(self._claims_left, len(jobs)) - 1
-        self.jobs.extend(jobs[1:])
-        return jobs[:1]
 
 
 class ThreadExecutor(Executor):
