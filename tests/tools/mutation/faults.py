@@ -213,7 +213,7 @@ MUTATIONS = (
     Mutation(
         "one that must run alone waits in a batch",
         "engines/memory/ops/pull.py",
-        r"if prefetch and \(is_lost or record\.options\.runs_alone\).*:",
+        r"if request\.prefetch and is_special and is_claimed_singly\(record\):",
         "if False:",
         ("tests/engines/test_batches.py", "tests/workers/test_prefetch.py"),
     ),
