@@ -624,6 +624,22 @@ def test_ready_jobs_are_listed_in_the_order_of_becoming_ready_after_a_restart(
     assert [job.data for job in house.queue.get_jobs("waiting")] == order
 
 
+@pytest.mark.parametrize("broken_off", [False, True])
+def test_prioritized_jobs_are_listed_in_the_order_of_becoming_ready_after_a_restart(
+    house: House, broken_off: bool
+) -> None:
+    house.queue.add("job", "first", priority=1)
+    house.clock.advance(seconds=1)
+    house.queue.add("job", "second", priority=1, lifo=True)
+    house.clock.advance(seconds=1)
+    house.queue.add("job", "third", priority=1)
+    if broken_off:
+        break_off(house.manager)
+    else:
+        house.restart()
+    assert [job.data for job in house.queue.get_jobs("prioritized")] == ["first", "second", "third"]
+
+
 def test_clean_finds_the_oldest_jobs_after_a_restart(house: House) -> None:
     order = moved_about(house)
     house.restart()
