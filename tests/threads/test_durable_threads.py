@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import threading
+import time
 import types
 from collections.abc import Callable
 from contextlib import suppress
@@ -78,8 +79,10 @@ def test_concurrent_durable_pushes_share_a_commit(disk: Disk, tmp_path: Path) ->
 
 @pytest.mark.slow
 def test_continuous_durable_pushes_need_far_fewer_commits_than_pushes(
-    disk: Disk, tmp_path: Path
+    disk: Disk, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    # Calls share a commit if they arrive during the previous one, which takes no time in RAM.
+    monkeypatch.setattr(disk, "begin_commit", lambda: time.sleep(0.02))
     path = tmp_path / "jobs.db"
     each = 25
     missing: list[str] = []
