@@ -14,7 +14,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        step: [readme, lint, docs, slow, engines, postgres, oldest, middle, newest, windows, package, pythons, benchmarks]
+        step: [readme, lint, docs, slow, engines, postgres, oldest, middle, newest, windows, package, contract, pythons, benchmarks]
     runs-on: ubuntu-latest
     timeout-minutes: 30
     steps:

@@ -8,17 +8,24 @@ engine says why, with one of two markers:
 
     @pytest.mark.differs_on("postgres", "Clock", reason="...")  users notice: the manual has the row
     @pytest.mark.not_on("postgres", reason="...")               it depends on how an engine is built
+
+With BUNQUEUE_SLOW=short, each case of a large table runs in memory and on one other engine.
 """
 
+import os
 import shutil
+from collections import defaultdict
 from functools import cache
 from pathlib import Path
+from zlib import crc32
 
 import pytest
 
 from tests.support.engines import ENGINES, use_files, use_postgres, use_shared_files
 
 HERE = Path(__file__).parent
+#: A test with more cases than this is a large table.
+MANY_CASES = 12
 
 
 def pytest_generate_tests(metafunc):
@@ -60,10 +67,29 @@ def engine(request, monkeypatch, no_leaked_threads):
 
 
 def pytest_collection_modifyitems(items):
-    """Skips the exceptions."""
+    items = [item for item in items if item.path.is_relative_to(HERE)]
+    skip_exceptions(items)
+    if os.environ.get("BUNQUEUE_SLOW") == "short":
+        divide_large_tables(items)
+
+
+def divide_large_tables(items):
+    tables = defaultdict(list)
     for item in items:
-        if not item.path.is_relative_to(HERE):
+        tables[item.function, item.callspec.params["engine"]].append(item)
+    others = [name for name in ENGINES if name != "memory"]
+    for (_, name), cases in tables.items():
+        if name == "memory" or len(cases) <= MANY_CASES:
             continue
+        for number, item in enumerate(cases):
+            # Taking every third case could give an engine the same column of each row.
+            chosen = others[crc32(b"%d" % number) % len(others)]
+            if chosen != name:
+                item.add_marker(pytest.mark.skip(reason="on this engine only in the long form"))
+
+
+def skip_exceptions(items):
+    for item in items:
         name = item.callspec.params["engine"]
         markers = [*item.iter_markers("differs_on"), *item.iter_markers("not_on")]
         if reasons := [m.kwargs["reason"] for m in markers if name in m.args[0].split()]:
