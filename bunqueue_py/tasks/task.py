@@ -49,6 +49,8 @@ R = TypeVar("R")
 Called = TypeVar("Called", default=R)
 """What a direct call returns: the result, or a coroutine that gives it."""
 _ABOUT_ARGUMENTS = re.compile("argument|tuple index")
+"""Matches the error of a decorator's wrapper that expects positional arguments. A job passes all
+arguments by name, so `args[0]` in a wrapper raises "tuple index out of range"."""
 
 
 class Task(Generic[P, R, Called]):
@@ -89,6 +91,7 @@ class Task(Generic[P, R, Called]):
 
     def delay(self, /, *args: P.args, **kwargs: P.kwargs) -> Job[R]:
         """Enqueues a job that calls the function with these arguments."""
+        # A `JobSpec` takes time to create, so it is made only for hooks and for Django tests.
         if self._tasks._looks_at_new_jobs():
             return self._push(self._spec_to_enqueue(args, kwargs))
         data = self._parameters.by_name(args, kwargs)
@@ -371,6 +374,8 @@ class Task(Generic[P, R, Called]):
         data = self._parameters.by_name(args, kwargs)
         return FlowNode(self.queue, self.name, data, **self._options)
 
+    # -- running a job, in a worker ------------------------------------------------------------
+
     def _arguments(self, job: Job) -> dict[str, Any]:
         data = {} if job.data is None else job.data
         try:
@@ -383,7 +388,8 @@ class Task(Generic[P, R, Called]):
                 f"since the job was added: {error}"
             ) from None
 
-    # A worker keeps its handler, even if the task is replaced by a function of the other kind.
+    # A worker keeps the handler that `_handlers` gave it, even if a reload of the module changes
+    # the function from `def` to `async def` or back. So both handlers must run both kinds.
 
     def _handle(self, job: Job) -> Any:
         if self._is_async:
@@ -414,6 +420,8 @@ class Task(Generic[P, R, Called]):
             raise
 
     def _handle_failure(self, call: Job) -> None:
+        """Calls `on_failure`. `call` is the job that the engine has added for this purpose, not the
+        job that has failed."""
         # The option is gone if the task's module was reloaded without it.
         if self._on_failure is not None:
             outcome = self._on_failure(failed_job_of(call))
@@ -429,8 +437,8 @@ class Task(Generic[P, R, Called]):
                 await outcome
 
     def _raise_if_from_decorator(self, error: Exception) -> None:
-        """Explains an error about arguments that a wrapper has raised on its way to the
-        function."""
+        """Raises an error with an explanation if `error` is about arguments, and comes from the
+        wrapper of another decorator rather than from the function itself."""
         trace = error.__traceback__
         while trace is not None and trace.tb_next is not None:
             trace = trace.tb_next

@@ -58,7 +58,8 @@ _set_current_job = CURRENT_JOB.set
 
 
 class ThreadExecutor(Executor):
-    """Runs the jobs of one worker on threads, one in each slot.
+    """Runs the jobs of one worker on threads. A `Slot` is one thread with the jobs that it holds.
+    The `ClaimLock` lets one slot at a time claim jobs; the other idle slots wait for that lock.
 
     A slot holds outcomes and unstarted jobs for some milliseconds, so that one call to the engine
     serves several jobs. The heartbeat thread limits that delay; see `beat`.
@@ -69,17 +70,21 @@ class ThreadExecutor(Executor):
         engine = setup.engine
         options = setup.options
         self._handler = call
-        fixed = 1 if options.rate is not None or options.batch is not None else options.prefetch
-        self._tuner = PrefetchTuner(fixed, engine.batch_ms)
+        # `None` lets the tuner choose how many jobs a slot claims at once.
+        prefetch = 1 if options.rate is not None or options.batch is not None else options.prefetch
+        self._tuner = PrefetchTuner(prefetch, engine.batch_ms)
         self._claim_lock = ClaimLock()
         idle_slots = self._claim_lock.idle_slots
         self._shared = SharedClaims(options.concurrency, idle_slots, self._let_others_run)
         #: the lists of acks that are being sent, by `id()`, so that heartbeats still cover them
         self._acking: dict[int, list[Finished]] = {}
+        #: the ids of jobs whose outcome a caller waits for. Their acks are not held back
         self._watched = engine.watched(self._queue)
+        #: says whether another thread is changing the queue right now
         self._contended = engine.contended(self._queue)
         self._lock = make_lock(f"executor {self._name}", LEAF)
         self._live_threads = 0
+        #: `None` unless the worker is paused. The event is set when the pause ends
         self._paused: threading.Event | None = None
         #: released when the executor stops. Timed waits use it, so that a stop interrupts them
         self._stop_signal = threading.Lock()
@@ -111,7 +116,7 @@ class ThreadExecutor(Executor):
             for slot in self.slots:
                 slot.source = Source(self._engine, self._engine.wait_handle())
 
-    # -- life ----------------------------------------------------------------------------------
+    # -- starting, pausing and stopping --------------------------------------------------------
 
     def start(self) -> None:
         # Hold the claim lock, or the jobs of the first threads would delay the start of the others.
@@ -275,6 +280,7 @@ class ThreadExecutor(Executor):
             self._engine.died(self.status)
 
     def _sleep(self, pause_ms: int) -> None:
+        # The clock can only wait for a lock. Nothing releases this one, so each wait times out.
         timer = threading.Lock()
         timer.acquire()
         clock = self._engine.clock
@@ -299,6 +305,8 @@ class ThreadExecutor(Executor):
             self._claim_lock.acquire(slot)
             if self.stopping and not self._shared.jobs:
                 return
+        # A job that was lost repeatedly may be what kills the process, so it runs in isolation: no
+        # other handler runs meanwhile. `tokens` is empty unless this process holds such a job.
         if self._isolation.tokens and not self._shared.jobs and self._serve_isolation(slot):
             return
         if self._window is not None and not self._await_window(self._window):
@@ -308,6 +316,7 @@ class ThreadExecutor(Executor):
             self._claim_lock.release(slot)
             return
         # A job that was lost is claimed singly, so only the first job can need isolation.
+        # `_set_aside_isolated` returns the jobs that do not need it.
         if jobs[0]._extras is not None and not self._set_aside_isolated(jobs[:1]):
             self._serve_isolation(slot)
             return
@@ -323,7 +332,7 @@ class ThreadExecutor(Executor):
         finally:
             self._isolation.leave(slot)
             if slot.next_jobs:
-                # An error has ended the loop. Nothing would run these jobs or renew their locks.
+                # An error has ended the loop. Nothing would run these jobs or renew their leases.
                 jobs = slot.next_jobs
                 slot.next_jobs = []
                 self._requeue_unstarted(jobs)
@@ -354,8 +363,8 @@ class ThreadExecutor(Executor):
 
     def _run_claimed(self, slot: Slot, jobs: list[Job]) -> None:
         """Runs the jobs, with or without the claim lock, and tells the tuner how long they took."""
-        alone = slot.has_claim_lock and self._tuner.keeps_claim_lock(len(jobs))
-        if alone:
+        keeps_lock = slot.has_claim_lock and self._tuner.keeps_claim_lock(len(jobs))
+        if keeps_lock:
             self._claim_lock.keep(slot)
         elif slot.has_claim_lock:
             self._claim_lock.release(slot)
@@ -366,8 +375,8 @@ class ThreadExecutor(Executor):
         wall, cpu = effort()
         self._run_all(slot, jobs)
         wall_after, cpu_after = effort()
-        self._tuner.record(len(jobs), wall_after - wall, cpu_after - cpu, alone=alone)
-        if alone:
+        self._tuner.record(len(jobs), wall_after - wall, cpu_after - cpu, alone=keeps_lock)
+        if keeps_lock:
             slot.has_claim_lock = self._claim_lock.stop_keeping(slot)
 
     def _claim_jobs(self, slot: Slot) -> list[Job]:
@@ -431,6 +440,8 @@ class ThreadExecutor(Executor):
             self._flush(slot)
 
     def _run(self, slot: Slot, job: Job) -> None:
+        """Calls the handler. Reports a failure at once. Sends the ack of a completed job, or holds
+        it back so that it is sent with the acks of the next jobs."""
         slot.current = job
         if "active" in self.wanted_events:
             self._emit("active", job)
@@ -564,7 +575,7 @@ class ThreadExecutor(Executor):
                 self._engine.mark_begun(begun)
             if self._shared.acks:
                 self._flush_shared(self.slots[0])
-        finally:  # Renew the locks even if an ack keeps failing, or the running jobs lose them.
+        finally:  # Renew the leases even if an ack keeps failing, or the running jobs lose them.
             renewed, due = self._renew(self._held_jobs())
         if self._claim_lock.is_kept or any(slot.has_deferred_work for slot in busy):
             due = min(now + self._engine.batch_ms, due)
@@ -596,7 +607,7 @@ class ThreadExecutor(Executor):
 
 class ThreadBatchExecutor(ThreadExecutor):
     """An executor whose slots run one batch at a time. All jobs of a batch are marked as started
-    when they are claimed. Heartbeats renew their locks while the batch fills and while it runs."""
+    when they are claimed. Heartbeats renew their leases while the batch fills and runs."""
 
     def __init__(self, setup: ExecutorSetup, call: Handler) -> None:
         super().__init__(setup, call)

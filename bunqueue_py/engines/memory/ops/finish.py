@@ -82,7 +82,7 @@ def _announce_completion(
     and callers that wait for an empty queue."""
     if queue.shard.watched:
         notify_watchers(queue, job_id, "completed", data)
-    publish = state.events.completed
+    publish = state.events.completed  # `None` if nobody listens
     if publish is not None:
         publish(queue, job_id, now, None if data is None else {"result": data})
     if queue.waiters.line and (queue.limits is not None or queue.groups is not None):
@@ -108,6 +108,7 @@ def _keep_completed(
         shard.finished_bytes += extras.steps.size
     if shard.dirty is not None:
         if data is not None:
+            # The size -1 says that the job had no earlier result.
             shard.dirty.set_result(record.id, data, -1)
         shard.dirty.mark(record)
     keep = record.options.remove_on_complete
@@ -212,8 +213,11 @@ def remove_from_place(queue: QueueState, record: JobRecord, now: int) -> None:
 
 
 def drop_ttl(queue: QueueState, record: JobRecord) -> None:
-    """Counts the job's ttl deadline as stale. Call it only after the job's state has changed: the
-    count may start a sweep, which checks deadlines against the state and would keep this one."""
+    """Counts the job's ttl deadline as stale. Deadlines are not removed one by one: a sweep removes
+    the stale ones when there are enough of them.
+
+    Call it only after the job's state has changed: the count may start a sweep, which checks
+    deadlines against the state and would keep this one."""
     if record.options.ttl_ms is not None and record.started_ms is None:
         queue.shard.deadlines.count_stale()
 
@@ -242,7 +246,7 @@ def delete_record(
         dependents_need_outcome = note_deletion(state, queue, record, was, on_file=on_file)
     if dependents_need_outcome:
         pass  # `note_deletion` keeps a tombstone and the result for them.
-    elif remember and was > ACTIVE:
+    elif remember and was > ACTIVE:  # The states of finished jobs come after ACTIVE.
         failure = record.extras.failure if was == FAILED and record.extras is not None else None
         state.tombstones.put(
             job_id, (queue.name, record.entered_ms, record.result_size >= 0, failure)
@@ -357,7 +361,7 @@ def delete_oldest_completed(state: State, queue: QueueState, limit: int) -> None
 
 def notify_if_empty(state: State, queue: QueueState, now: int) -> None:
     """Tells listeners and waiting callers if all jobs of the queue have finished."""
-    # This is `not queue.is_idle`, with fewer additions.
+    # The queue has unfinished jobs. This is `not queue.is_idle`, in a form that is faster.
     if queue.admitted - queue.departed != queue.completed.size + len(queue.dead.records):
         return
     publish = state.events.empty
@@ -385,6 +389,7 @@ def _apply_retention(
     if keep.age_ms is not None:
         add_deadline(state, queue, now + keep.age_ms, RETENTION, record)
     if keep.count is not None:
+        # `counted` has the queue's finished jobs that have a `KeepJobs(count=...)`, oldest first.
         queue.counted[record.id] = record
         while len(queue.counted) > keep.count:
             oldest = next(iter(queue.counted.values()))
