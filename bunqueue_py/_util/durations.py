@@ -60,8 +60,6 @@ def to_ms(value: Duration, option: str, *, zero: bool = True) -> int:
 
 def timeout_to_ms(value: Duration | None, option: str = "timeout") -> int | None:
     """Like `to_ms`; `None` (no timeout) stays `None`."""
-    if type(value) is int and value == 0:
-        return 0  # This is the default of `pull`, which is called for every job.
     return None if value is None else to_ms(value, option)
 
 

@@ -210,8 +210,9 @@ class BaseManager(QueueMirrors):
         """
         if type(queue) is not str:  # The engine checks a plain name itself.
             queue = name_of_queue(queue)
-        timeout_ms = timeout_to_ms(timeout)
-        lease_ms = _lease_ms(lock_duration)
+        # A consumer calls this for every job, so the defaults skip the conversion.
+        timeout_ms = 0 if type(timeout) is int and timeout == 0 else timeout_to_ms(timeout)
+        lease_ms = 30_000 if lock_duration == 30 else _lease_ms(lock_duration)
         if owner is not None:
             owner = checked_name(owner, "owner")
         if group is not ANY:
@@ -249,7 +250,11 @@ class BaseManager(QueueMirrors):
         (`reason="unserializable"`). Raises `LockError` if the token is missing or was never issued
         for this job.
         """
-        job_id, token = identify(job, token)
+        if type(job) is Job and token is None:
+            job_id = job._id
+            token = job.token
+        else:
+            job_id, token = identify(job, token)
         engine = self._in_memory or self._engine
         data = None
         if result is not None:

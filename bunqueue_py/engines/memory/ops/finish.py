@@ -70,7 +70,8 @@ def complete(
         delete_record(state, queue, record, remember=True)
     else:
         _keep_completed(state, queue, record, data, now)
-    _announce_completion(state, queue, record.id, data, now)
+    if shard.watched or state.events.any or queue.waiters.line or queue.empty_waiters:
+        _announce_completion(state, queue, record.id, data, now)
     if met_dependents is not None:
         settle_met(state, record.id, met_dependents, now)
 
