@@ -67,37 +67,13 @@ def admit(
         queue.seq += 1
         state.index[record.id] = record
         queue.ready.add_new(record, queue.seq)
-        return record, _announce(state, queue, record, now, ready=True)
-    holder = _apply_per_job_options(state, queue, record, per_job, now)
-    if holder is not None:
-        return holder, _report_duplicate(state, queue, holder, now)
-    _index_record(state, queue, record, now)
-    links = links_of(record)
-    failure = None
-    if links is not None:
-        failure = _register_links(state, record, links, done_on_file, fresh=fresh)
-    if links is not None and (links.unmet or failure is not None):
-        record.block(now, new=True)
-        queue.block(record)
-        ready = False
+        ready = True
+        failure = None
     else:
-        # A job with a `run_at` in the past goes before the jobs that are already waiting.
-        ready = queue.place(record, now, in_order=record.run_at_ms >= now)
-    job_state = _announce(state, queue, record, now, ready=ready)
-    if failure is None:
-        return record, job_state
-    data = record.data
-    fail_permanently(state, queue, record, failure, now)
-    # The caller's `Job` needs the data, even if `remove_on_fail` has deleted the job.
-    record.data = data
-    return record, JobState.FAILED
-
-
-def _announce(
-    state: State, queue: QueueState, record: JobRecord, now: int, *, ready: bool
-) -> JobState:
-    """Makes a job that is in its place known to the backlog, the file, listeners and waiting
-    workers. Returns its state."""
+        holder = _apply_per_job_options(state, queue, record, per_job, now)
+        if holder is not None:
+            return holder, _report_duplicate(state, queue, holder, now)
+        ready, failure = _place(state, queue, record, now, done_on_file, fresh=fresh)
     shard = queue.shard
     # `grow_backlog`, inlined because every add passes here
     shard.backlog_bytes += len(record.data)
@@ -115,12 +91,41 @@ def _announce(
     if publish is not None:
         details = PUSHED[record.priority > 0] if ready else {"state": str(job_state)}
         publish(queue, record.id, now, details)
+    if failure is not None:
+        data = record.data
+        fail_permanently(state, queue, record, failure, now)
+        # The caller's `Job` needs the data, even if `remove_on_fail` has deleted the job.
+        record.data = data
+        return record, JobState.FAILED
     if queue.waiters.line and not queue.paused:
         if ready:
             queue.wake(1, now)
         else:
             queue.update_timer(now, state.wall())
-    return job_state
+    return record, job_state
+
+
+def _place(
+    state: State,
+    queue: QueueState,
+    record: JobRecord,
+    now: int,
+    done_on_file: frozenset[str],
+    *,
+    fresh: bool,
+) -> tuple[bool, Failure | None]:
+    """Puts a new job with options of its own among the ready, delayed or blocked jobs. Returns
+    whether it is ready, and its failure if a dependency has failed already."""
+    _index_record(state, queue, record, now)
+    links = links_of(record)
+    if links is not None:
+        failure = _register_links(state, record, links, done_on_file, fresh=fresh)
+        if links.unmet or failure is not None:
+            record.block(now, new=True)
+            queue.block(record)
+            return False, failure
+    # A job with a `run_at` in the past goes before the jobs that are already waiting.
+    return queue.place(record, now, in_order=record.run_at_ms >= now), None
 
 
 def _index_record(state: State, queue: QueueState, record: JobRecord, now: int) -> None:
