@@ -171,12 +171,12 @@ class Options:
 
     #: whether a job with these options needs no special treatment when it is added
     is_plain: bool = field(init=False)
-    #: whether it must not wait for others of its batch, because its time would run out
-    runs_alone: bool = field(init=False)
+    #: whether the job must not wait behind other prefetched jobs, because its time would run out
+    forbids_prefetch: bool = field(init=False)
 
     def __post_init__(self) -> None:
         self.is_plain = self.ttl_ms is None and not self.lifo
-        self.runs_alone = self.timeout_ms is not None or self.ttl_ms is not None
+        self.forbids_prefetch = self.timeout_ms is not None or self.ttl_ms is not None
 
 
 OPTION_FIELDS = tuple(sorted(each.name for each in fields(Options) if each.init))

@@ -92,7 +92,7 @@ class Task(Generic[P, R, Called]):
     def delay(self, /, *args: P.args, **kwargs: P.kwargs) -> Job[R]:
         """Enqueues a job that calls the function with these arguments."""
         # A `JobSpec` takes time to create, so it is made only for hooks and for Django tests.
-        if self._tasks._looks_at_new_jobs():
+        if self._tasks._needs_job_spec():
             return self._push(self._spec_to_enqueue(args, kwargs))
         data = self._parameters.by_name(args, kwargs)
         return self._tasks.manager.push(self.queue, data, name=self.name, **self._options)

@@ -550,7 +550,7 @@ class ProcessExecutor(ThreadExecutor):
                 child.send("reply", *reply)
 
     def _completed(self, slot: Slot, job: Job, data: bytes | None) -> None:
-        if not slot.prefetched and self._is_ready_to_claim(slot, job):
+        if not slot.prefetched and self._may_claim_with_ack_of(slot, job):
             self._flush(slot, (job, data), claim=True)
         elif job._options.durable:
             self._flush(slot, (job, data))
@@ -559,12 +559,12 @@ class ProcessExecutor(ThreadExecutor):
             if not slot.prefetched or job._id in self._watched:
                 self._flush(slot)
 
-    def _is_ready_to_claim(self, slot: Slot, completed: Job) -> bool:
+    def _may_claim_with_ack_of(self, slot: Slot, completed: Job) -> bool:
         # A job's timeout would run while a new process starts for it.
         child = self._children.get(slot)
         if child is None or child.killed_for is not None or child.needs_recycling:
             return False
-        return super()._is_ready_to_claim(slot, completed)
+        return super()._may_claim_with_ack_of(slot, completed)
 
     def _child_died(
         self, slot: Slot, child: ChildProcess, jobs: Sequence[Job], death: ChildDied

@@ -460,7 +460,7 @@ class ThreadExecutor(Executor):
             data = None if result is None else outcome_of(result, self._engine.encode)
             if data is not None and isinstance(data, RunError):
                 self._handler_failed(job, data.error, work_done=data.work_done)
-            elif not slot.prefetched and self._is_ready_to_claim(slot, job):
+            elif not slot.prefetched and self._may_claim_with_ack_of(slot, job):
                 self._flush(slot, (job, data), claim=True)
             elif job._row[OPTIONS].durable:
                 # Ack it here, because the heartbeat thread must never wait for a durable ack.
@@ -475,12 +475,12 @@ class ThreadExecutor(Executor):
                     self._flush(slot)
         slot.current = None
 
-    def _is_ready_to_claim(self, slot: Slot, completed: Job) -> bool:
+    def _may_claim_with_ack_of(self, slot: Slot, completed: Job) -> bool:
         """Whether the slot claims its next jobs together with the ack of its last one. Very short
         jobs go through the claim lock instead: they save little, and should run on one thread."""
         if not self._may_claim_with_acks():
             return False
-        return self._tuner.jobs_at_once < KEEP_CLAIM_LOCK_AT or completed._options.runs_alone
+        return self._tuner.jobs_at_once < KEEP_CLAIM_LOCK_AT or completed._options.forbids_prefetch
 
     def _handler_failed(self, job: Job, error: BaseException, *, work_done: bool = False) -> None:
         self._end_failed(job, error, work_done=work_done)

@@ -133,6 +133,7 @@ def undocumented(names: Iterable[str]) -> list[str]:
         released.update(json.loads(file.read_bytes()))
     hidden = re.findall(r'"!(.*?)"', text_of(DOCS / "site/mkdocs.yml"))
     classes = members_in_the_reference()
+    classes["OtherOptions"] = classes["JobOptions"]  # The reference shows inherited members.
     missing = []
     for name in set(names) - released:
         cls, member = ("", *name.split("."))[-2:]
@@ -154,7 +155,12 @@ def test_a_new_member_of_a_public_class_is_in_the_reference_or_has_an_underscore
 
 def test_a_member_that_the_reference_omits_is_noticed() -> None:
     omitted = ["bunqueue_py.Job.new_ms", "bunqueue_py.SqliteStorage.new", "Unlisted.new"]
-    accepted = ["bunqueue_py.Job.new", "bunqueue_py.SqliteStorage.troubled", "EventHub._new"]
+    accepted = [
+        "bunqueue_py.Job.new",
+        "OtherOptions.new",
+        "bunqueue_py.SqliteStorage.troubled",
+        "EventHub._new",
+    ]
     assert undocumented(omitted + accepted) == sorted(omitted)
 
 
