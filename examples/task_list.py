@@ -60,7 +60,7 @@ def convert(folder: str, name: str) -> str:
 def status_of(job: Job) -> tuple[str, str]:
     """Returns the state and the explanation that the user sees."""
     if job.state == "completed":
-        return "completed", job.return_value
+        return "completed", job.return_value or ""
     if job.failed_reason == "cancelled":
         return "cancelled", ""
     if job.state == "failed":

@@ -136,8 +136,9 @@ def test_the_examples_of_the_manual_pass_the_type_checkers(checker, tmp_path):
         # The blocks of a page become one module, so they need not import each other.
         program = re.sub(r"^from shop import .*", "", "\n".join(code), flags=re.M)
         (tmp_path / f"page_{Path(page).name}.py").write_text(program, "utf-8")
+    programs = [*tmp_path.glob("*.py"), ROOT / "examples/task_list.py"]
     said = subprocess.run(
-        [sys.executable, "-m", *checker, *tmp_path.glob("*.py")],
+        [sys.executable, "-m", *checker, *programs],
         cwd=ROOT,
         env={**os.environ, "PYRIGHT_PYTHON_IGNORE_WARNINGS": "1"},
         capture_output=True,
