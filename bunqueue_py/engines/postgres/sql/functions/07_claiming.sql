@@ -168,7 +168,7 @@ begin
       -- The group of the expired job keeps its turn, so the groups behind it must wait for the next round.
       exit when grouped;
       continue;
-    elsif c.prefetch and next_job.forbids_prefetch then
+    elsif c.prefetch and next_job.runs_alone then
       -- The job is only claimed alone. While it waited in the worker, its timeout or ttl would run,
       -- and a crash would not count as an attempt.
       c.wanted := greatest(1, cardinality(c.started_ids) + cardinality(ids));

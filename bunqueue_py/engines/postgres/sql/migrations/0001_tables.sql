@@ -336,4 +336,4 @@ alter table tally replica identity full;
 create type sent_job as (id text, tag text, data bytea, fields text);
 
 -- A ready job that a claim has locked.
-create type candidate as (id text, grp text, line_seq bigint, expired boolean, forbids_prefetch boolean);
+create type candidate as (id text, grp text, line_seq bigint, expired boolean, runs_alone boolean);
