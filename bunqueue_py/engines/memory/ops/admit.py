@@ -231,6 +231,20 @@ def admission_error(
     return refused
 
 
+def check_admission(
+    state: State,
+    queue: QueueState,
+    record: JobRecord,
+    per_job: PerJobOptions,
+    now: int,
+    done_on_file: frozenset[str],
+) -> None:
+    """Raises the `admission_error`, if there is one."""
+    refused = admission_error(state, queue, record, per_job, now, done_on_file)
+    if refused is not None:
+        raise refused
+
+
 def refuse_full_backlog(state: State, records: Iterable[JobRecord], now: int) -> None:
     """Raises `BacklogFullError` if the new records together do not fit in `max_backlog_bytes`.
     Called under the locks of their shards."""
