@@ -233,13 +233,13 @@ def test_a_child_that_is_forked_during_a_commit_can_take_the_file_over(tmp_path)
         sqlite3.connect = lambda *args, **options: connect(*args, **options, factory=PausedCommit)
         manager = QueueManager(SqliteStorage("jobs.db", answer_timeout=15), share=True)
         armed.set()
-        manager.push("q")
+        manager.push_batch("q", [("a", 1), ("b", 2)])  # One job would need no COMMIT statement.
         committing.wait()
         os.register_at_fork(before=forking.set)
         reading, writing = os.pipe()
         if not os.fork():
             os.read(reading, 1)
-            os._exit(manager.counts().waiting - 1)
+            os._exit(manager.counts().waiting - 2)
         manager.close()
         os.write(writing, b"x")
         assert os.wait()[1] == 0

@@ -216,7 +216,7 @@ def function_of(file: str, name: str) -> FunctionType:
     found: Any = module_of(file)
     for part in name.split("."):
         found = inspect.getattr_static(found, part)
-    function = getattr(found, "__func__", found)
+    function = found.fget if isinstance(found, property) else getattr(found, "__func__", found)
     assert isinstance(function, FunctionType), name
     return function
 
