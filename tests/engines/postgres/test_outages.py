@@ -582,7 +582,7 @@ def test_a_forked_child_does_not_keep_the_sessions_of_its_dead_parent(server, tm
     text = f"""
         manager.pull("q", timeout=0.3)
         if not os.fork():
-            while not os.path.exists("{tmp_path}/end"):
+            while os.path.isdir("{tmp_path}") and not os.path.exists("{tmp_path}/end"):
                 time.sleep(0.05)
         os._exit(0)
     """
