@@ -649,9 +649,9 @@ class Queue:
         >>> with QueueManager() as manager:
         ...     emails = Queue("emails", manager)
         ...     jobs = emails.add_bulk([("welcome", "Ada"), ("welcome", "Bob")])
-        ...     found = emails.find(text="ada")
+        ...     found = emails.find(text="bob")
         ...     found.jobs[0].data, found.matches, found.looked_at
-        ('Ada', 1, 2)
+        ('Bob', 1, 2)
         """
         return self._manager.find_jobs(
             self._name, states, offset=offset, limit=limit, look_at=look_at, **terms
