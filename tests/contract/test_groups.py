@@ -559,6 +559,7 @@ def test_999_blocked_groups_do_not_slow_down_the_one_unblocked_group(
 
 
 @pytest.mark.not_on("file shared postgres", reason="it counts the work for thousands of jobs")
+@pytest.mark.slow
 def test_claiming_several_jobs_does_not_search_all_groups(
     manager: QueueManager, queue: Queue
 ) -> None:

@@ -95,6 +95,7 @@ def test_iter_jobs_yields_every_job_once(queue: Queue, n: int) -> None:
     "states",
     ["waiting", "prioritized", "delayed", "active", "completed", "failed", ("failed", "waiting")],
 )
+@pytest.mark.slow
 def test_iter_jobs_yields_only_the_given_states(
     clock: VirtualClock, queue: Queue, states: Any
 ) -> None:
@@ -193,6 +194,7 @@ NEEDS_TOKEN = pytest.mark.not_on("postgres", reason="it reads a token from the m
 @pytest.mark.parametrize(
     "change", [pytest.param(c, marks=NEEDS_TOKEN) if c == "release" else c for c in CHANGES]
 )
+@pytest.mark.slow
 def test_a_job_that_changes_its_state_after_it_was_yielded_is_not_yielded_again(
     manager: QueueManager, queue: Queue, change: str
 ) -> None:

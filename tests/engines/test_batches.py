@@ -184,6 +184,7 @@ def test_a_batch_changes_memory_as_single_calls_do(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", STORIES[::10])
+@pytest.mark.slow
 def test_a_batch_changes_the_file_as_single_calls_do(seed: int, tmp_path: Path) -> None:
     found = []
     for batches in (True, False):

@@ -232,7 +232,7 @@ def test_jobs_of_a_batch_depend_on_each_other(manager, shop):
     assert arrived(manager) == [2]
 
 
-@pytest.mark.parametrize("width", [2, 300])
+@pytest.mark.parametrize("width", [2, pytest.param(300, marks=pytest.mark.slow)])
 def test_a_flow_added_in_a_transaction_arrives_complete(manager, shop, width):
     children = [FlowNode("parts", "part", n) for n in range(width)]
     with shop, manager.joining(shop):

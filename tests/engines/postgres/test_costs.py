@@ -177,6 +177,7 @@ def test_prefetching_resumes_after_jobs_with_a_timeout(queue, claims):
 # -- adds ------------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_a_bulk_add_counts_each_limited_group_once(manager, queue, address, schema):
     specs = [JobSpec("job", group=f"g{n % 2}", group_limit=100) for n in range(200)]
     with psycopg.connect(address) as connection:
