@@ -76,6 +76,7 @@ def test_a_deleted_queue_stays_deleted_after_a_crash_until_it_gets_a_job(
         assert h.manager.get_state(job.id) == "waiting"
 
 
+@pytest.mark.slow
 def test_surplus_finished_jobs_are_deleted_from_the_file_and_their_dependents_run(
     tmp_path: Path,
 ) -> None:
