@@ -5,6 +5,8 @@ from __future__ import annotations
 import shutil
 from pathlib import Path
 
+import pytest
+
 from bunqueue_py import Deduplication, ManagerConfig, Queue, QueueManager
 from bunqueue_py.testing import Harness, VirtualClock
 from tests.support.checks import check
