@@ -297,6 +297,7 @@ def open_pickled(**options):
 
 
 @pytest.mark.parametrize("way", WAYS)
+@pytest.mark.slow
 def test_app_finds_storage_and_serializer_and_add_applies_the_tasks_options(command, shop, way):
     shop(SHOP.format(way) + "print('loading')")
     with open_pickled(share=True) as manager:

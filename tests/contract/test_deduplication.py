@@ -394,6 +394,7 @@ def test_a_held_key_survives_a_rebuild(
 
 @pytest.mark.not_on("file shared postgres", reason="it measures memory with thousands of jobs")
 @pytest.mark.parametrize("mode", ["skip", "replace"])
+@pytest.mark.slow
 def test_expired_held_keys_leave_no_memory_behind(
     manager: QueueManager, queue: Queue, clock: VirtualClock, mode: Any
 ) -> None:

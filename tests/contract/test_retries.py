@@ -256,6 +256,7 @@ def test_a_delay_above_the_maximum_is_capped(manager: QueueManager, clock: Virtu
     assert waits_of(manager, clock, attempts=3, backoff=rule) == [10, 10]
 
 
+@pytest.mark.slow
 def test_a_thousand_attempts_cause_no_overflow(manager: QueueManager, clock: VirtualClock) -> None:
     """The last wait would be 2**998 s without the cap"""
     waits = waits_of(manager, clock, attempts=1000, backoff=EXACT)

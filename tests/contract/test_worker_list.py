@@ -118,6 +118,7 @@ def test_a_busy_worker_without_heartbeats_is_stale_after_30_s_and_removed_after_
 
 
 @pytest.mark.not_on("shared", reason="it fakes the status of a worker in the owner")
+@pytest.mark.slow
 def test_a_stale_worker_that_sends_a_heartbeat_is_active_again(
     manager: QueueManager, clock: VirtualClock, received: list[JobEvent]
 ) -> None:

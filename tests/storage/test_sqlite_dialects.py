@@ -47,6 +47,7 @@ def manager(path: Path) -> QueueManager:
 
 
 @pytest.mark.usefixtures("old")
+@pytest.mark.slow
 def test_old_versions_of_sqlite_and_python_accept_every_statement(
     path: Path, tmp_path: Path
 ) -> None:

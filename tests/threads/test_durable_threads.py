@@ -312,6 +312,7 @@ def test_a_commit_requeues_the_job_of_an_abandoned_coroutine_without_waiting_for
         assert manager.counts("q").waiting == 1
 
 
+@pytest.mark.slow
 def test_many_small_commits_overwrite_a_short_log(tmp_path: Path) -> None:
     with QueueManager(tmp_path / "jobs.db") as manager:
         for _ in range(300):

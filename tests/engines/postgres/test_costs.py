@@ -188,6 +188,7 @@ def test_a_bulk_add_counts_each_limited_group_once(manager, queue, address, sche
     assert entries <= len(specs)
 
 
+@pytest.mark.slow
 def test_a_group_limit_counts_what_its_batch_has_added_to_that_group(queue):
     limited = JobSpec("job", group="g", group_limit=5)
     unique = JobSpec("job", group="g", group_limit=5, custom_id="a")
