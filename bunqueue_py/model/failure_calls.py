@@ -2,8 +2,8 @@
 
 A job of such a task has the tag `ON_FAILURE_TAG`. When the job fails permanently, the engine adds
 a second job in the same change, so no kill can separate the two. The second job, the failure call,
-has the data of the failed job and a copy of its row. The function so gets the job as it was when it
-failed, even if the dead letter has been retried or deleted since.
+has the data of the failed job and a copy of its row. That is why the function gets the job as it
+was when it failed, even if the dead letter has been retried or deleted since.
 
 The mark is a tag and not an option, because older processes keep the tags of jobs and schedules
 intact. `_add_failure_call` in `02_jobs.sql` has the same rules for PostgreSQL.
@@ -12,8 +12,9 @@ intact. `_add_failure_call` in `02_jobs.sql` has the same rules for PostgreSQL.
 from __future__ import annotations
 
 ON_FAILURE_TAG = "bunqueue:on_failure"
+FAILURE_CALL_SUFFIX = ".on_failure"
 
 
 def name_of_failure_call(name: str) -> str:
     """The name of the job that reports the failure of a job with this name."""
-    return f"{name}.on_failure"
+    return name + FAILURE_CALL_SUFFIX

@@ -507,10 +507,12 @@ class _InFunction:
 
     def __exit__(self, kind: object, error: BaseException | None, _: object) -> None:
         _ENCLOSING.set(self._call._enclosing)
-        # These outcomes would be stored. Other exceptions pass unchanged.
-        if error is None or issubclass(type(error), UnrecoverableError):
+        if error is None:
             self._call.check_not_interrupted()
-        members = [] if error is None else members_of(error)
-        if members and all(issubclass(type(member), UnrecoverableError) for member in members):
+            return
+        members = members_of(error)  # empty unless the error is a group
+        # Like a result, an `UnrecoverableError` would be stored. Other exceptions pass unchanged.
+        if all(issubclass(type(each), UnrecoverableError) for each in members or [error]):
             self._call.check_not_interrupted()
-            raise UnrecoverableError(str(members[0])) from error
+            if members:
+                raise UnrecoverableError(str(members[0])) from error

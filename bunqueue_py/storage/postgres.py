@@ -47,9 +47,8 @@ class PostgresStorage:
         if listen_address is None:
             self._listen_address = None
         else:
-            self._listen_address = split_schema(checked_address(listen_address, "listen_address"))[
-                0
-            ]
+            listen_address = checked_address(listen_address, "listen_address")
+            self._listen_address, _ = split_schema(listen_address)
         self._connections = checked_int(connections, "connections", 1, 1_000)
         self._timeout_ms = to_ms(timeout, "timeout", zero=False)
         if self._timeout_ms > MAX_TIMEOUT_MS:

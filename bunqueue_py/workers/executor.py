@@ -329,8 +329,8 @@ class Executor:
             return [APPLIED] * len(batch), problem
 
     def _may_claim_with_acks(self) -> bool:
-        """Whether the next claim may go with the acks. Such a claim skips the checks before an
-        ordinary claim, so none of those may apply."""
+        """Whether the next claim may be sent together with the acks. Such a claim does not check
+        the rate limit, a shutdown, a pause or isolation, so it is made only if none applies."""
         return (
             self._engine.claims_with_acks
             and self._window is None

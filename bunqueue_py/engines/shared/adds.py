@@ -28,7 +28,7 @@ _PRIORITIZED = JobState.PRIORITIZED
 def pack_add(
     codec: Codec, job_id: str, queue: str, name: str, data: bytes, options: dict[str, Any]
 ) -> Packed:
-    """The request begins like those of `Request.values`. The data is the last blob."""
+    """Like every request, this one begins with its name and mode. The data is the last blob."""
     values = [ADD, "change", job_id, queue, name]
     if not options:
         return values, [data]
