@@ -133,13 +133,25 @@ def test_adds_of_a_daemonic_child_survive_its_termination(
         # The writer's first pass would commit the jobs, if it came late.
         while not tasks.manager._state.storage.writer._guard_at:
             os.sched_yield()
-    with multiprocessing.get_context("fork").Pool(1) as pool:
+    context = multiprocessing.get_context("fork")
+    added = context.Semaphore(0)
+
+    def add_and_stay():
         for target in (add, add_bulk, add_flow):
-            pool.apply(target)
-    print(on_disk(), flush=True)
+            target()
+        added.release()
+        threading.Event().wait()
+
+    # Not a pool: its child may exit normally before the signal arrives, and so commit the jobs.
+    child = context.Process(target=add_and_stay, daemon=True)
+    child.start()
+    added.acquire()
+    child.terminate()
+    child.join()
+    print(child.exitcode, on_disk(), flush=True)
     os._exit(0)
     """
-    assert run(tmp_path, CHILDREN, code) == ["0"]
+    assert run(tmp_path, CHILDREN, code) == ["-15 0"]
     with QueueManager(tmp_path / "jobs.db") as manager:
         assert manager.counts("default").waiting == 3
 
