@@ -104,6 +104,7 @@ def test_the_reason_is_in_the_json_of_a_job_and_of_a_queue_also_from_a_closed_fi
 # -- commands --------------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_schedules_are_run_paused_and_resumed_by_any_unambiguous_name(run, owner):
     assert run("schedules")[0] == 1
     for queue, name in (("a", "code:sync"), ("a", "both"), ("b", "both")):
@@ -155,6 +156,7 @@ def test_jobs_without_a_queue_lists_all_queues(run, owner):
     assert run("jobs")[1].split()[:2] == ["id", "queue"]
 
 
+@pytest.mark.slow
 def test_job_shows_steps_signal_sends_one_and_retry_can_start_over(run, owner):
     def handler(job):
         return [steps.run("charge", dict, id=7), steps.wait("approval", TIMEOUT)]

@@ -91,6 +91,7 @@ def test_the_allowed_share_of_stale_deadlines_is_configurable(
 
 
 @pytest.mark.not_on("postgres", reason="it looks into the memory engine")
+@pytest.mark.slow
 def test_completed_jobs_of_many_queues_are_deleted_oldest_first(
     clock: VirtualClock,
 ) -> None:
@@ -465,6 +466,7 @@ def test_an_interrupted_clean_up_starts_again(
 
 
 @pytest.mark.not_on("postgres", reason="it looks into the memory engine")
+@pytest.mark.slow
 def test_a_clean_up_of_many_queues_is_split_into_bounded_passes(
     manager: QueueManager, clock: VirtualClock
 ) -> None:

@@ -140,6 +140,7 @@ def test_a_hundred_queues_get_their_own_label_and_the_rest_are_summed() -> None:
 
 
 @pytest.mark.differs_on("postgres", "Metrics", reason="the totals of a queue are deleted with it")
+@pytest.mark.slow
 def test_the_summed_counters_never_fall_when_queues_are_deleted() -> None:
     def others(manager: QueueManager) -> list[float]:
         found = samples(manager.metrics.render_prometheus())

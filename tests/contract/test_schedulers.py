@@ -348,6 +348,7 @@ def test_each_job_holds_its_deduplication_key_for_its_own_time(queue: Queue) -> 
 # -- definitions -----------------------------------------------------------------------------------
 
 
+@pytest.mark.slow
 def test_an_upsert_of_the_same_definition_changes_nothing(queue: Queue) -> None:
     """Upserts at random times while jobs are consumed."""
     spec: Any = {"every": 1, "immediately": True, "job": JobSpec("x", {"a": 1})}

@@ -358,6 +358,7 @@ def test_error_paths_lead_through_dataclasses_and_sets(serializer: JsonSerialize
     assert refusal({"tags": {(1, 3j)}}, serializer).path == "$.tags{*}[1]"
 
 
+@pytest.mark.slow
 def test_a_cycle_is_refused_as_a_cycle(serializer: JsonSerializer) -> None:
     """A value that contains itself is refused by name, not by the depth it would have."""
     looped: list[Any] = [1]

@@ -121,6 +121,7 @@ def test_every_value_is_decoded_exactly(value: Any) -> None:
 
 
 @given(plain)
+@pytest.mark.slow
 def test_plain_values_are_written_as_compact_json(value: Any) -> None:
     data = serializer.dumps(value)
     assert data.decode() == json.dumps(value, ensure_ascii=False, separators=(",", ":"))

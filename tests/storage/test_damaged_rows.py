@@ -73,6 +73,7 @@ def damage(path: Path, *changes: tuple[str, tuple[Any, ...]]) -> None:
             connection.execute(statement, values)
 
 
+@pytest.mark.slow
 def test_a_file_with_settings_out_of_bounds_can_be_opened(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:

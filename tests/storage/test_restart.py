@@ -443,6 +443,7 @@ def hold(house: House, key: str, ttl: float = 10, **options: Any) -> Job:
     return job
 
 
+@pytest.mark.slow
 def test_expired_held_keys_are_deleted_from_the_file_as_newer_ones_are_taken(house: House) -> None:
     for i in range(60):
         hold(house, f"k{i}", 1)
@@ -648,6 +649,7 @@ def test_clean_finds_the_oldest_jobs_after_a_restart(house: House) -> None:
     assert [job.data for job in house.queue.get_jobs("waiting")] == order[4:]
 
 
+@pytest.mark.slow
 def test_retry_all_revives_whole_chains_after_a_restart(tmp_path: Path) -> None:
     house = House(tmp_path / "jobs.db")
     for _ in range(20):

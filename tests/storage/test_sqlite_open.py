@@ -660,6 +660,7 @@ def test_damage_in_the_log_loses_only_later_commits(path: Path, tmp_path: Path) 
     close_database(owner.connection, str(cut))
 
 
+@pytest.mark.slow
 def test_an_unfinished_transaction_of_another_program_is_rolled_back(
     path: Path, tmp_path: Path
 ) -> None:

@@ -997,6 +997,7 @@ def test_a_reader_blocks_the_writer_only_briefly(bench: Bench) -> None:
 
 
 @pytest.mark.usefixtures("small_bounds")
+@pytest.mark.slow
 def test_the_writer_waits_longer_for_readers_if_the_log_is_long(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -1054,6 +1055,7 @@ def test_overlapping_readers_do_not_prevent_a_checkpoint_forever(
 
 
 @pytest.mark.usefixtures("small_bounds")
+@pytest.mark.slow
 def test_unused_space_in_the_file_is_freed_when_idle(bench: Bench) -> None:
     committer = bench.writer._committer
     write_much(bench, 100)

@@ -28,6 +28,7 @@ from tests.support.dashboard import NASTY, OWN, addresses, client, crawl, fail, 
 
 
 @pytest.mark.parametrize("joined", [False, True])
+@pytest.mark.slow
 def test_user_input_is_escaped(h, joined):
     manager, text = h.join() if joined else h.manager, NASTY + "\0\ud800"
     job = fail(
