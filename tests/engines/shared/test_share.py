@@ -667,6 +667,31 @@ def test_a_handler_can_be_cancelled_after_a_takeover(owner: Program, manager: Qu
     assert seen[1]
 
 
+def test_a_coroutine_is_cancelled_although_the_owner_exits_before_its_notice(path: Path) -> None:
+    began = threading.Event()
+    stopped = threading.Event()
+    events = []
+
+    async def handler(job: Any) -> None:
+        began.set()
+        try:
+            await asyncio.Event().wait()
+        finally:
+            stopped.set()
+
+    with QueueManager(path, share=True) as first, QueueManager(path, share=True) as joined:
+        joined.backend.calls.link._notify = lambda *notice: None
+        with Worker(Queue("q", joined), handler, close_timeout=0) as worker:
+            worker.on("cancelled", events.append)
+            job = joined.push("q")
+            assert began.wait(TIMEOUT)
+            assert joined.cancel(job)
+            first.close()
+            assert stopped.wait(TIMEOUT)
+            until(lambda: events, "the worker has emitted the event")
+    assert events == [job]
+
+
 def test_the_group_concurrency_of_a_worker_still_applies_after_a_takeover(path: Path) -> None:
     gate = Gate()
     with QueueManager(path, share=True) as first, QueueManager(path, share="join") as joined:

@@ -608,6 +608,43 @@ def test_a_completed_and_deleted_job_does_not_return(sharers: Sharers) -> None:
 # -- runs that another call has ended --------------------------------------------------------------
 
 
+@pytest.mark.parametrize(
+    "end, reason",
+    [
+        ("cancel", "cancelled"),
+        ("cancel and retry", "cancelled"),
+        ("cancel and remove", "lock_lost"),
+        ("time out", "timeout"),
+        ("expire", "lock_lost"),
+        ("hand out again", "lock_lost"),
+    ],
+)
+def test_the_next_owner_signals_an_end_whose_notice_was_lost(
+    sharers: Sharers, end: str, reason: str
+) -> None:
+    other = sharers.second
+    job = other.push("q", timeout=60 if end == "time out" else None)
+    run = sharers.joined.pull("q", owner="me", lock_duration=60 if end == "expire" else 3600)
+    cancellation = run.cancelled
+    if end.startswith("cancel"):
+        other.cancel(job)
+    sharers.clock.advance(seconds=61)
+    sharers.owner.run_pending()
+    if end == "cancel and retry":
+        job.retry()
+    elif end == "cancel and remove":
+        job.remove()
+    elif end == "hand out again":
+        other.release_owner("me")
+        other.pull("q")
+        sharers.survivors.reverse()
+    sharers.commit()
+    sharers.change_owner()
+    assert cancellation.reason is None
+    sharers.tell()
+    assert cancellation.reason == reason
+
+
 @pytest.mark.parametrize("pulled_again", [False, True])
 def test_a_cancelled_run_is_not_adopted_after_a_retry(sharers: Sharers, pulled_again: bool) -> None:
     manager = sharers.joined
