@@ -212,7 +212,8 @@ class BaseManager(QueueMirrors):
             queue = name_of_queue(queue)
         # A consumer calls this for every job, so the defaults skip the conversion.
         timeout_ms = 0 if type(timeout) is int and timeout == 0 else timeout_to_ms(timeout)
-        lease_ms = 30_000 if lock_duration == 30 else _lease_ms(lock_duration)
+        is_default_lock = type(lock_duration) is int and lock_duration == 30
+        lease_ms = 30_000 if is_default_lock else _lease_ms(lock_duration)
         if owner is not None:
             owner = checked_name(owner, "owner")
         if group is not ANY:

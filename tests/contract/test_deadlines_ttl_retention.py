@@ -3,6 +3,7 @@
 import tracemalloc
 from collections.abc import Iterator
 from datetime import datetime, timedelta, timezone
+from decimal import Decimal
 from itertools import pairwise
 from random import Random
 from typing import Any
@@ -504,6 +505,13 @@ def test_a_delay_of_more_than_36500_days_is_refused(
     with pytest.raises(ValueError, match=r"lock_duration.*36,500 days"):
         manager.pull("q", lock_duration=EVER + MS)
     assert manager.counts("q").total == 0
+
+
+def test_a_lock_duration_of_another_type_is_refused_even_if_it_equals_the_default(
+    manager: QueueManager,
+) -> None:
+    with pytest.raises(ValueError, match="lock_duration must be seconds"):
+        manager.pull("q", lock_duration=Decimal(30))
 
 
 # -- retention: removed at once --------------------------------------------------------------------
