@@ -185,6 +185,15 @@ def test_the_owner_counts_a_completed_job_while_the_next_one_runs(owner, queue, 
         assert [job.result(TIMEOUT) for job in jobs] == [[1, 0], [1, 1], [1, 2]]
 
 
+def test_a_worker_is_not_credited_with_the_jobs_of_another_of_the_same_name(owner, queue):
+    with Worker(queue, plain, name="twin") as idle:
+        idle.pause()
+        with Worker(queue, plain, name="twin", prefetch=1):
+            queue.add("job", 1).result(TIMEOUT)
+            until(lambda: any(each.processed for each in owner.workers.list()), "the job counts")
+            assert sorted(each.processed for each in owner.workers.list()) == [0, 1]
+
+
 @pytest.mark.slow
 def test_a_handler_is_no_longer_overdue_once_it_has_returned(owner, queue):
     # With this setting, no report of the worker's status is due when the handler returns.
