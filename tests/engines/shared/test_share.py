@@ -692,6 +692,17 @@ def test_a_coroutine_is_cancelled_although_the_owner_exits_before_its_notice(pat
     assert events == [job]
 
 
+def test_a_run_that_ended_before_its_process_took_over_sees_lock_lost(path: Path) -> None:
+    with QueueManager(path, share=True) as first, QueueManager(path, share=True) as joined:
+        joined.push("q")
+        run = joined.pull("q")
+        assert first.cancel(run.id)
+        connected = joined.backend
+        first.close()
+        until(lambda: joined.backend is not connected, "the process has taken over")
+        assert run.cancelled.reason == "lock_lost"
+
+
 def test_the_group_concurrency_of_a_worker_still_applies_after_a_takeover(path: Path) -> None:
     gate = Gate()
     with QueueManager(path, share=True) as first, QueueManager(path, share="join") as joined:
