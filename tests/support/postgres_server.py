@@ -89,6 +89,17 @@ class Server:
         shutil.rmtree(self.folder, ignore_errors=True)
 
 
+def held_up_by(holder, sql, schema, for_ms=0):
+    """The number of statements on the schema that wait for the connection `holder`, and began at
+    least `for_ms` ago. Another test's index build waits for every open transaction on the server,
+    and must not count."""
+    query = (
+        "select count(*) from pg_stat_activity where %s = any(pg_blocking_pids(pid)) "
+        "and strpos(query, %s) > 0 and query_start <= clock_timestamp() - %s * interval '1 ms'"
+    )
+    return sql(query, [holder.info.backend_pid, f'"{schema}".', for_ms]).fetchone()[0]
+
+
 def has_driver():
     """Without its `binary` part, psycopg cannot be imported unless the system has libpq."""
     try:

@@ -7,6 +7,7 @@ import psycopg
 import pytest
 
 from bunqueue_py import Ack, JobSpec, PostgresStorage, QueueManager, StorageError, ValidationError
+from tests.support.postgres_server import held_up_by
 
 pytestmark = pytest.mark.slow
 
@@ -26,18 +27,15 @@ def holder(address, manager):
         yield connection
 
 
-def held_up_by(holder, sql):
-    query = "select count(*) from pg_stat_activity where %s = any(pg_blocking_pids(pid))"
-    return sql(query, [holder.info.backend_pid]).fetchone()[0]
-
-
-def test_adds_blocked_by_a_transaction_leave_a_connection_free_for_heartbeats(manager, holder, sql):
+def test_adds_blocked_by_a_transaction_leave_a_connection_free_for_heartbeats(
+    manager, holder, sql, schema
+):
     manager.push("other")
     running = manager.pull("other")
     with ThreadPoolExecutor(7) as threads:
         adds = [threads.submit(manager.push, "q", custom_id="taken") for _ in range(6)]
         try:
-            while not held_up_by(holder, sql):
+            while not held_up_by(holder, sql, schema):
                 assert not adds[0].done()
             for _ in range(20):
                 threads.submit(manager.heartbeat, running).result(3)
@@ -51,7 +49,7 @@ def test_an_add_that_times_out_leaves_nothing_waiting_on_the_server(address, sch
         with pytest.raises(StorageError, match="another transaction") as raised:
             other.push("q", custom_id="taken")
         assert "may have taken effect" not in str(raised.value)
-        assert not held_up_by(holder, sql)
+        assert not held_up_by(holder, sql, schema)
         assert not other.health().problems
 
 

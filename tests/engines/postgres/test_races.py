@@ -14,6 +14,7 @@ from bunqueue_py import (
     QueueManager,
 )
 from tests.support.checks import check
+from tests.support.postgres_server import held_up_by
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.slow
@@ -45,14 +46,13 @@ def add_uncommitted(manager, other):
 
 
 @pytest.fixture
-def behind(sql, other):
+def behind(sql, schema, other):
     """`behind(call)` commits the other transaction once the call waits for it."""
 
     def run(call):
-        query = "select from pg_stat_activity where %s = any(pg_blocking_pids(pid))"
         with ThreadPoolExecutor() as threads:
             called = threads.submit(call)
-            until(lambda: sql(query, [other.info.backend_pid]).rowcount, "the call waits")
+            until(lambda: held_up_by(other, sql, schema), "the call waits")
             other.commit()
             return called.result()
 
@@ -199,11 +199,7 @@ def test_under_a_concurrency_limit_a_run_starts_after_the_previous_run_finished(
         first = manager.pull("q")
         other.execute(f"lock table {schema}.lane_change")
         second = threads.submit(manager.pull, "q")
-        blocked = (
-            "select from pg_stat_activity where %s = any(pg_blocking_pids(pid)) "
-            "and query_start < now() - interval '100 ms'"
-        )
-        until(lambda: sql(blocked, [other.info.backend_pid]).fetchall(), "the claim waits")
+        until(lambda: held_up_by(other, sql, schema, for_ms=100), "the claim waits")
         manager.ack(first)
         other.commit()
         assert second.result().started_at >= first.refresh().finished_at
