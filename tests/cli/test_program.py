@@ -18,6 +18,7 @@ from bunqueue_py import Queue, QueueManager, Worker
 from tests.support import ROOT
 from tests.support.commands import COMMAND, clock_in_the_past, lasting_lines, running, steps_of
 from tests.support.manual import blocks_of
+from tests.support.old_releases import read_page
 from tests.support.waiting import TIMEOUT, until
 
 pytestmark = pytest.mark.slow
@@ -54,7 +55,7 @@ def test_the_documented_transcripts_match_beside_a_running_program():
 
 
 def test_the_documented_program_runs_and_the_keys_of_status_are_stable(manual):
-    program = blocks_of((manual / "command_line.md").read_text(encoding="utf-8"))[0]
+    program = blocks_of(read_page(manual, "command_line.md"))[0]
     Path("shop.py").write_text(program.code)
     with running(sys.executable, "shop.py", stderr=subprocess.DEVNULL):
         with QueueManager("jobs.db", share="join") as manager:

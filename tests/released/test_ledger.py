@@ -1,4 +1,4 @@
-"""Real processes of two releases run beside today's on one PostgreSQL schema, through an
+"""Real processes of three releases run beside today's on one PostgreSQL schema, through an
 upgrade and through a rollback of the code. Their ledger must show no refused add, no lost job, and
 no job or step that ran twice.
 
@@ -20,16 +20,17 @@ from bunqueue_py.engines.postgres.schema import CURRENT
 from tests.engines.postgres import tools
 from tests.engines.postgres.tools import stored_level
 from tests.support import ROOT
-from tests.support.old_releases import export_release
+from tests.support.old_releases import LAST_RELEASE, export_release
 from tests.support.postgres_server import find_programs, needs_programs
 from tests.support.waiting import TIMEOUT, until
 
 pytestmark = [pytest.mark.slow, pytest.mark.posix]
 
-#: The oldest release whose processes can run beside today's, and the last release.
-RELEASES = {"old": "bc663f1", "last": "dc4b5b0"}
+#: The oldest release whose processes can run beside today's, and the releases after it.
+RELEASES = {"old": "bc663f1", "middle": "dc4b5b0", "last": LAST_RELEASE}
 OLD_LEVEL = (2, 0)
-LAST_LEVEL = (2, 3)
+MIDDLE_LEVEL = (2, 3)
+LAST_LEVEL = (2, 6)
 PROGRAM = Path(__file__).with_name("ledger_program.py")
 #: How many orders each process must add or work on before a phase ends.
 ORDERS = 12 if os.environ.get("BUNQUEUE_SLOW") == "short" else 100
@@ -193,6 +194,10 @@ def test_a_rolling_upgrade_refuses_no_add_and_runs_every_job_once(shop, url):
     assert stored_level(PostgresStorage(url)) == OLD_LEVEL
 
     # Each newer release applies its revisions while the processes before it are busy.
+    middle = shop.start("middle", "worker", as_owner=True)
+    shop.await_progress()
+    assert stored_level(PostgresStorage(url)) == MIDDLE_LEVEL
+
     last = shop.start("last", "worker", as_owner=True)
     shop.await_progress()
     assert stored_level(PostgresStorage(url)) == LAST_LEVEL
@@ -204,8 +209,9 @@ def test_a_rolling_upgrade_refuses_no_add_and_runs_every_job_once(shop, url):
     shop.start("new", "producer")
     shop.await_progress()
 
-    shop.stop(old + last)
-    restarted = shop.start("old", "producer", "worker") + shop.start("last", "producer")
+    shop.stop(old + middle + last)
+    restarted = shop.start("old", "producer", "worker")
+    restarted += shop.start("middle", "producer") + shop.start("last", "producer")
     shop.await_progress()
 
     shop.stop(restarted)
@@ -213,7 +219,7 @@ def test_a_rolling_upgrade_refuses_no_add_and_runs_every_job_once(shop, url):
     shop.finish("new")
 
     totals = checked_totals("rolling upgrade", shop, url)
-    assert totals["begun by old, finished by new"] + totals["begun by last, finished by new"] > 0
+    assert any(totals[f"begun by {name}, finished by new"] for name in RELEASES)
 
 
 def test_after_a_rollback_old_workers_finish_the_jobs_that_new_workers_began(shop, url):
@@ -223,12 +229,13 @@ def test_after_a_rollback_old_workers_finish_the_jobs_that_new_workers_began(sho
     shop.stop(new)
     shop.start("old", "producer", as_owner=True)  # the owner could undo the revisions, but must not
     shop.start("old", "worker")
+    shop.start("middle", "worker", as_owner=True)
     shop.start("last", "worker", as_owner=True)
     shop.await_progress()
     shop.finish("old")
 
     totals = checked_totals("rollback", shop, url)
-    assert totals["begun by new, finished by old"] + totals["begun by new, finished by last"] > 0
+    assert any(totals[f"begun by new, finished by {name}"] for name in RELEASES)
 
 
 @needs_programs

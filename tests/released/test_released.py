@@ -14,7 +14,8 @@ A folder here belongs to one release, named after it or its commit:
     signatures.json      its public signatures, written by signatures.py
 
 To add a release, write a program like the newest one for what is new, and run it.
-A folder is never changed once its release is out.
+Leave out the programs and pages of which an earlier release has an exact copy.
+A stored file is never changed once its release is out.
 """
 
 import importlib.util
@@ -33,6 +34,10 @@ import pytest
 from bunqueue_py import QueueManager
 from tests.released.releases import FILES, HERE, STORIES, assert_same, copied, program_of
 
+LARGE = ("everything.sqlite", "values_json.sqlite", "values_pickle.sqlite")
+PAGES_WITH_TESTS = [
+    page for page in sorted(HERE.glob("*/docs/*.py")) if "\ndef test_" in page.read_text("utf-8")
+]
 CAN_FORK = hasattr(os, "fork")  # or each program needs a new interpreter
 RUN = """
 import os, runpy, sys
@@ -58,9 +63,10 @@ def test_a_file_from_a_release_keeps_its_contents_and_its_jobs_run(
 
 
 @pytest.mark.parametrize(
-    "name", ["everything.sqlite", "values_json.sqlite", "values_pickle.sqlite"]
+    ("folder", "name"),
+    [(folder, name) for folder in sorted(STORIES) for name in LARGE if name in STORIES[folder]],
+    ids=lambda value: getattr(value, "name", value),
 )
-@pytest.mark.parametrize("folder", sorted(STORIES), ids=lambda folder: folder.name)
 def test_a_large_file_from_a_release_opens_with_all_its_jobs(
     folder: Path, name: str, tmp_path: Path
 ) -> None:
@@ -145,11 +151,11 @@ def test_the_code_of_the_docs_of_a_release_runs(folder: Path, tmp_path: Path) ->
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("folder", sorted(STORIES), ids=lambda folder: folder.name)
+@pytest.mark.parametrize(
+    "folder", sorted({page.parents[1] for page in PAGES_WITH_TESTS}), ids=lambda folder: folder.name
+)
 def test_the_tests_in_the_docs_of_a_release_pass(folder: Path, tmp_path: Path) -> None:
-    pages = [
-        str(page) for page in folder.glob("docs/*.py") if "\ndef test_" in page.read_text("utf-8")
-    ]
+    pages = [str(page) for page in PAGES_WITH_TESTS if folder in page.parents]
     run("-m", "pytest", "-q", "-p", "no:cacheprovider", "-c", os.devnull, *pages)
 
 

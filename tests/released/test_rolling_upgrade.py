@@ -1,6 +1,9 @@
 """A process of an earlier release and one of this version open the same shared file, or the same
 PostgreSQL schema. They behave as docs/shared_files.md says under "Upgrading the library", and
-docs/postgres.md under "Upgrades"."""
+docs/postgres.md under "Upgrades".
+
+Releases that work beside this version are tested in test_shared_file.py and test_ledger.py.
+"""
 
 import os
 import subprocess
@@ -26,7 +29,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.posix]  # 0dd773a shares no file on 
 #: A release with another protocol and other schemas than today's.
 RELEASE = "0dd773a"
 #: A release with today's schema, but another protocol and other journal records.
-LAST_RELEASE = "dc4b5b0"
+PROTOCOL_8_RELEASE = "dc4b5b0"
 PROGRAM = """
 import sys
 from bunqueue_py import QueueManager, SqliteStorage, StorageLockedError
@@ -64,8 +67,8 @@ def old_package(tmp_path_factory):
 
 
 @pytest.fixture(scope="module")
-def last_package(tmp_path_factory):
-    return export_release(LAST_RELEASE, tmp_path_factory.mktemp("release"))
+def protocol_8_package(tmp_path_factory):
+    return export_release(PROTOCOL_8_RELEASE, tmp_path_factory.mktemp("release"))
 
 
 @contextmanager
@@ -141,16 +144,21 @@ def test_the_old_release_refuses_a_migrated_file_and_leaves_it_untouched(old_pac
     assert ("SchemaVersionError" in done.stderr, path.read_bytes()) == (True, before)
 
 
-def test_the_last_release_and_this_one_own_a_file_one_after_the_other(last_package, tmp_path):
+def test_a_release_of_protocol_8_and_this_one_own_a_file_one_after_the_other(
+    protocol_8_package, tmp_path
+):
     path = tmp_path / "jobs.db"
-    with old_process(last_package, path) as (owner, _):
+    with old_process(protocol_8_package, path) as (owner, _):
         add(owner, "before the kill")
         with pytest.raises(StorageLockedError, match="protocol 8"):
             QueueManager(SqliteStorage(path, lock_timeout=0.2), share=True)
-    with QueueManager(path, share=True) as manager, old_process(last_package, path) as (_, line):
+    with (
+        QueueManager(path, share=True) as manager,
+        old_process(protocol_8_package, path) as (_, line),
+    ):
         assert line.startswith("refused:")
         assert manager.ack(manager.pull("q")).applied
-    with old_process(last_package, path) as (owner, _):
+    with old_process(protocol_8_package, path) as (owner, _):
         add(owner, "after the rollback")
         owner.communicate()
     with QueueManager(path) as manager:

@@ -11,6 +11,7 @@ import pytest
 
 from tests.support import ROOT
 from tests.support.manual import TIMEOUT, blocks_of
+from tests.support.old_releases import read_page
 
 
 def needs(*modules: str) -> pytest.MarkDecorator:
@@ -21,7 +22,7 @@ def needs(*modules: str) -> pytest.MarkDecorator:
 
 def write_page(manual: Path, name: str, folder: Path) -> None:
     """Writes each block to the file that its first line names; settings are added to theirs."""
-    for block in blocks_of((manual / "with" / f"{name}.md").read_text(encoding="utf-8")):
+    for block in blocks_of(read_page(manual, f"with/{name}.md")):
         if block.language == "python":
             named = re.match(r"# ([\w/]+\.py)\n", block.code)
             assert named, f"{name}.md: the block in line {block.line} names no file"

@@ -9,6 +9,9 @@ import pytest
 
 from tests.support import ROOT
 
+#: The processes of this release can share a file or a PostgreSQL schema with the current code.
+LAST_RELEASE = "3f31529"
+
 
 def export_release(commit, folder):
     """Writes that commit's package into `folder`, and returns the folder. Skips the test if the
@@ -19,3 +22,11 @@ def export_release(commit, folder):
         pytest.skip(f"needs a clone of the repository that has commit {commit}")
     zipfile.ZipFile(io.BytesIO(done.stdout)).extractall(folder)
     return folder
+
+
+def read_page(manual, name):
+    """Returns a page from a folder of the fixture `manual`. Skips the test if a release lacks the
+    page, because a release stores only the pages whose code has changed."""
+    if manual != ROOT / "docs" and not (manual / name).exists():
+        pytest.skip(f"this release has no new code in {name}")
+    return (manual / name).read_text(encoding="utf-8")

@@ -4,13 +4,14 @@ import psycopg
 import pytest
 
 from tests.support.manual import run_page
+from tests.support.old_releases import read_page
 
 
 @pytest.mark.slow
 def test_the_code_of_the_page_runs(manual, address, sql, schema, tmp_path):
     pytest.importorskip("sqlalchemy")
     own = f"{address}{'&' if '?' in address else '?'}dbname={schema}"
-    page = (manual / "postgres.md").read_text(encoding="utf-8")
+    page = read_page(manual, "postgres.md")
     page = page.replace("no-run: needs a server", "").replace("db/app", own.partition("://")[2])
     sql(f"create database {schema} template template0")
     try:

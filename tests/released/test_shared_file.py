@@ -1,0 +1,177 @@
+"""Processes of the last release and of the current code share one file, with each as the owner.
+
+Both speak protocol 9 and read each other's journal. A change that fails these tests would make
+users stop all their processes for an upgrade.
+"""
+
+import json
+import os
+import subprocess
+import sys
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+
+import bunqueue_py
+from tests.support.old_releases import LAST_RELEASE, export_release
+from tests.support.waiting import until
+
+pytestmark = [pytest.mark.slow, pytest.mark.posix]
+
+PROGRAM = Path(__file__).with_name("shared_file_program.py")
+#: This payload is too long to be stored in the job's own row.
+LONG = "naïve \U0001f600 " * 2000
+
+
+class Process(subprocess.Popen):
+    def __init__(self, package, path, *, has_keeper):
+        settings = {"PYTHONPATH": str(package), "BUNQUEUE_KEEPER": str(int(has_keeper))}
+        super().__init__(
+            [sys.executable, PROGRAM, path],
+            cwd=path.parent,
+            env=os.environ | settings,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            text=True,
+        )
+
+    def call(self, *command):
+        print(json.dumps(command), file=self.stdin, flush=True)
+        answer = self.stdout.readline()
+        assert answer, f"the process exited in {command[0]}; see its stderr"
+        return json.loads(answer)
+
+
+@pytest.fixture(scope="module")
+def released_package(tmp_path_factory):
+    return export_release(LAST_RELEASE, tmp_path_factory.mktemp("release"))
+
+
+@pytest.fixture(params=["release_owns", "current_owns"])
+def packages(request, released_package):
+    """The package of the first owner, then the package of the process that connects to it."""
+    both = [released_package, Path(bunqueue_py.__file__).parents[1]]
+    return both if request.param == "release_owns" else both[::-1]
+
+
+@pytest.fixture
+def start(tmp_path):
+    def start(package, *, has_keeper=False):
+        process = stack.enter_context(Process(package, tmp_path / "jobs.db", has_keeper=has_keeper))
+        stack.callback(process.kill)
+        assert Path(process.call("package")).parents[1].samefile(package)
+        return process
+
+    with ExitStack() as stack:
+        yield start
+
+
+@pytest.fixture
+def owner(start, packages):
+    return start(packages[0])
+
+
+@pytest.fixture
+def connected(start, packages, owner):
+    process = start(packages[1])
+    assert process.call("owner") == owner.pid
+    return process
+
+
+@pytest.fixture(params=["owner_works", "connected_works"])
+def producer_and_worker(request, owner, connected):
+    return (connected, owner) if request.param == "owner_works" else (owner, connected)
+
+
+def test_one_version_runs_the_jobs_of_the_other_and_returns_results(producer_and_worker):
+    producer, worker = producer_and_worker
+    texts = ["short", LONG]
+    ids = producer.call("enqueue_bulk", "echo", texts)
+    worker.call("work")
+    ids += [producer.call("enqueue", "echo", text) for text in texts]
+    for job_id, text in zip(ids, texts * 2, strict=True):
+        assert producer.call("result", job_id) == [worker.pid, text]
+        assert producer.call("progress_and_log", job_id) == ["half-way", ["begun"]]
+    assert producer.call("final_counts") == {"completed": 4, "failed": 0}
+
+
+def test_failures_call_on_failure_and_are_retried_in_bulk(producer_and_worker):
+    producer, worker = producer_and_worker
+    jobs = {producer.call("enqueue", "fail", text): text for text in ("short", LONG)}
+
+    def await_failures():
+        calls = sorted(worker.call("next_failure") for _ in jobs)
+        assert calls == sorted([job_id, "max_attempts_exceeded", jobs[job_id]] for job_id in jobs)
+
+    worker.call("work")
+    await_failures()
+    assert producer.call("retry_all") == 2
+    await_failures()
+
+    worker.call("let_jobs_succeed")
+    assert producer.call("retry_dead_letters") == 2
+    for job_id, text in jobs.items():
+        assert producer.call("result", job_id) == [worker.pid, text]
+    assert producer.call("final_counts") == {"completed": 2, "failed": 0}
+
+
+def test_one_version_cancels_the_waiting_and_running_jobs_of_the_other(producer_and_worker):
+    producer, worker = producer_and_worker
+    waiting = worker.call("enqueue", "block", "waiting")
+    assert producer.call("cancel", waiting)
+    worker.call("work")
+    assert worker.call("next_failure") == [waiting, "cancelled", "waiting"]
+
+    running = worker.call("enqueue", "block", "running")
+    assert worker.call("next_start") == running
+    assert producer.call("cancel", running)
+    assert worker.call("next_cancellation") == [running, "cancelled"]
+    assert worker.call("next_failure") == [running, "cancelled", "running"]
+    assert producer.call("result", running) == "cancelled"
+    assert producer.call("final_counts") == {"completed": 0, "failed": 2}
+
+
+@pytest.mark.parametrize("ending", ["killed", "closed"])
+def test_the_other_version_takes_over_and_loses_no_job(start, packages, owner, connected, ending):
+    # These jobs occupy both threads of the worker, so the later jobs wait until the takeover.
+    jobs = {owner.call("enqueue", "block", text, 2): text for text in ("first", "second")}
+    connected.call("work")
+    assert {connected.call("next_start") for _ in jobs} == jobs.keys()
+    cancelled = owner.call("enqueue", "fail", LONG)
+    assert owner.call("cancel", cancelled)
+    for process in (connected, owner):
+        jobs |= {process.call("enqueue", "echo", text): text for text in ("short", LONG)}
+
+    if ending == "killed":
+        owner.kill()
+    else:
+        owner.call("close")
+    jobs[connected.call("enqueue", "echo", "during the takeover")] = "during the takeover"
+    until(lambda: connected.call("owner") == connected.pid, "the other version owns the file")
+
+    restarted = start(packages[0])
+    assert restarted.call("owner") == connected.pid
+    connected.call("let_jobs_succeed")
+    assert connected.call("next_failure") == [cancelled, "cancelled", LONG]
+    counts = {"completed": len(jobs), "failed": 1}
+    assert restarted.call("final_counts") == counts
+
+    # The first version takes the file back, as in a rollback.
+    connected.kill()
+    connected.wait()
+    for job_id, text in jobs.items():
+        assert restarted.call("result", job_id) == [connected.pid, text]
+    assert restarted.call("final_counts") == counts
+
+
+def test_the_keeper_of_one_version_serves_a_process_of_the_other(start, packages):
+    worker = start(packages[0], has_keeper=True)
+    producer = start(packages[1])
+    assert producer.call("owner") not in (worker.pid, producer.pid)
+    worker.call("work")
+    job_id = producer.call("enqueue", "echo", LONG)
+    assert producer.call("result", job_id) == [worker.pid, LONG]
+    worker.call("close")
+    assert producer.call("result", job_id) == [worker.pid, LONG]
+    producer.call("close")
