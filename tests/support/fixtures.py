@@ -14,7 +14,7 @@ from tests.support import ROOT
 from tests.support.checks import check, is_open
 from tests.support.engines import Schemas
 from tests.support.faulty_disk import Disk
-from tests.support.postgres_server import VARIABLE, any_server, is_available
+from tests.support.postgres_server import VARIABLE, any_server, is_available, own_database
 
 JOIN_GRACE = 2.0
 _schema_numbers = itertools.count()
@@ -126,10 +126,11 @@ def slow_rounds():
 
 @pytest.fixture(scope="session")
 def address():
+    """The address of a database that only this test process uses."""
     if not is_available():
         pytest.skip(f"no PostgreSQL: install it, or set {VARIABLE}")
-    with any_server(fsync="off") as found:
-        yield found
+    with any_server(fsync="off") as server, own_database(server) as database:
+        yield database
 
 
 @pytest.fixture(scope="session")

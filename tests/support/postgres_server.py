@@ -5,6 +5,8 @@
 """
 
 import os
+import re
+import secrets
 import shutil
 import subprocess
 import sys
@@ -91,8 +93,7 @@ class Server:
 
 def held_up_by(holder, sql, schema, for_ms=0):
     """The number of statements on the schema that wait for the connection `holder`, and began at
-    least `for_ms` ago. Another test's index build waits for every open transaction on the server,
-    and must not count."""
+    least `for_ms` ago."""
     query = (
         "select count(*) from pg_stat_activity where %s = any(pg_blocking_pids(pid)) "
         "and strpos(query, %s) > 0 and query_start <= clock_timestamp() - %s * interval '1 ms'"
@@ -121,6 +122,26 @@ def any_server(**settings):
     else:
         with Server(**settings) as server:
             yield server.address
+
+
+@contextmanager
+def own_database(address):
+    """Creates a database on the server at `address`, yields its address, and drops it. In a shared
+    database, index builds and vacuums would wait for the transactions of other test processes."""
+    import psycopg
+
+    def run(statement):
+        with psycopg.connect(address, autocommit=True) as connection:
+            connection.execute(statement)
+
+    name = f"bunqueue_test_{secrets.token_hex(6)}"
+    server, query = re.fullmatch(r"(\w+://[^/?]*)[^?]*\??(.*)", address).groups()
+    options = "&".join(part for part in query.split("&") if not part.startswith("dbname="))
+    run(f"create database {name} template template0")
+    try:
+        yield f"{server}/{name}?{options}".removesuffix("?")
+    finally:
+        run(f"drop database {name} with (force)")
 
 
 if __name__ == "__main__":

@@ -213,6 +213,7 @@ def test_a_long_transaction_delays_the_upgrade_and_not_the_queue(
 ):
     waiting = (
         "select exists (select from pg_stat_activity where wait_event_type = 'Lock' "
+        "and datname = current_database() "
         f"and (query ~ 'tally add' or query ~ 'concurrently.*{schema}'))"
     )
     with (
