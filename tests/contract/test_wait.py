@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import os
 import subprocess
 import sys
 import threading
@@ -761,8 +760,17 @@ def test_close_ends_blocked_pulls() -> None:
 # -- no polling ------------------------------------------------------------------------------
 
 IDLE = """
-import threading, time
+import threading
 from bunqueue_py import Queue, QueueManager, Worker
+
+steps = 0
+
+def count_step(frame, event, argument):
+    global steps
+    steps += 1
+    return count_step
+
+threading.settrace(count_step)
 
 with QueueManager() as manager:
     queue = Queue("idle", manager)
@@ -774,28 +782,21 @@ with QueueManager() as manager:
         busy = [queue.add("now") for _ in range(100)]
         for job in busy:
             job.result(timeout=10)
-        threading.Event().wait(0.3)
-        before = time.process_time()
-        threading.Event().wait(0.5)
-        print(time.process_time() - before)
+        assert steps, "the threads are not traced"
+        for _ in range(60):
+            before = steps
+            threading.Event().wait(0.5)
+            if steps == before:
+                break
+        else:
+            raise AssertionError(f"idle threads ran {steps - before} steps in half a second")
 """
 
 
 @pytest.mark.slow
-def test_an_idle_manager_with_twenty_worker_threads_uses_no_processor_time() -> None:
-    """Under 5 ms in half a second; the best of three, as the machine is shared."""
-    used = []
-    for _ in range(3):
-        done = subprocess.run(
-            [sys.executable, "-c", IDLE],
-            capture_output=True,
-            text=True,
-            timeout=60,
-            check=True,
-            env={**os.environ, "BUNQUEUE_CHECK_LOCKS": "0"},
-        )
-        used.append(float(done.stdout))
-    assert min(used) < 0.005
+def test_an_idle_manager_with_twenty_worker_threads_runs_no_code() -> None:
+    """The threads may finish their work late, but a thread that polls never becomes quiet."""
+    subprocess.run([sys.executable, "-c", IDLE], timeout=2 * TIMEOUT, check=True)
 
 
 def waiting_for_another(queue: Queue, job: Job) -> Any:

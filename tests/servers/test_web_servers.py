@@ -70,11 +70,21 @@ def test_all_processes_of_a_server_add_to_one_queue(
 
 
 UWSGI_APP = """
-import time
+import sys, threading, time, uwsgi
 from myapp.web import app, mail
 mail.add("welcome", {"to": "the first"})  # so that there is a connection to inherit
 mail.manager.flush()
-time.sleep(0.3)  # without its fork hooks, uWSGI must find the other threads asleep
+
+def is_asleep(thread):
+    frame = sys._current_frames().get(thread.ident)
+    name = frame and frame.f_code.co_name
+    return name == "accept" or (name == "wait" and (frame.f_locals.get("timeout_ms") or 0) > 5000)
+
+# Without its fork hooks, uWSGI must not fork while another thread holds a lock or is about to wake.
+while uwsgi.worker_id() == 0:  # Only the master forks.
+    time.sleep(0.01)
+    if all(map(is_asleep, set(threading.enumerate()) - {threading.current_thread()})):
+        break
 """
 
 

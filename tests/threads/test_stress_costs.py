@@ -5,6 +5,7 @@ Each test has a short form (BUNQUEUE_SLOW=short), with fewer jobs and less time.
 
 from __future__ import annotations
 
+import select
 import shutil
 import subprocess
 import sys
@@ -167,21 +168,21 @@ IDLE = """
         for _ in range(40):
             assert ran.acquire(timeout=30)
         manager.flush()
-        time.sleep(4)  # the writer tidies its log after a while
-        before = resource.getrusage(resource.RUSAGE_SELF).ru_nvcsw
-        os.write(2, b"idle\\n")
-        time.sleep(seconds)
-        os.write(2, b"done\\n")
-        print(resource.getrusage(resource.RUSAGE_SELF).ru_nvcsw - before)
+        while sys.stdin.readline():
+            before = resource.getrusage(resource.RUSAGE_SELF).ru_nvcsw
+            os.write(2, b"idle\\n")
+            time.sleep(seconds)
+            os.write(2, b"done\\n")
+            print(resource.getrusage(resource.RUSAGE_SELF).ru_nvcsw - before, flush=True)
 """
 STRACE = shutil.which("strace")
 
 
 def calls_between(log: str) -> list[str]:
-    """The system calls between the two marks in the output of strace."""
+    """The system calls between the last two marks in the output of strace."""
     lines = log.splitlines()
-    begin = next(i for i, line in enumerate(lines) if 'write(2, "idle' in line)
-    end = next(i for i, line in enumerate(lines) if 'write(2, "done' in line)
+    begin = max(i for i, line in enumerate(lines) if 'write(2, "idle' in line)
+    end = max(i for i, line in enumerate(lines) if 'write(2, "done' in line)
     return lines[begin + 1 : end]
 
 
@@ -191,21 +192,29 @@ def test_twenty_idle_workers_sleep(
     storage: Path | None, slow_rounds: Rounds, kind: str, tmp_path: Path
 ) -> None:
     """Not one system call of any thread, but for the test's own sleep. Where there is no strace
-    the context switches tell: each wake-up would be one."""
+    the context switches tell: each wake-up would be one.
+
+    The heartbeat and the writer still have work after the last job, so the test observes one period
+    after another until one is quiet. With a thread that polls, no period is quiet."""
     log = tmp_path / "calls"
     trace = [STRACE, "-f", "-qq", "-o", str(log)] if STRACE else []
     script = [sys.executable, "-c", textwrap.dedent(IDLE)]
-    arguments = [str(slow_rounds(2, 10)), str(storage or ""), kind]
-    done = subprocess.run(
-        [*trace, *script, *arguments],
-        capture_output=True,
-        text=True,
-        timeout=PATIENCE,
-        check=True,
-    )
-    if STRACE:
-        calls = calls_between(log.read_text())
-        slept = [call for call in calls if "clock_nanosleep" in call or "select" in call]
-        assert len(slept) == len(calls) == 1, calls[:20]
-    else:
-        assert int(done.stdout) <= 2, f"{done.stdout} wake-ups"
+    seconds = slow_rounds(2, 10)
+    command = [*trace, *script, str(seconds), str(storage or ""), kind]
+    pipe = subprocess.PIPE
+    with subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True) as child:
+        try:
+            for _ in range(PATIENCE // 2 // seconds):
+                print(file=child.stdin, flush=True)
+                assert select.select([child.stdout], [], [], PATIENCE)[0], "the program hangs"
+                wake_ups = int(child.stdout.readline())
+                calls = calls_between(log.read_text()) if STRACE else []
+                slept = [call for call in calls if "clock_nanosleep" in call or "select" in call]
+                is_quiet = len(slept) == len(calls) == 1 if STRACE else wake_ups <= 2
+                if is_quiet:
+                    break
+            child.communicate(timeout=PATIENCE)
+        finally:
+            child.kill()
+    assert child.returncode == 0
+    assert is_quiet, calls[:20] or f"{wake_ups} wake-ups"

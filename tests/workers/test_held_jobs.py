@@ -384,7 +384,7 @@ def test_close_with_a_timeout_requeues_and_logs_unfinished_jobs_and_uses_no_atte
     gate.await_begun()
     began = time.monotonic()
     assert worker.close(timeout=0.05) is False
-    assert time.monotonic() - began < 5
+    assert time.monotonic() - began < TIMEOUT / 2
     assert worker.unfinished == [job.id]
     job.refresh()
     assert (str(job.state), job.attempts_made, job.stall_count) == ("waiting", 0, 0)

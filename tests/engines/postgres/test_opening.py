@@ -51,7 +51,7 @@ def refused(caplog):
         began = time.monotonic()
         with pytest.raises(kind, match=text) as caught:
             QueueManager(storage, **options)
-        assert time.monotonic() - began < 10
+        assert time.monotonic() - began < 25, "opening retried for the timeout of 30 s"
         assert caught.value.__context__ is None
         assert PASSWORD not in "".join(traceback.format_exception(caught.value)) + caplog.text
 

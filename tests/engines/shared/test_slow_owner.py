@@ -3,19 +3,22 @@
 import asyncio
 import ctypes
 import os
+import select
 import signal
 import sqlite3
 import threading
 import time
-from contextlib import closing, contextmanager
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, contextmanager, suppress
 
 import pytest
 
 from bunqueue_py import QueueManager
 from bunqueue_py.engines.shared import slow_owner
+from bunqueue_py.engines.shared.channel import Connection
 from tests.engines.shared.programs import OWNER, program
 from tests.support import ROOT
-from tests.support.waiting import TIMEOUT
+from tests.support.waiting import TIMEOUT, until
 
 pytestmark = [pytest.mark.slow, pytest.mark.posix]
 
@@ -42,6 +45,25 @@ def frequent_pings(monkeypatch):
 @pytest.fixture
 def warnings(caplog):
     return lambda: [text for text in caplog.messages if "calls often wait" in text]
+
+
+@pytest.fixture
+def prompt_pings(monkeypatch):
+    """Starts to read the reply to a ping only when it has arrived, so that a busy machine cannot
+    make the owner late. Returns the list of these replies. A series of pings does not run out."""
+    receive_reply, replies = Connection.receive_reply, []
+
+    def receive_after_arrival(connection):
+        if "share-pings" not in threading.current_thread().name:
+            return receive_reply(connection)
+        with suppress(OSError, ValueError):  # Closing the manager closes the socket.
+            select.select([connection._stream._socket], [], [], TIMEOUT)
+        replies.append(receive_reply(connection))
+        return replies[-1]
+
+    monkeypatch.setattr(Connection, "receive_reply", receive_after_arrival)
+    monkeypatch.setattr(slow_owner, "_PINGS", 1_000_000)
+    return replies
 
 
 @contextmanager
@@ -97,18 +119,29 @@ def test_a_keeper_is_not_the_remedy_for_a_slow_keeper(path, warnings):
     assert "BUNQUEUE_KEEPER" not in warning
 
 
-def test_waiting_for_a_job_or_the_disk_does_not_count(path, warnings):
+def test_waiting_for_a_job_or_the_disk_does_not_count(path, warnings, prompt_pings):
+    def unlock():
+        threading.Event().wait(0.15)
+        try:
+            if before := len(prompt_pings):  # The pings start after the first late reply.
+                until(
+                    lambda: warnings() or len(prompt_pings) > before + 1,
+                    "pings do not wait for the disk",
+                )
+        finally:
+            other.rollback()
+
     with (
         connected(path, OWNER) as (manager, _),
         closing(sqlite3.connect(path, timeout=TIMEOUT, check_same_thread=False)) as other,
+        ThreadPoolExecutor(1) as pool,
     ):
         for _ in range(ROUNDS):
             assert manager.pull("empty", timeout=0.12) is None
             other.execute("BEGIN IMMEDIATE")
-            unlock = threading.Timer(0.15, other.rollback)
-            unlock.start()
+            unlocking = pool.submit(unlock)
             manager.push("q", durable=True)
-            unlock.join()
+            unlocking.result()
         assert warnings() == []
 
 
@@ -120,7 +153,16 @@ def test_large_calls_do_not_count(path, warnings):
         assert warnings() == []
 
 
-def test_waiting_for_the_gil_of_the_calling_process_does_not_count(path, warnings):
+def test_waiting_for_the_gil_of_the_calling_process_does_not_count(
+    path, warnings, prompt_pings, monkeypatch
+):
+    receive = Connection.receive
+
+    def receive_after_losing_the_gil(connection):
+        threading.Event().wait(0.01)  # A quick read could finish before the handler takes the GIL.
+        return receive(connection)
+
+    monkeypatch.setattr(Connection, "receive", receive_after_losing_the_gil)
     finished = threading.Event()
 
     def keep_the_gil():
@@ -134,6 +176,10 @@ def test_waiting_for_the_gil_of_the_calling_process_does_not_count(path, warning
         try:
             for _ in range(LONG_ROUNDS):
                 manager.push("q")
+            if prompt_pings:
+                until(
+                    lambda: warnings() or len(prompt_pings) >= ROUNDS, "enough pings for a warning"
+                )
         finally:
             finished.set()
             handler.join()
