@@ -1,6 +1,7 @@
 """For all tests: checks of the lock order, settings of Hypothesis, and markers. The fixtures are in
 `support/fixtures.py`."""
 
+import gc
 import os
 import shutil
 import sys
@@ -25,6 +26,9 @@ if sys.dont_write_bytecode and "PYTHONPYCACHEPREFIX" not in os.environ:
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
     sys.dont_write_bytecode = False
 
+# With the default threshold, the collector would often visit all collected tests and their modules.
+gc.set_threshold(20_000)
+
 SLOW = os.environ.get("BUNQUEUE_SLOW", "long")
 if SLOW not in ("short", "long"):
     raise RuntimeError(f"BUNQUEUE_SLOW is {SLOW!r}; it may be 'short' or 'long'")
@@ -44,10 +48,11 @@ settings.register_profile(
 settings.load_profile("fixed")
 
 pytest.register_assert_rewrite("tests.support")
-pytest_plugins = ["tests.support.fixtures", "tests.support.time_limit"]
+pytest_plugins = ["tests.support.fixtures"]
 
 from tests.support.engines import ENGINES  # noqa: E402 - the settings come first
 from tests.support.postgres_server import has_driver  # noqa: E402 - the same
+from tests.support.warning_filters import FILTERS  # noqa: E402 - the same
 from tests.support.wine_gaps import GAPS, IS_WINE  # noqa: E402 - the same
 
 collect_ignore = [] if has_driver() else ["engines/postgres"]
@@ -60,9 +65,21 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    """Picks Hypothesis' profile, before a test module has made its settings."""
+    for line in FILTERS:
+        config.addinivalue_line("filterwarnings", line)
+    # The profile must be chosen before a test module makes its settings.
     if config.option.markexpr == "slow" and SLOW == "long":
         settings.load_profile(config.getoption("--hypothesis-profile") or "search")
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Marks the tests of the files on the command line, so that their slow tests run too."""
+    folder = config.invocation_params.dir
+    named = {os.path.abspath(folder / argument.partition("::")[0]) for argument in config.args}
+    for item in items:
+        if str(item.path) in named:
+            item.add_marker("named")
 
 
 def pytest_runtest_setup(item: pytest.Item) -> None:

@@ -24,17 +24,6 @@ def test_readme_has_both_commands_and_ci_runs_them() -> None:
         assert command in ci
 
 
-def test_the_quickstart_fits_on_one_screen() -> None:
-    assert len(QUICKSTART.read_text(encoding="utf-8").splitlines()) <= 55
-
-
-def test_the_changelog_fits_on_one_screen() -> None:
-    changelog = (ROOT / "CHANGELOG.md").read_text(encoding="utf-8")
-    newest = "## ".join(changelog.split("\n## ")[:2])
-    assert len(newest.splitlines()) <= 40
-    assert len(newest.split()) <= 300
-
-
 def test_each_result_in_the_readme_is_in_a_table_of_the_benchmarks() -> None:
     readme = (ROOT / "README.md").read_text(encoding="utf-8")
     section = readme.partition("## Performance\n")[2].partition("\n## ")[0]

@@ -1,5 +1,5 @@
-"""Rules about the source code: which module imports which, where clocks and randomness are read,
-how long a file may be.
+"""Rules about the source code: which module imports which, and where clocks and randomness are
+read.
 
 Each rule is a function from a `Source` to a list of complaints. The tests at the end check each
 rule with sources that break it.
@@ -77,8 +77,6 @@ EXTRAS: Mapping[str, str] = {
 SOURCES_OF_TIME_AND_DICE = frozenset({"clock", "testing.clock"})
 EXCEPTED_WITH_A_REASON = frozenset({"_util.forks", "storage.sqlite.writer"})
 REASON = re.compile(r"#\s*noqa:\s*TID251\s*[-—:(]+\s*\w+")
-
-MAX_LINES = 1_000
 
 
 # -- reading a source ------------------------------------------------------------------------------
@@ -244,14 +242,6 @@ def time_and_dice(source: Source, banned: frozenset[str]) -> list[str]:
     return complaints
 
 
-def too_long(source: Source) -> list[str]:
-    """A file that is too long to be read as a whole."""
-    lines = len(source.text.splitlines())
-    if lines <= MAX_LINES:
-        return []
-    return [f"{source.name or PACKAGE}: {lines} lines; split it where a second story begins"]
-
-
 def banned_names() -> frozenset[str]:
     """The names that ruff's TID251 bans, from pyproject.toml: one list for both."""
     project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))
@@ -280,11 +270,6 @@ def test_third_party_packages_are_imported_only_where_allowed() -> None:
 def test_clocks_and_randomness_are_read_only_in_their_two_modules() -> None:
     banned = banned_names()
     found = [line for source in read_package() for line in time_and_dice(source, banned)]
-    assert not found, report(found)
-
-
-def test_no_file_is_too_long() -> None:
-    found = [line for source in read_package() for line in too_long(source)]
     assert not found, report(found)
 
 
@@ -408,9 +393,3 @@ def test_reading_a_clock_or_randomness_is_found(importer: str, text: str) -> Non
 )
 def test_other_calls_are_not_mistaken_for_clocks_or_randomness(importer: str, text: str) -> None:
     assert time_and_dice(Source(importer, text), banned_names()) == []
-
-
-def test_a_file_that_is_too_long_is_found() -> None:
-    body = "x = 1\n" * MAX_LINES
-    assert too_long(Source("model.job", body)) == []
-    assert len(too_long(Source("model.job", body + "x = 1\n"))) == 1

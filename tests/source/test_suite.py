@@ -4,6 +4,7 @@ import ast
 import re
 import subprocess
 import sys
+import warnings
 
 import pytest
 
@@ -51,26 +52,50 @@ def test_the_workflow_runs_every_step_of_the_script():
     workflow = (ROOT / ".github" / "workflows" / "ci.yml").read_text("utf-8")
     steps = re.findall(r"^step_(\w+)\(\)", script, flags=re.M)
     assert re.search(r"step: \[(.*)\]", workflow)[1].split(", ") == steps
-    listed = re.findall(r"^(?:default|optional)=\((.*)\)", script, flags=re.M)
+    listed = re.findall(r"^(?:default|others)=\((.*)\)", script, flags=re.M)
     assert " ".join(listed).split() == steps
 
 
-@pytest.mark.slow
-def test_a_plain_test_that_is_always_over_the_time_limit_is_named(tmp_path, monkeypatch):
-    tests = """if True:
-        import pytest, time
-        runs = []
-        def test_always(): time.sleep(0.3)
-        def test_only_at_first(): runs.append(time.sleep(0 if runs else 0.3))
-        @pytest.mark.slow
-        def test_marked(): time.sleep(0.3)
+@pytest.mark.skipif(sys.platform != "linux", reason="the script needs bash 4 and GNU timeout")
+def test_the_script_goes_on_after_a_failure_and_says_how_to_repeat_it(tmp_path):
+    steps = """
+        step_first() { check false; check echo second check; }
+        step_broken() { run false; check echo without its setup; }
+        step_last() { check echo last step; }
     """
-    (tmp_path / "test_some.py").write_text(tests)
-    monkeypatch.chdir(tmp_path)
-    monkeypatch.setenv("PYTHONPATH", str(ROOT))
-    monkeypatch.setenv("PYTEST_PLUGINS", "tests.support.time_limit")
-    subprocess.run([sys.executable, "-m", "pytest"], check=True, capture_output=True)
-    done = subprocess.run(
-        [sys.executable, "-m", "tests.support.time_limit"], capture_output=True, text=True
-    )
-    assert (done.returncode, re.findall(r"::(\w+)", done.stderr)) == (1, ["test_always"])
+    heading = "# -- running them"
+    script = (ROOT / ".ci" / "run").read_text("utf-8").replace(heading, steps + heading)
+    (tmp_path / ".ci").mkdir()
+    (tmp_path / ".ci" / "run").write_text(script)
+    command = ["bash", ".ci/run", "first", "broken", "last"]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True)
+    lines = done.stdout.splitlines()
+    assert done.returncode == 1
+    assert {"second check", "last step"} <= set(lines)
+    assert "without its setup" not in lines
+    assert lines[-1].endswith(": bash .ci/run first broken")
+
+
+@pytest.mark.slow
+def test_naming_a_file_runs_its_slow_tests():
+    def collects_this_test(*arguments):
+        command = [sys.executable, "-m", "pytest", "--collect-only", "-q", *arguments]
+        return "test_naming_a_file" in subprocess.check_output(command, cwd=ROOT, text=True)
+
+    assert collects_this_test("tests/source/test_suite.py")
+    assert not collects_this_test("tests/source/test_suite.py", "-m", "not slow")
+    assert not collects_this_test("tests/source")
+
+
+def test_a_warning_is_an_error_unless_a_dependency_issues_it(pytestconfig):
+    def call_deprecated_function(package):
+        source = "warnings.warn('deprecated', DeprecationWarning, stacklevel=2)"
+        code = compile(source, f"site-packages/{package}.py", "exec")
+        exec(code, {"__name__": package, "warnings": warnings})
+
+    with pytest.raises(DeprecationWarning):
+        call_deprecated_function("bunqueue_py")
+    if not pytestconfig.getoption("pythonwarnings"):
+        with warnings.catch_warnings(record=True) as shown:
+            call_deprecated_function("dependency")
+        assert len(shown) == 1
