@@ -14,16 +14,21 @@ from bunqueue_py import QueueManager
 from tests.servers.programs import needs, python
 from tests.support import ROOT
 from tests.support.manual import TIMEOUT, blocks_of
+from tests.support.old_releases import read_page
 from tests.support.postgres_server import Server, find_programs
 
 pytestmark = pytest.mark.slow
 
-PAGE = (ROOT / "docs" / "desktop.md").read_text(encoding="utf-8")
-PROGRAMS = {
-    block.code.partition("\n")[0].removeprefix("# "): block.code
-    for block in blocks_of(PAGE)
-    if block.language == "python"
-}
+
+@pytest.fixture
+def programs(manual):
+    """The page's programs, by the comment in their first line."""
+    return {
+        block.code.partition("\n")[0].removeprefix("# "): block.code
+        for block in blocks_of(read_page(manual, "desktop.md"))
+        if block.language == "python"
+    }
+
 
 USER = """
 import pathlib, sys, platformdirs
@@ -48,16 +53,16 @@ main(app, window)
 
 
 @needs("PySide6", "platformdirs")
-def test_a_job_interrupted_by_closing_the_window_finishes_at_the_next_start(tmp_path):
+def test_a_job_interrupted_by_closing_the_window_finishes_at_the_next_start(programs, tmp_path):
     # the first run is so long that the window closes during it on any machine
-    endless = PROGRAMS["work.py"].replace("wait(0.05)", "wait(0 if done == 1 else 600)")
+    endless = programs["work.py"].replace("wait(0.05)", "wait(0 if done == 1 else 600)")
     (tmp_path / "work.py").write_text(endless)
-    (tmp_path / "window.py").write_text(PROGRAMS["window.py"])
+    (tmp_path / "window.py").write_text(programs["window.py"])
     assert "Exported" not in python(tmp_path, "-c", USER, "%", "click")
     with QueueManager.open_readonly(tmp_path / "jobs.db") as view:
         (job,) = view.get_jobs("default")
         assert (job.state, job.attempts_made) == ("waiting", 0)
-    (tmp_path / "work.py").write_text(PROGRAMS["work.py"])
+    (tmp_path / "work.py").write_text(programs["work.py"])
     shown = python(tmp_path, "-c", USER, "Exported").splitlines()
     assert shown[-2:] == ["100 %", "Exported 20 photos"]
 
@@ -86,9 +91,9 @@ print(len(tasks.manager.workers.list()))
 
 
 @needs("platformdirs")
-def test_a_script_that_runs_again_on_each_click_starts_its_workers_once(tmp_path):
-    (tmp_path / "work.py").write_text(PROGRAMS["work.py"].replace("wait(0.05)", "wait(0)"))
-    (tmp_path / "page.py").write_text(PROGRAMS["page.py"])
+def test_a_script_that_runs_again_on_each_click_starts_its_workers_once(programs, tmp_path):
+    (tmp_path / "work.py").write_text(programs["work.py"].replace("wait(0.05)", "wait(0)"))
+    (tmp_path / "page.py").write_text(programs["page.py"])
     assert python(tmp_path, "-c", STREAMLIT).splitlines() == [*["Exported 20 photos"] * 3, "1"]
 
 
@@ -117,10 +122,10 @@ for cell in notebook.cells:
 
 
 @needs("nbclient", "ipykernel")
-def test_the_cells_run_in_a_notebook_and_a_task_can_be_changed(tmp_path, monkeypatch):
+def test_the_cells_run_in_a_notebook_and_a_task_can_be_changed(programs, tmp_path, monkeypatch):
     monkeypatch.setenv("PATH", os.path.dirname(sys.executable), prepend=os.pathsep)
     monkeypatch.setenv("IPYTHONDIR", str(tmp_path))
-    _, *cells = re.split(r"# cell \d\n", PROGRAMS["cell 1"])
+    _, *cells = re.split(r"# cell \d\n", programs["cell 1"])
     again = [cells[1].replace("**2", "**3"), *cells[2:]]
     printed = python(tmp_path, "-c", NOTEBOOK, *cells, *again)
     assert printed.splitlines() == ["[0, 1, 4, 9]", "[0, 1, 8, 27]"]
@@ -152,8 +157,8 @@ FROZEN_CASES = """
 
 
 @needs("PyInstaller", "psycopg_pool")
-def test_a_pyinstaller_build_needs_no_flags_and_names_a_missing_freeze_support(tmp_path):
-    program = PROGRAMS["app.py"].replace("\n    multiprocessing.freeze_support()\n", FROZEN_CASES)
+def test_a_pyinstaller_build_needs_no_flags_and_names_a_missing_freeze_support(programs, tmp_path):
+    program = programs["app.py"].replace("\n    multiprocessing.freeze_support()\n", FROZEN_CASES)
     (tmp_path / "app.py").write_text(program)
     # the flag only saves time: these are installed for other tests, and optional imports name them
     unused = "PySide6 IPython django sqlalchemy pytest setuptools numpy sentry_sdk mypy".split()

@@ -19,6 +19,7 @@ import pytest
 from bunqueue_py import QueueManager
 from tests.support import ROOT
 from tests.support.manual import blocks_of
+from tests.support.old_releases import read_page
 from tests.support.servers import TIMEOUT, UWSGI, ask, serve
 
 pytestmark = pytest.mark.posix  # the servers inherit their sockets, and end on SIGTERM
@@ -27,7 +28,7 @@ pytestmark = pytest.mark.posix  # the servers inherit their sockets, and end on 
 @pytest.fixture
 def program(manual: Path, tmp_path: Path) -> Path:
     """A folder with the files of the page."""
-    for block in blocks_of((manual / "deployment.md").read_text(encoding="utf-8")):
+    for block in blocks_of(read_page(manual, "deployment.md")):
         name = re.match(r"# ([\w./]+\.py)\n", block.code)
         if name:
             file = tmp_path / name[1]
