@@ -20,7 +20,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
-          fetch-depth: 0 # one test runs an earlier release beside this version
+          fetch-depth: 0 # some tests run earlier releases beside this version
       - uses: actions/setup-python@v6
         with:
           python-version: "3.11"

@@ -2,7 +2,7 @@
 upgrade and through a rollback of the code. Their ledger must show no refused add, no lost job, and
 no job or step that ran twice.
 
-`pytest -n0 -m slow -s tests/released/test_ledger.py` prints the ledger's totals.
+`pytest -n0 -s tests/released/test_ledger.py` prints the ledger's totals.
 """
 
 import os

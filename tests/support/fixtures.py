@@ -14,6 +14,7 @@ from tests.support import ROOT
 from tests.support.checks import check, is_open
 from tests.support.engines import Schemas
 from tests.support.faulty_disk import Disk
+from tests.support.old_releases import LAST_RELEASE
 from tests.support.postgres_server import VARIABLE, any_server, is_available, own_database
 
 JOIN_GRACE = 2.0
@@ -105,13 +106,18 @@ OLDEST_PAGES, *LATER_PAGES = sorted(ROOT.glob("tests/released/*/pages"))
     params=[
         ROOT / "docs",
         OLDEST_PAGES,
-        *(pytest.param(folder, marks=pytest.mark.long) for folder in LATER_PAGES),
+        *(
+            pytest.param(
+                folder, marks=[] if folder.parent.name == LAST_RELEASE else pytest.mark.long
+            )
+            for folder in LATER_PAGES
+        ),
     ],
     ids=lambda folder: "docs" if folder.name == "docs" else folder.parent.name,
 )
 def manual(request):
     """The folder of today's pages, then that of each release: their programs must all work.
-    The short form has only the oldest release, which differs most."""
+    The short form has only the oldest release, which differs most, and the last one."""
     return request.param
 
 

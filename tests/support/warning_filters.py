@@ -1,4 +1,4 @@
-"""Which warnings fail a test: all of them, except those that a dependency issues.
+"""Which warnings fail a test: all of them, except for the notices that a dependency issues.
 
 A dependency's new release may deprecate something at any time, and `pytest` must still pass in a
 fresh clone. pytest lists such warnings in its summary. The step `newest` of `.ci/run --all` treats
@@ -15,10 +15,8 @@ FILTERS = [
     # With these categories, a dependency reports a mistake in our code, such as an open connection.
     "error::ResourceWarning",
     "error::RuntimeWarning",
-    "error::pytest.PytestCollectionWarning",
-    "error::pytest.PytestReturnNotNoneWarning",
-    "error::pytest.PytestUnhandledThreadExceptionWarning",
-    "error::pytest.PytestUnraisableExceptionWarning",
+    "error::pytest.PytestWarning",
+    "default::pytest.PytestDeprecationWarning",
     # Tests fork on purpose, as servers do.
     "ignore:.*multi-threaded, use of fork:DeprecationWarning",
 ]

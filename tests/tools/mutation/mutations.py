@@ -66,6 +66,7 @@ def command_of(killer: str, share: int) -> list[str]:
         "pytest",
         "-q",
         "-x",
+        "-m=not slow",
         "-n0",
         "--engine=memory",
         "-p",
