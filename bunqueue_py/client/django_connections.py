@@ -15,11 +15,15 @@ import sys
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from importlib import import_module
+from math import inf
 from typing import Any
 
 from bunqueue_py._util.sync import running_loop
+from bunqueue_py.clock import elapsed
 
 SETTINGS = "DJANGO_SETTINGS_MODULE"
+BUSY_S = 0.1
+"""How long a run waits for the thread of `sync_to_async` to close connections."""
 
 #: one object for each running coroutine handler. They all share the connections of one thread,
 #: because `sync_to_async` runs their queries there
@@ -57,20 +61,42 @@ def like_a_request(fn: Callable[..., Any]) -> Callable[..., Any]:
 def like_an_async_request(handler: Callable[[Any], Any]) -> Callable[[Any], Awaitable[Any]]:
     """Wraps a coroutine function so that the rule applies to the thread of `sync_to_async`. The age
     of a connection counts only while no run is active, as a run may be reading from a cursor."""
+    import asyncio
+
     #: the connections of the thread of `sync_to_async`; `None` until `close_on_thread` has run
     known: list[Any] | None = None
+    #: by task, the closes that the thread has not begun, and the time when each is overdue
+    waiting: dict[object, float] = {}
 
-    def close_on_thread() -> None:
+    def close_on_thread(task: object) -> None:
         nonlocal known
+        waiting.pop(task, None)
         if known is None:
             known = _all_connections()
         _close_stale(_connections_of_thread(), by_age=not _async_runs)
 
-    async def close() -> None:
-        # The thread of `sync_to_async` may be busy, so wait for it only when necessary.
-        if _has_connections() and (known is None or _maybe_stale(known, by_age=not _async_runs)):
+    async def request_close() -> None:
+        task = asyncio.current_task()
+        waiting[task] = elapsed.monotonic() + BUSY_S
+        try:
             with suppress(RuntimeError):  # Python has shut down its thread pools.
-                await import_module("asgiref.sync").sync_to_async(close_on_thread)()
+                await import_module("asgiref.sync").sync_to_async(close_on_thread)(task)
+        finally:
+            waiting.pop(task, None)
+
+    async def close() -> None:
+        if not _has_connections():
+            return
+        if known is not None and not _maybe_stale(known, by_age=not _async_runs):
+            return
+        # The thread may be in another task's slow call, and this run may never need it. The thread
+        # works in order, so a close that is still waiting precedes this run's queries.
+        if min(waiting.copy().values(), default=inf) <= elapsed.monotonic():
+            return
+        task = asyncio.create_task(request_close())
+        await asyncio.wait([task], timeout=BUSY_S)
+        if task.done():
+            task.result()
 
     async def run(job: Any) -> Any:
         token = object()

@@ -175,6 +175,33 @@ def check_a_coroutine_does_not_wait_for_the_busy_thread_of_sync_to_async():
         assert blocking.result(30)
 
 
+def check_coroutines_run_while_the_call_of_a_cancelled_run_goes_on():
+    blocked, released = threading.Event(), threading.Event()
+
+    def slow_query():
+        session("old")
+        blocked.set()
+        released.wait(60)
+
+    async def slow(job):
+        await sync_to_async(slow_query)()
+
+    async def quick(job):
+        pass
+
+    handlers = {"slow": slow, "known": quick, "new": quick}
+    with QueueManager() as manager, Worker(queue := Queue("q", manager), handlers) as worker:
+        queue.add("known").result(30)
+        job = queue.add("slow")
+        blocked.wait(30)
+        worker.cancel(job)
+        try:
+            for name in ["known", "new", "known"]:
+                queue.add(name).result(20)
+        finally:
+            released.set()
+
+
 @tasks.around
 def with_one_session(job):
     if job.queue == "coroutines":
