@@ -462,6 +462,10 @@ class ThreadPool:
 
     async def __call__(self, fn: Callable[[], _T]) -> _T:
         """Returns or raises what `fn()` does. If the caller is cancelled, the call goes on."""
+        return await self.submit(fn)
+
+    def submit(self, fn: Callable[[], _T]) -> asyncio.Future[_T]:
+        """Requests the call at once, and returns a future of the running event loop."""
         import asyncio
 
         loop = asyncio.get_running_loop()
@@ -478,8 +482,8 @@ class ThreadPool:
                     self._threads.append(self._spawn(f"{self._name}-{number}", self._serve))
         if closed:
             # the manager is closed, so the call raises at once instead of blocking the loop
-            return fn()
-        return await future
+            future.set_result(fn())
+        return future
 
     @property
     def runs_caller(self) -> bool:

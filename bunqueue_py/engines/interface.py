@@ -6,6 +6,7 @@ from abc import abstractmethod
 from collections.abc import Callable, Container, Iterable, Sequence
 from typing import Any, Protocol, TypeVar
 
+from bunqueue_py._util.sync import ThreadPool
 from bunqueue_py.clock import Clock
 from bunqueue_py.engines.operations import Operations
 from bunqueue_py.engines.runtime.webhooks import Webhooks
@@ -22,6 +23,9 @@ from bunqueue_py.serializers import Serializer
 from bunqueue_py.types import ANY, Duration, GroupChoice, Outcome, PathInput, Report
 
 _T = TypeVar("_T")
+
+FinishAckAndClaim = Callable[[], "tuple[list[Outcome], StorageError | None, list[Job]]"]
+"""Returns or raises what `Engine.ack_and_claim` does."""
 
 
 class WaitHandle(Protocol):
@@ -136,6 +140,10 @@ class Engine(Operations):
     """Whether every call goes over a network. Then no event loop may make one, and a thread claims
     for all idle threads of its worker."""
 
+    worker_calls: ThreadPool | None = None
+    """The one thread that makes the calls of async workers, in order, if any call may have to wait
+    for the owner of a shared file."""
+
     @abstractmethod
     async def off_loop(self, fn: Callable[[], _T]) -> _T:
         """Calls `fn` on another thread and returns its result."""
@@ -211,6 +219,18 @@ class Engine(Operations):
         """`ack_batch`, and then a `claim` that does not wait. Raises only the errors of
         `ack_batch`. It may return no job although one is ready."""
         return *self.ack_batch(items), []
+
+    def start_ack_and_claim(
+        self,
+        items: Sequence[tuple[str, str | None, bytes | None]],
+        queue: str,
+        limit: int,
+        lease_ms: int,
+        owner: str,
+    ) -> tuple[bool, FinishAckAndClaim]:
+        """`ack_and_claim` for an event loop, which starts all the jobs. Returns whether the reply
+        has arrived, and a function that the caller must call. Without a reply, it may block."""
+        return False, lambda: self.ack_and_claim(items, queue, limit, lease_ms, owner, begun=True)
 
     @abstractmethod
     def async_handle(self, group: GroupChoice = ANY) -> WaitHandle:

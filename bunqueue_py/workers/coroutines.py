@@ -9,10 +9,11 @@ import threading
 from collections import deque
 from collections.abc import Callable, Sequence
 from contextvars import Context, copy_context
+from functools import partial
 from typing import Any
 
-from bunqueue_py._util.sync import ExitForkedChild, ThreadPool
-from bunqueue_py.engines.interface import Engine
+from bunqueue_py._util.sync import ExitForkedChild, ThreadPool, running_loop
+from bunqueue_py.engines.interface import Engine, FinishAckAndClaim
 from bunqueue_py.engines.runtime.worker_registry import RunningHandler
 from bunqueue_py.errors import (
     BunqueueError,
@@ -100,7 +101,8 @@ class AsyncExecutor(Executor):
     """Runs the jobs of one worker on an event loop.
 
     `beat`, `stop`, `shut_down`, `pause` and `resume` are called on any thread, everything else on
-    the loop. Calls that may wait for a disk are made on other threads.
+    the loop. Calls that may wait for a disk or for the owner of a shared file are made
+    on other threads.
     """
 
     def __init__(
@@ -119,6 +121,8 @@ class AsyncExecutor(Executor):
         #: completed jobs, to be acked together at the end of this iteration of the loop
         self._unacked: list[Finished] = []
         self._is_claiming = False
+        #: the calls that `_send_soon` has passed to a thread, and that have not returned
+        self._sending: set[asyncio.Future[None]] = set()
         #: the ids of unfinished jobs that were requeued when the worker closed
         self._requeued: list[str] = []
         self._interrupts: deque[tuple[str, str]] = deque()
@@ -143,6 +147,7 @@ class AsyncExecutor(Executor):
         super().switch_engine(engine)
         self._call_soon(self._leave_old_engine)
 
+    @without_waiting()
     def _leave_old_engine(self) -> None:
         engine, handle = self._source
         if engine is not self._engine:
@@ -156,7 +161,9 @@ class AsyncExecutor(Executor):
         """Starts the executor on the shared loop, or else on a loop and thread of its own."""
         shared = self.shared_loop
         if shared is None:
-            shared = self._own_loop = LoopThread(f"{self._name}-loop", self._report, self._abort)
+            shared = self._own_loop = LoopThread(
+                f"{self._name}-loop", [self._options.concurrency], self._report, self._abort
+            )
         # Do not wait for the loop, which another worker's handler may be blocking. Set `_loop`
         # afterwards, so that no other callback of this executor comes first.
         shared.loop.call_soon_threadsafe(self._start_serving)
@@ -261,7 +268,7 @@ class AsyncExecutor(Executor):
                 self._cancel_all()
                 done, _ = await asyncio.wait([serve_task], timeout=GRACE_MS / 1000)
                 if not done:
-                    self._abort()
+                    await self._send_and_wait(self._abort)
         return Shutdown(self._requeued, all_returned=False)
 
     @property
@@ -275,10 +282,12 @@ class AsyncExecutor(Executor):
         except RuntimeError:  # no loop runs on this thread
             return False
 
+    @without_waiting()
     def _state_changed(self) -> None:
         if self.stopping or self.status.paused:
             engine, handle = self._source
             engine.cancel_wait(self._queue, handle)
+            self._flush()
         self._changed.set()
 
     def _cancel_all(self) -> None:
@@ -313,10 +322,12 @@ class AsyncExecutor(Executor):
         try:
             # If the loop starts tasks eagerly, this lets `_start_serving` finish first.
             await asyncio.sleep(0)
+            # This starts the thread for calls, which a close during Python's exit could not do.
+            self._send_soon(lambda: None)
             await self._claim_until_stopped()
             if self._isolated and self._is_open:
                 await self._off_loop(self._requeue_isolated)
-            while self._running_calls or self._unacked:
+            while self._running_calls or self._unacked or self._sending:
                 await self._until_changed()
             if self._unsent and self._is_open:
                 await self._off_loop(self._resend_at_close)
@@ -324,7 +335,7 @@ class AsyncExecutor(Executor):
             # The whole loop is shutting down. Cancel the handlers, so that their jobs are requeued.
             self.stopping = True
             self._cancel_all()
-            while self._running_calls:
+            while self._running_calls or self._sending:
                 await self._until_changed()
             raise
         except GeneratorExit:
@@ -334,11 +345,14 @@ class AsyncExecutor(Executor):
         finally:
             if not collected:
                 self._flush()
-                if self._running_calls or self._unsent or self._isolated:
-                    self._abort()
-                self._close_threads()
-                self._done.set()
-                self._ended()
+                await self._send_and_wait(self._end)
+
+    def _end(self) -> None:
+        if self._running_calls or self._unsent or self._isolated:
+            self._abort()
+        self._close_threads()
+        self._done.set()
+        self._ended()
 
     async def _claim_until_stopped(self) -> None:
         pause_ms = 0
@@ -373,7 +387,9 @@ class AsyncExecutor(Executor):
         if self.status.paused and self._isolated:
             await self._engine.off_loop(self._requeue_isolated)
             return
-        if self.status.paused or capacity <= 0:
+        # A job keeps its place until its outcome is sent, and an ack may bring the next jobs.
+        is_reporting = self._sending or (self._unacked and self._engine.claims_with_acks)
+        if self.status.paused or capacity <= 0 or is_reporting:
             await self._until_changed()
             return
         if self._isolation.tokens and await self._serve_isolation():
@@ -494,7 +510,16 @@ class AsyncExecutor(Executor):
 
     @without_waiting()
     def _release_unstarted(self, jobs: Sequence[Job]) -> None:
-        self._engine.release_unstarted([(job.id, job.token) for job in jobs])
+        items = [(job.id, job.token) for job in jobs]
+        self._send_soon(lambda: self._engine.release_unstarted(items))
+
+    def _requeue_unstarted(self, jobs: Sequence[Job], engine: Engine | None = None) -> None:
+        if jobs:
+            self._send_soon(partial(super()._requeue_unstarted, jobs, engine))
+
+    @without_waiting()
+    def _announce_closing(self, jobs: Sequence[Job]) -> None:
+        super()._announce_closing(jobs)
 
     def _launch(self, call: HandlerCall) -> None:
         assert self._loop is not None
@@ -553,7 +578,7 @@ class AsyncExecutor(Executor):
         self._running_calls.discard(call)
         if self._isolation.tokens:
             self._flush()
-            self._end_isolation(call, call.jobs[0])
+            self._send_soon(partial(self._end_isolation, call, call.jobs[0]))
         else:
             self._isolation.leave(call)
         self._changed.set()
@@ -563,12 +588,12 @@ class AsyncExecutor(Executor):
         run in such a task, so nothing else would clean up after it."""
         for call in calls:
             if not call.begun:
-                self._release_all(call)
+                self._send_soon(partial(self._release_all, call))
                 self._end_call(call)
 
     async def _raised(self, call: HandlerCall, error: BaseException) -> None:
         if issubclass(type(error), asyncio.CancelledError) and await self._is_closing(call):
-            self._release_all(call)
+            await self._send_and_wait(partial(self._release_all, call))
             return
         await self._finish_all(call, [RunError(error)] * len(call.jobs))
 
@@ -630,7 +655,7 @@ class AsyncExecutor(Executor):
             await self._off_loop(end)
         else:
             with without_waiting():
-                end()
+                self._send_soon(end)
 
     def _end_may_block(self, job: Job) -> bool:
         waits_for_disk = job._options.durable or job._steps is not None
@@ -664,12 +689,45 @@ class AsyncExecutor(Executor):
         with contextlib.suppress(asyncio.CancelledError):
             await asyncio.shield(self._engine.off_loop(fn))
 
+    def _send_soon(self, fn: Callable[[], None]) -> asyncio.Future[None] | None:
+        """Calls `fn` now, unless it could make the loop wait for the owner of a shared file. Then a
+        thread calls it after the earlier ones, and this returns a future that never fails."""
+        thread = self._engine.worker_calls
+        if thread is None or self._loop is None or running_loop() is not self._loop:
+            fn()
+            return None
+
+        def send() -> None:
+            try:
+                fn()
+            except ManagerClosedError:
+                pass
+            except BaseException as error:  # No caller is left to get the error.
+                self._report(error)
+
+        sending = thread.submit(send)
+        self._sending.add(sending)
+        sending.add_done_callback(self._note_sent)
+        return sending
+
+    def _note_sent(self, sending: asyncio.Future[None]) -> None:
+        self._sending.discard(sending)
+        self._flush_and_claim()
+        self._changed.set()
+
+    async def _send_and_wait(self, fn: Callable[[], None]) -> None:
+        """Returns when `fn` has, even if the task is cancelled: the callers are cleaning up."""
+        sending = self._send_soon(fn)
+        while sending is not None and not sending.done():
+            with contextlib.suppress(asyncio.CancelledError):
+                await asyncio.shield(sending)
+
     def _flush(self) -> None:
         batch, self._unacked = self._unacked, []
         if batch:
             # The loop must not block if the journal is full. The next claim waits for room instead.
             with without_waiting():
-                self._ack(batch)
+                self._send_soon(partial(self._ack, batch))
             self._changed.set()
 
     def _flush_and_claim(self) -> None:
@@ -680,16 +738,44 @@ class AsyncExecutor(Executor):
         if not (self._unacked and has_room and self._may_claim_with_acks()):
             self._flush()
             return
+        if self._sending:
+            return  # `_note_sent` sends all acks that have gathered by then in one call.
         batch = self._unacked
         self._unacked = []
+        items = [(job._id, job.token, data) for job, data in batch]
         try:
-            jobs = self._ack_and_claim(batch, capacity, begun=True)
+            is_answered, finish = self._engine.start_ack_and_claim(
+                items, self._queue, capacity, self._options.lease_ms, self._holder
+            )
         except Exception:  # `_ack` reports the error, or keeps the acks to send them again.
-            self._ack(batch)
+            self._unacked = batch
+            self._flush()
+            return
+        if is_answered:
+            self._launch_claimed(self._claimed_with(batch, finish))
         else:
-            calls = [HandlerCall([job]) for job in jobs]
-            if not self._launch_unless_isolating(calls):
-                self._requeue_unstarted(jobs)
+            self._send_soon(partial(self._await_claimed, batch, finish))
+
+    def _await_claimed(self, batch: list[Finished], finish: FinishAckAndClaim) -> None:
+        """Runs on the thread of `_send_soon`."""
+        jobs = self._claimed_with(batch, finish)
+        assert self._loop is not None
+        try:
+            self._loop.call_soon_threadsafe(self._launch_claimed, jobs)
+        except RuntimeError:  # The loop is closed.
+            self._requeue_unstarted(jobs)
+
+    def _claimed_with(self, batch: list[Finished], finish: FinishAckAndClaim) -> list[Job]:
+        try:
+            return self._finish_ack_and_claim(batch, finish)
+        except Exception:  # `_ack` reports the error, or keeps the acks to send them again.
+            self._send_soon(partial(self._ack, batch))
+            return []
+
+    def _launch_claimed(self, jobs: list[Job]) -> None:
+        calls = [HandlerCall([job]) for job in jobs]
+        if not (self._may_claim_with_acks() and self._launch_unless_isolating(calls)):
+            self._requeue_unstarted(jobs)
         self._changed.set()
 
     def _ack(self, batch: list[Finished]) -> None:

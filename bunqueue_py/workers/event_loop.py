@@ -5,7 +5,8 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import threading
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Protocol
 
 from bunqueue_py._util.sync import join_thread, spawn
@@ -13,6 +14,8 @@ from bunqueue_py.clock import new_event_loop
 
 GRACE_MS = 250
 """How long a cancelled task may take to end."""
+SPARE_THREADS = 32
+"""The threads of a loop beyond one for each job. It is the most that asyncio's default has."""
 
 
 class SharedLoop(Protocol):
@@ -43,15 +46,21 @@ class ApplicationsLoop:
 
 class LoopThread(ApplicationsLoop):
     """A `SharedLoop` on a thread of its own. `report` gets errors that end up in the loop itself.
-    `on_end` is called on the thread after the loop is closed."""
+    `on_end` is called on the thread after the loop is closed. `concurrencies` has the concurrency
+    of each worker on the loop."""
 
     def __init__(
         self,
         name: str,
+        concurrencies: Sequence[int],
         report: Callable[[BaseException], None],
         on_end: Callable[[], None] = lambda: None,
     ) -> None:
         super().__init__(new_event_loop())
+        # With asyncio's few threads, some jobs in `to_thread` would hold up all others, even their
+        # name lookups. The threads start only when they are needed.
+        threads = sum(concurrencies) + SPARE_THREADS
+        self.loop.set_default_executor(ThreadPoolExecutor(threads, "asyncio"))
         self._report = report
         self._on_end = on_end
         self._stopped: asyncio.Future[None] = self.loop.create_future()

@@ -14,7 +14,7 @@ from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from bunqueue_py._util.sync import LEAF, make_lock
-from bunqueue_py.engines.interface import Engine, WaitHandle
+from bunqueue_py.engines.interface import Engine, FinishAckAndClaim, WaitHandle
 from bunqueue_py.engines.rules.lost_jobs import needs_isolation
 from bunqueue_py.engines.runtime.worker_registry import RunningHandler
 from bunqueue_py.engines.values import APPLIED
@@ -341,10 +341,18 @@ class Executor:
         """Completes the jobs, and returns up to `limit` others that were ready and may start now.
         Raises only if the acks were not sent."""
         items = [(job._id, job.token, data) for job, data in batch]
-        try:
-            outcomes, problem, jobs = self._engine.ack_and_claim(
+        return self._finish_ack_and_claim(
+            batch,
+            lambda: self._engine.ack_and_claim(
                 items, self._queue, limit, self._options.lease_ms, self._holder, begun=begun
-            )
+            ),
+        )
+
+    def _finish_ack_and_claim(
+        self, batch: Sequence[Finished], finish: FinishAckAndClaim
+    ) -> list[Job]:
+        try:
+            outcomes, problem, jobs = finish()
         except StorageError as error:
             if not error.accepted:
                 raise

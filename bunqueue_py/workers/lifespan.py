@@ -87,7 +87,10 @@ class Lifespan:
 
         if applications_loop is not None:
             return ApplicationsLoop(applications_loop)
-        return LoopThread("tasks-loop", first._report)
+        concurrencies = [
+            each._options.concurrency for each in self._workers if each._has_coroutines
+        ]
+        return LoopThread("tasks-loop", concurrencies, first._report)
 
     def wait_until_open(self) -> None:
         """Raises the error of a function that has failed before its `yield`."""
