@@ -22,7 +22,6 @@ from __future__ import annotations
 import contextlib
 import gc
 import os
-import signal
 import sys
 import threading
 import traceback
@@ -389,13 +388,6 @@ def join_thread(thread: threading.Thread, timeout_s: float | None) -> bool:
 def on_main_thread() -> bool:
     """Whether this is the main thread, the only one that Ctrl-C interrupts."""
     return threading.current_thread() is threading.main_thread()
-
-
-def end_on_sigterm_as_process_1() -> None:
-    """The kernel drops a signal for a container's first process unless it has a handler. This one
-    does what the default action does for other processes, until workers install their own."""
-    if os.getpid() == 1 and on_main_thread() and signal.getsignal(signal.SIGTERM) == signal.SIG_DFL:
-        signal.signal(signal.SIGTERM, lambda number, _: os._exit(128 + number))
 
 
 CHILD_NAME = "bunqueue-child"

@@ -7,7 +7,7 @@ import logging
 import sys
 from collections.abc import Sequence
 
-from bunqueue_py._util.sync import end_on_sigterm_as_process_1
+from bunqueue_py._util.signals import end_on_sigterm_as_process_1
 from bunqueue_py.cli import services
 from bunqueue_py.cli.arguments import parse
 from bunqueue_py.cli.output import (
@@ -28,6 +28,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(errors="backslashreplace")
     args = parse(list(sys.argv[1:] if arguments is None else arguments))
+    args.owns_process = arguments is None
     # a manager's warnings, such as about the owner's different settings, are for applications
     log = logging.getLogger("bunqueue_py.share")
     level = log.level

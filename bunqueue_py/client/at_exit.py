@@ -101,7 +101,7 @@ def _close_after_threads() -> None:
 
 def _application_runs(managers: Sequence[QueueManager]) -> bool:
     """Whether the application itself still has threads, or tasks in a pool."""
-    has_threads, has_tasks = _find_activity()
+    has_threads, has_tasks = find_activity()
     if has_threads or not has_tasks:
         return has_threads
     return _pool_tasks_outlast_handlers(managers)
@@ -118,7 +118,7 @@ def _pool_tasks_outlast_handlers(managers: Sequence[QueueManager]) -> bool:
     timer = threading.Event()
     for _ in range(round(EXIT_TIMEOUT / 2 / _POLL_SECONDS)):
         timer.wait(_POLL_SECONDS)
-        if not any(_find_activity()):
+        if not any(find_activity()):
             return False
         idle_polls = 0 if _count_running_handlers(managers) else idle_polls + 1
         if idle_polls == 10:
@@ -133,19 +133,22 @@ def _count_running_handlers(managers: Sequence[QueueManager]) -> int:
     return sum(info.active for info in infos if (info.host, info.pid) == (HOST, os.getpid()))
 
 
-def _find_activity() -> tuple[bool, bool]:
+def find_activity(*, with_pools_of_handlers: bool = False) -> tuple[bool, bool]:
     """Whether the program has non-daemon threads outside of pools, and whether a pool has tasks.
-    Reads the threads' stacks, since `concurrent.futures` has no other way to tell."""
+    Reads the threads' stacks, since `concurrent.futures` has no other way to tell.
+
+    The threads that a handler has started in a pool are daemons, like the handler's own thread.
+    Python waits for them at its exit nevertheless."""
     frames = sys._current_frames()
     has_threads = has_tasks = False
     for thread in threading.enumerate():
-        if thread.daemon or thread is threading.current_thread():
+        if thread is threading.current_thread() or (thread.daemon and not with_pools_of_handlers):
             continue
         frame = top = frames.get(thread.ident or 0)
         while frame is not None and frame.f_globals.get("__name__") not in _POOL_MODULES:
             frame = frame.f_back
         if frame is None:
-            has_threads = True
+            has_threads = has_threads or not thread.daemon
         elif hasattr(thread, "pending_work_items"):  # The thread manages a pool of processes.
             has_tasks = has_tasks or bool(thread.pending_work_items)
         else:

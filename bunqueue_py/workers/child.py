@@ -30,6 +30,7 @@ from bunqueue_py import errors
 from bunqueue_py._util import logs, windows
 from bunqueue_py._util.durations import ms_to_datetime, to_ms
 from bunqueue_py._util.reprs import shown
+from bunqueue_py._util.signals import leave_stopping_to_parent
 from bunqueue_py._util.sync import (
     CONNECTION,
     MANAGER,
@@ -305,6 +306,7 @@ class ProcessSettings(NamedTuple):
 
 def run_process(pipe: Connection, settings: ProcessSettings) -> None:
     """The main function of a worker process."""
+    leave_stopping_to_parent()
     with own_process_group():
         _load_and_serve(pipe, settings)
 

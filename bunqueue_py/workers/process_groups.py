@@ -20,14 +20,8 @@ from typing import NoReturn
 
 @contextmanager
 def own_process_group() -> Iterator[None]:
-    """Surrounds all the work of a worker process. From now on, Ctrl-C does not end the process:
-    its parent decides when it ends."""
-    if sys.platform == "win32":
-        signal.signal(signal.SIGINT, signal.SIG_IGN)
-        signal.signal(signal.SIGBREAK, signal.SIG_IGN)
-    else:
-        # Programs would inherit `SIG_IGN`, whereas a handler is reset to the default for them.
-        signal.signal(signal.SIGINT, lambda number, frame: None)
+    """Surrounds all the work of a worker process."""
+    if sys.platform != "win32":
         with suppress(PermissionError):  # The main module has made a group when it was imported.
             os.setsid()
     _kill_group_with_parent(True)

@@ -4,19 +4,15 @@ from __future__ import annotations
 
 import contextlib
 import logging
-import signal
-import socket
-import sys
 import threading
-from collections.abc import Callable, Iterator, Mapping, Sequence
-from types import FrameType
+from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Literal, cast, get_args
 
 from typing_extensions import Self
 
 from bunqueue_py._util.display import counted
 from bunqueue_py._util.durations import timeout_to_ms, to_ms
-from bunqueue_py._util.sync import WORKER, ThreadPool, make_lock, on_main_thread, spawn
+from bunqueue_py._util.sync import WORKER, ThreadPool, make_lock, spawn
 from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.client.listeners import Emitter, Listeners, check_process
 from bunqueue_py.client.queue import Queue
@@ -56,6 +52,7 @@ from bunqueue_py.workers.options import (
     checked_recycle,
     parse_paths,
 )
+from bunqueue_py.workers.running import LISTENERS_S, run_until_closed
 from bunqueue_py.workers.threads import ThreadBatchExecutor, ThreadExecutor
 
 if TYPE_CHECKING:
@@ -78,10 +75,6 @@ WorkerEvent = Literal[
     "closed",
 ]
 EVENTS: tuple[str, ...] = get_args(WorkerEvent)
-
-
-LISTENERS_S = 1.0
-"""How long `run`, and a coroutine that closes a worker, wait for its listeners."""
 
 
 class Worker(Emitter[WorkerEvent]):
@@ -368,11 +361,11 @@ class Worker(Emitter[WorkerEvent]):
         return returned
 
     def run(self) -> None:
-        """Starts the worker and blocks until it is closed. On the main thread, SIGINT and SIGTERM
-        (on Windows also Ctrl-Break) start a graceful shutdown: the first signal waits for handlers,
-        up to `close_timeout`, a second one does not. Earlier signal handlers are restored at the
-        end. Raises the error that stopped the worker, if any, such as a process that cannot import
-        the handler."""
+        """Starts the worker and blocks until it is closed. On the main thread, SIGINT, SIGTERM and
+        an unhandled SIGHUP (on Windows also Ctrl-Break) start a graceful shutdown, which waits for
+        handlers up to `close_timeout`. A second signal, at least half a second later, ends that
+        wait. Earlier signal handlers are restored at the end. Raises the error that stopped the
+        worker, if any, such as a process that cannot import the handler."""
         run_until_closed([self], self.start)
 
     def _endless_wait_message(self, call: str) -> str:
@@ -492,6 +485,13 @@ class Worker(Emitter[WorkerEvent]):
             self._call_at_end()
         return returned
 
+    @property
+    def _has_waited_in_vain(self) -> bool:
+        """Whether a close has stopped waiting for a handler, or for the event loop's threads."""
+        if self._unfinished or self._executor.status.busy:
+            return True
+        return self._lifespan is not None and not self._lifespan.ended.done()
+
     def _close_with_manager(self, timeout: float | None) -> bool:
         """See `ManagedWorker`."""
         return self.close(0 if timeout is None and self._close_timed_out else timeout)
@@ -506,7 +506,13 @@ class Worker(Emitter[WorkerEvent]):
         unfinished, returned = shutdown
         if not returned and not self._executor.runs_caller:
             self._close_timed_out = True
-        self._unfinished += [job_id for job_id in unfinished if job_id not in self._unfinished]
+        with self._lock:  # A forced close may run beside a graceful one.
+            given_up = [job_id for job_id in unfinished if job_id not in self._unfinished]
+            self._unfinished += given_up
+        if given_up:
+            text = "%r gave up waiting, and requeued %s without using an attempt: %s"
+            jobs = counted(len(given_up), "running job")
+            log(_log, logging.WARNING, text, self, jobs, ", ".join(given_up))
         return returned
 
     def _finish(self) -> None:
@@ -635,140 +641,3 @@ def _check_combination(options: WorkerOptions, checked: CheckedHandler, in_harne
         raise ValidationError(
             "prefetch cannot be combined with batch: a thread takes one batch at a time"
         )
-
-
-# -- Worker.run ------------------------------------------------------------------------------------
-
-SIGNALS = [signal.SIGINT, signal.SIGTERM]
-if sys.platform == "win32":
-    SIGNALS.append(signal.SIGBREAK)  # Ctrl-Break: the only one that can be sent to one program
-# The bytes that wake `_run_until_signal`. Any other byte is the number of a signal.
-_ENDED = 0
-_MAY_START = 254
-_ONE_ENDED = 255
-
-
-def close_together(workers: Sequence[Worker], timeout: Duration | None, force: bool) -> bool:
-    """`Worker.close` for several workers of a manager. All stop at once, and share the timeout."""
-    now = workers[0]._engine.clock.timeline_ms
-    timeout_ms = timeout_to_ms(timeout)
-    began = now()
-    returned = True
-    # Stop the others now, or they would take jobs while the first one waits for its handlers.
-    for worker in workers[1:]:
-        if worker.is_running:
-            worker._executor.stop()
-    for worker in workers:
-        limit_ms = worker._options.close_timeout_ms if timeout_ms is None else timeout_ms
-        remaining = None if limit_ms is None else max(0, began + limit_ms - now()) / 1000
-        returned = worker.close(remaining, force) and returned
-    return returned
-
-
-def run_until_closed(
-    workers: Sequence[Worker],
-    start: Callable[[], object],
-    begin_lifespan: Callable[[], Lifespan | None] = lambda: None,
-) -> None:
-    """`Worker.run` for several workers of a manager. If one of them ends, all do. `start` starts
-    them, and is called once the lifespan has opened or failed."""
-    engine = workers[0]._engine
-    if engine.executor_class is not None:
-        raise BunqueueError(workers[0]._endless_wait_message("run()"))
-    if not engine.is_inert:
-        check_process(engine)
-        _run_until_signal(workers, start, begin_lifespan)
-    for worker in workers:
-        if worker._fatal_error is not None:
-            raise worker._fatal_error
-
-
-def _run_until_signal(
-    workers: Sequence[Worker],
-    start: Callable[[], object],
-    begin_lifespan: Callable[[], Lifespan | None],
-) -> None:
-    """Starts the workers and waits until they have ended. The first signal closes them, on another
-    thread; the second one closes them without waiting for handlers."""
-    # Wait on a socket, into which Python writes the number of each signal. A thread that waits for
-    # a lock instead can miss a signal that arrives just before the wait begins.
-    reader, writer = socket.socketpair()
-    writer.setblocking(False)
-    signals = 0
-    running = len(workers)
-
-    def report(byte: int) -> None:
-        with contextlib.suppress(OSError):  # the socket is full, or closed after the wait
-            writer.send(bytes((byte,)))
-
-    def close() -> None:
-        try:
-            close_together(workers, None, False)
-        except BunqueueError:
-            pass  # the manager is closed, and has closed the worker
-        finally:
-            # Report the end here too, because a worker whose handler hangs may never report it.
-            report(_ENDED)
-
-    # Catch signals before the workers start, because the first handler may already send one.
-    with reader, writer, _signals_written_to(writer):
-        lifespan = begin_lifespan()
-        _report_changes(workers, lifespan, report)
-        closer = None
-        while True:
-            received = reader.recv(256)
-            # Count signals first, so that workers do not start if a signal is already waiting.
-            signals += sum(byte in SIGNALS for byte in received)
-            for byte in received:
-                running -= byte == _ONE_ENDED
-                if byte == _MAY_START and not signals:
-                    start()
-                if byte == _ENDED or (not running and lifespan is None):
-                    # The program may exit after this call, so let the listeners finish first.
-                    for worker in workers:
-                        if worker._ended.is_set():
-                            worker._listeners.close(LISTENERS_S)
-                    return
-                if signals > 1:
-                    close_together(workers, None, True)
-                    return
-                if closer is None and (signals or running < len(workers)):
-                    closer = spawn(f"{workers[0].name}-closer", close)
-
-
-def _report_changes(
-    workers: Sequence[Worker], lifespan: Lifespan | None, report: Callable[[int], None]
-) -> None:
-    """Has `report` called when the workers may start, and as they end."""
-    if lifespan is None:
-        report(_MAY_START)
-    else:
-        lifespan.opened.add_done_callback(lambda _: report(_MAY_START))
-        lifespan.ended.add_done_callback(lambda _: report(_ENDED))
-    for worker in workers:
-        worker._when_ended(lambda: report(_ONE_ENDED))
-
-
-@contextlib.contextmanager
-def _signals_written_to(writer: socket.socket) -> Iterator[None]:
-    """On the main thread, makes Python write signals to a socket within the block. Restores the old
-    signal handlers afterwards."""
-    if not on_main_thread():
-        yield
-        return
-
-    def ignore(number: int, frame: FrameType | None) -> None:
-        """Replaces the default handler, which would end the program."""
-
-    old_handlers: dict[int, Any] = {}
-    old_fd = signal.set_wakeup_fd(writer.fileno(), warn_on_full_buffer=False)
-    try:
-        for number in SIGNALS:
-            # `None` means a handler that Python did not install, and so could not restore.
-            if signal.getsignal(number) is not None:
-                old_handlers[number] = signal.signal(number, ignore)
-        yield
-    finally:
-        for installed, handler in old_handlers.items():
-            signal.signal(installed, handler)
-        signal.set_wakeup_fd(old_fd)

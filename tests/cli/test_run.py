@@ -15,6 +15,7 @@ from tests.engines.shared.keepers import service, write_app
 from tests.support import ROOT
 from tests.support.commands import COMMAND
 from tests.support.freezing import frozen
+from tests.support.processes import pause_between_signals
 from tests.support.waiting import TIMEOUT, until
 
 pytestmark = [pytest.mark.slow, pytest.mark.posix]
@@ -101,6 +102,7 @@ def test_a_signal_during_the_start_takes_no_job_and_a_second_one_does_not_wait_f
         worker.process.terminate()
         Path("open").touch()
         worker.await_log("closing")
+        pause_between_signals()
         worker.process.send_signal(signal.SIGINT)
         assert worker.process.wait(20) == 0
     assert "the task waits" not in worker.log

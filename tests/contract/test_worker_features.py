@@ -24,7 +24,7 @@ from bunqueue_py import (
     ValidationError,
     Worker,
 )
-from tests.support.processes import signal_self
+from tests.support.processes import pause_between_signals, signal_self
 from tests.support.waiting import TIMEOUT, is_in_handler, until
 
 pytestmark = pytest.mark.threads
@@ -240,6 +240,7 @@ def test_a_second_signal_closes_without_waiting(queue: Queue) -> None:
     def handler(job: Job) -> None:
         signal_self(signal.SIGINT)
         until(lambda: worker.is_closed, "the first signal is handled")
+        pause_between_signals()
         signal_self(signal.SIGINT)
         assert gate.wait(TIMEOUT)
 

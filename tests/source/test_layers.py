@@ -46,7 +46,7 @@ LAYERS = [
     "engines.runtime  engines.__init__",
     "job  config  storage",
     "model",
-    "_util.service_start",
+    "_util.service_start  _util.signals",
     "serializers  _util.sync",
     "clock",
     "_util+errors",  # they import each other: errors check their arguments

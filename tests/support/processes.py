@@ -4,6 +4,7 @@ import os
 import signal
 import subprocess
 import sys
+import time
 from contextlib import suppress
 
 SIGKILL = 9
@@ -66,3 +67,8 @@ def runs(pid: int) -> bool:
         return state not in "ZX" or len(os.listdir(f"/proc/{pid}/task")) > 1
     except FileNotFoundError:
         return False
+
+
+def pause_between_signals() -> None:
+    """Waits so long that a worker counts the next signal as a second request."""
+    time.sleep(1.5)

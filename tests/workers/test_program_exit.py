@@ -19,7 +19,7 @@ import pytest
 
 from bunqueue_py import QueueManager
 from tests.support import ROOT
-from tests.support.processes import KILLED
+from tests.support.processes import KILLED, pause_between_signals
 from tests.support.waiting import TIMEOUT, until
 
 KINDS = {
@@ -102,6 +102,7 @@ def test_a_worker_closed_at_exit_releases_its_job(
     if way in SIGNALLED:
         process.send_signal(signal.SIGTERM)
     if way == "two signals":
+        pause_between_signals()
         process.send_signal(signal.SIGINT)
     began = time.monotonic()
     try:
@@ -113,7 +114,8 @@ def test_a_worker_closed_at_exit_releases_its_job(
     if way in ("close", "force", "manager"):
         assert out == "False\n"
     if way != "raise":
-        assert err == ""
+        expected = ("gave up waiting, and requeued 1 running job", "as a second signal")
+        assert all(any(text in line for text in expected) for line in err.splitlines()), err
     if storage == "sqlite":
         with QueueManager(tmp_path / "jobs.db") as manager:
             assert manager.verify().ok

@@ -17,8 +17,8 @@ def main() -> None:
     import signal
     from contextlib import suppress
 
-    # systemd sends SIGTERM to all processes of a service, but the parent must close first.
-    for name in ("SIGINT", "SIGTERM", "SIGBREAK"):
+    # The parent decides when the keeper ends; see `_util/signals.py`.
+    for name in ("SIGINT", "SIGTERM", "SIGHUP", "SIGBREAK"):
         if hasattr(signal, name):
             signal.signal(getattr(signal, name), signal.SIG_IGN)
 

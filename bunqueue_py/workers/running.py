@@ -1,0 +1,149 @@
+"""Runs the workers of a manager together until they are told to stop, and logs the stop."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import TYPE_CHECKING
+
+from bunqueue_py._util.display import counted, time_span
+from bunqueue_py._util.durations import timeout_to_ms
+from bunqueue_py._util.signals import StopRequests, stop_requests
+from bunqueue_py._util.sync import spawn
+from bunqueue_py.client.listeners import check_process
+from bunqueue_py.errors import BunqueueError
+from bunqueue_py.model.events import log
+from bunqueue_py.types import Duration
+
+if TYPE_CHECKING:
+    from bunqueue_py.workers.lifespan import Lifespan
+    from bunqueue_py.workers.worker import Worker
+
+_log = logging.getLogger("bunqueue_py.worker")
+
+LISTENERS_S = 1.0
+"""How long `run`, and a coroutine that closes a worker, wait for its listeners."""
+
+
+def close_together(workers: Sequence[Worker], timeout: Duration | None, force: bool) -> bool:
+    """`Worker.close` for several workers of a manager. All stop at once, and share the timeout."""
+    now = workers[0]._engine.clock.timeline_ms
+    timeout_ms = timeout_to_ms(timeout)
+    began = now()
+    returned = True
+    # Stop the others now, or they would take jobs while the first one waits for its handlers.
+    for worker in workers[1:]:
+        if worker.is_running:
+            worker._executor.stop()
+    for worker in workers:
+        limit_ms = worker._options.close_timeout_ms if timeout_ms is None else timeout_ms
+        remaining = None if limit_ms is None else max(0, began + limit_ms - now()) / 1000
+        returned = worker.close(remaining, force) and returned
+    return returned
+
+
+def run_until_closed(
+    workers: Sequence[Worker],
+    start: Callable[[], object],
+    begin_lifespan: Callable[[], Lifespan | None] = lambda: None,
+) -> None:
+    """`Worker.run` for several workers of a manager. If one of them ends, all do. `start` starts
+    them, and is called once the lifespan has opened or failed."""
+    engine = workers[0]._engine
+    if engine.executor_class is not None:
+        raise BunqueueError(workers[0]._endless_wait_message("run()"))
+    if not engine.is_inert:
+        check_process(engine)
+        # Catch signals before the workers start, because the first handler may already send one.
+        with stop_requests() as requests:
+            _RunningWorkers(workers, begin_lifespan(), requests).run(start)
+    for worker in workers:
+        if worker._fatal_error is not None:
+            raise worker._fatal_error
+
+
+class _RunningWorkers:
+    """The thread that calls `run` only waits, so that it can always react to a signal."""
+
+    def __init__(
+        self, workers: Sequence[Worker], lifespan: Lifespan | None, requests: StopRequests
+    ) -> None:
+        self._workers = workers
+        self._lifespan = lifespan
+        self._requests = requests
+        self._ended_workers: set[Worker] = set()
+        self._close_returned = False
+        for worker in workers:
+            worker._when_ended(partial(self._worker_ended, worker))
+        if lifespan is not None:
+            lifespan.opened.add_done_callback(lambda _: requests.wake())
+            lifespan.ended.add_done_callback(lambda _: requests.wake())
+
+    def run(self, start: Callable[[], object]) -> None:
+        signals = self._requests.received
+        self._wait_until(lambda: self._may_start() or self._must_stop())
+        if self._may_start() and not signals:
+            start()
+        self._wait_until(self._must_stop)
+
+        now = self._workers[0]._engine.clock.timeline_ms
+        began = now()
+        self._log_stop(f"received {signals[0]}" if signals else "a worker has closed")
+        if not self._has_ended():
+            spawn(f"{self._workers[0].name}-closer", self._close)
+        self._wait_until(lambda: self._has_ended() or len(signals) > 1)
+        if self._has_ended():
+            # The program may exit after this call, so let the listeners finish first.
+            for worker in self._workers:
+                if worker._ended.is_set():
+                    worker._listeners.close(LISTENERS_S)
+        else:
+            text = "received %s as a second signal: stopping without waiting for running jobs"
+            log(_log, logging.WARNING, text, signals[1])
+            close_together(self._workers, None, True)
+        duration = time_span((now() - began) / 1000)
+        log(_log, logging.INFO, "all workers have stopped after %s", duration)
+
+    def _wait_until(self, condition: Callable[[], bool]) -> None:
+        # Always read the signals once, so that no worker starts if a signal is already waiting.
+        self._requests.wake()
+        self._requests.wait()
+        while not condition():
+            self._requests.wait()
+
+    def _may_start(self) -> bool:
+        return self._lifespan is None or self._lifespan.opened.done()
+
+    def _must_stop(self) -> bool:
+        return bool(self._requests.received or self._ended_workers)
+
+    def _has_ended(self) -> bool:
+        if self._close_returned:
+            return True  # A handler or a lifespan that hangs would never report its end.
+        if self._lifespan is not None:
+            return self._lifespan.ended.done()
+        return len(self._ended_workers) == len(self._workers)
+
+    def _worker_ended(self, worker: Worker) -> None:
+        self._ended_workers.add(worker)
+        self._requests.wake()
+
+    def _close(self) -> None:
+        try:
+            close_together(self._workers, None, False)
+        except BunqueueError:
+            pass  # The manager is closed, and has closed the workers.
+        finally:
+            self._close_returned = True
+            self._requests.wake()
+
+    def _log_stop(self, cause: str) -> None:
+        running = sum(len(worker._executor.status.running()) for worker in self._workers)
+        if not running or self._has_ended():
+            log(_log, logging.INFO, "%s: stopping, with no job to wait for", cause)
+            return
+        timeout_ms = self._workers[0]._options.close_timeout_ms
+        limit = "without a limit" if timeout_ms is None else f"up to {time_span(timeout_ms / 1000)}"
+        text = "%s: stopping, and waiting %s for %s. A second signal ends the wait"
+        log(_log, logging.INFO, text, cause, limit, counted(running, "running job"))

@@ -1,0 +1,231 @@
+"""What stops a service, what its log says about the stop, and how its process ends."""
+
+import os
+import signal
+import sqlite3
+import sys
+from contextlib import closing
+from pathlib import Path
+
+import psutil
+import pytest
+
+from bunqueue_py import QueueManager
+from tests.engines.shared.keepers import await_exit, service, write_app
+from tests.support.commands import COMMAND
+from tests.support.processes import pause_between_signals
+from tests.support.waiting import TIMEOUT
+
+pytestmark = [pytest.mark.slow, pytest.mark.posix]
+
+RUN = [*COMMAND, "run", "shop:tasks"]
+MANAGE = [sys.executable, "-m", "django", "bunqueue", "--settings", "settings", "shop:tasks"]
+SCRIPT = [sys.executable, "-u", "script.py"]
+each_command = pytest.mark.parametrize("command", [RUN, MANAGE], ids=["run", "manage"])
+each_way = pytest.mark.parametrize("command", [RUN, MANAGE, SCRIPT], ids=["run", "manage", "run()"])
+
+APP = """
+import asyncio, atexit, multiprocessing
+from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
+
+tasks = Tasks("jobs.db", attempts=1)
+atexit.register(print, "atexit has run")
+pool = ThreadPoolExecutor()
+
+def work():
+    print("the task waits", flush=True)
+    while not os.path.exists("go"):
+        time.sleep(0.01)
+
+@tasks.task
+def wait():
+    work()
+
+@tasks.task
+def in_thread_pool():
+    pool.submit(work).result()
+
+@tasks.task
+def in_process_pool():
+    with ProcessPoolExecutor(1) as processes:
+        processes.submit(work).result()
+
+@tasks.task
+def in_background():
+    pool.submit(work)
+
+@tasks.task
+def terminate_children():
+    codes = set()
+    for _ in range(20):
+        child = multiprocessing.get_context("fork").Process(target=time.sleep, args=[600])
+        child.start()
+        child.terminate()
+        child.join()
+        codes.add(child.exitcode)
+    return list(codes)
+"""
+ASYNC_TASKS = """
+@tasks.task(queue="async")
+async def to_thread():
+    await asyncio.to_thread(work)
+
+@tasks.task(queue="async")
+async def in_executor():
+    await asyncio.get_running_loop().run_in_executor(pool, work)
+"""
+RUNS_WORKERS = """
+import logging, shop
+logging.basicConfig(level="INFO")
+workers = shop.tasks.workers()
+list(workers)[-1].on("ready", lambda: print("runs until SIGTERM"))
+workers.run()
+"""
+
+
+@pytest.fixture(autouse=True)
+def folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    write_app(APP)
+    Path("settings.py").write_text("INSTALLED_APPS = ['bunqueue_py.django']")
+    Path("script.py").write_text(RUNS_WORKERS)
+    # The services would inherit an ignored SIGHUP if the tests run under nohup.
+    earlier = signal.signal(signal.SIGHUP, signal.SIG_DFL)
+    yield
+    signal.signal(signal.SIGHUP, earlier)
+    Path("go").touch()
+
+
+def start_job(worker, name="wait", queue="default", **options):
+    with QueueManager("jobs.db", share="join") as manager:
+        job = manager.push(queue, {}, name=name, attempts=1, **options)
+    worker.await_log("the task waits")
+    return job
+
+
+def outcome(job):
+    with QueueManager.open_readonly("jobs.db") as view:
+        stored = view.get_job(job.id)
+    return stored.state, stored.attempts_made
+
+
+@each_way
+@pytest.mark.parametrize("name", ["SIGTERM", "SIGHUP"])
+def test_a_stop_that_arrives_twice_lets_the_job_finish(command, name):
+    with service(*command) as worker:
+        job = start_job(worker)
+        worker.process.send_signal(getattr(signal, name))
+        worker.await_log(f"received {name}: stopping, and waiting up to 30 s for 1 running job")
+        worker.process.terminate()
+        pause_between_signals()
+        Path("go").touch()
+        assert worker.process.wait(TIMEOUT) == 0
+    assert outcome(job) == ("completed", 0)
+    assert "all workers have stopped" in worker.log
+
+
+def test_a_duplicate_signal_does_not_kill_a_worker_that_has_stopped_at_once():
+    with service() as worker:
+        worker.process.terminate()
+        worker.await_log("all workers have stopped")
+        assert worker.stop() == 0
+
+
+@each_way
+def test_a_forced_stop_names_the_requeued_job(command):
+    with service(*command) as worker:
+        job = start_job(worker)
+        worker.process.terminate()
+        worker.await_log("received SIGTERM")
+        pause_between_signals()
+        assert worker.stop() == 0
+    assert "received SIGTERM as a second signal" in worker.log
+    assert f"requeued 1 running job without using an attempt: {job.id}" in worker.log
+    assert outcome(job) == ("waiting", 0)
+
+
+@pytest.mark.parametrize("handler", ["signal.SIG_IGN", "lambda *_: None"])
+def test_a_sighup_that_the_application_ignores_or_handles_stops_nothing(handler):
+    write_app(APP + f"import signal\nsignal.signal(signal.SIGHUP, {handler})")
+    Path("go").touch()
+    with service() as worker:
+        worker.process.send_signal(signal.SIGHUP)
+        start_job(worker)
+        assert worker.stop() == 0
+    assert "SIGHUP" not in worker.log
+
+
+@pytest.mark.parametrize("name", ["SIGTERM", "SIGHUP"])
+def test_a_job_in_a_child_process_finishes_after_a_signal_to_every_process(name):
+    with service(*RUN, "--executor", "process") as worker:
+        job = start_job(worker)
+        parent = psutil.Process(worker.pid)
+        for process in [*parent.children(), parent]:
+            os.kill(process.pid, getattr(signal, name))
+        worker.await_log(f"received {name}")
+        Path("go").touch()
+        assert worker.process.wait(TIMEOUT) == 0
+    assert outcome(job) == ("completed", 0)
+
+
+@pytest.mark.parametrize("command", [SCRIPT, [*RUN, "--executor", "process"]])
+def test_a_task_can_terminate_a_child_that_it_has_just_forked(command):
+    with service(*command) as worker:
+        with QueueManager("jobs.db", share="join") as manager:
+            job = manager.push("default", {}, name="terminate_children")
+            assert job.result(TIMEOUT) == [-signal.SIGTERM]
+        assert "received" not in worker.log
+        assert worker.stop() == 0
+
+
+@each_command
+@pytest.mark.parametrize("name", ["in_thread_pool", "in_process_pool"])
+def test_the_pool_of_a_requeued_job_ends_with_the_command(command, name):
+    with service(*command, "--close-timeout", "0.1") as worker:
+        job = start_job(worker, name)
+        children = psutil.Process(worker.pid).children(recursive=True)
+        assert worker.stop() == 0
+    for child in children:
+        await_exit(child.pid)
+    assert "atexit has run" in worker.log
+    assert outcome(job) == ("waiting", 0)
+
+
+@pytest.mark.parametrize("name", ["to_thread"])
+def test_the_thread_of_a_job_that_has_timed_out_ends_with_the_command(name):
+    write_app(APP + ASYNC_TASKS)
+    with service(*RUN, "--close-timeout", "0.1") as worker:
+        job = start_job(worker, name, "async", timeout=1)
+        worker.await_log(job.id)
+        assert worker.stop() == 0
+    assert "atexit has run" in worker.log
+
+
+def test_an_atexit_function_that_waits_for_abandoned_work_does_not_block_the_exit():
+    shorter_wait = "from bunqueue_py.cli import ending\nending.ATEXIT_S = 1\n"
+    write_app(APP + shorter_wait + "atexit.register(pool.shutdown)")
+    with service(*RUN, "--close-timeout", "0") as worker:
+        job = start_job(worker, "in_thread_pool")
+        assert worker.stop() == 0
+    assert outcome(job) == ("waiting", 0)
+
+
+def test_the_command_waits_for_the_applications_pool_if_no_handler_was_given_up():
+    with service(*RUN, "--close-timeout", "0") as worker:
+        with QueueManager("jobs.db", share="join") as manager:
+            manager.push("default", {}, name="in_background").result(TIMEOUT)
+        worker.process.terminate()
+        with pytest.raises(psutil.TimeoutExpired):
+            psutil.Process(worker.pid).wait(3)
+        Path("go").touch()
+        assert worker.process.wait(TIMEOUT) == 0
+
+
+@each_command
+def test_the_exit_code_is_3_if_changes_cannot_be_saved(command):
+    with service(*command) as worker, closing(sqlite3.connect("jobs.db")) as other_program:
+        start_job(worker)
+        other_program.execute("begin immediate")
+        Path("go").touch()
+        assert worker.stop() == 3
+    assert "ignored in atexit" not in worker.log
