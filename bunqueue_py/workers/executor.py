@@ -31,6 +31,7 @@ from bunqueue_py.errors import (
 )
 from bunqueue_py.job import Job
 from bunqueue_py.model.cancel import CANCELLED, CLOSING, STALLED, TIMEOUT, DeliveryOwner
+from bunqueue_py.model.events import log
 from bunqueue_py.model.failure import (
     class_path,
     describe,
@@ -250,6 +251,8 @@ class Executor:
         #: claimed jobs that wait until they can run alone. A thread that removes a job from here
         #: also removes its token from `_isolation` in the end
         self._isolated: deque[Job] = deque()
+        #: the tokens that this worker has added to `_isolation`, until `beat` finds them gone
+        self._isolated_tokens: set[str | None] = set()
 
     def switch_engine(self, engine: Engine) -> None:
         """Takes jobs from another engine from now on. Current runs report their outcomes to the new
@@ -548,11 +551,20 @@ class Executor:
         others = []
         for job in jobs:
             if needs_isolation(job._extras):
-                _log.info("job %s was lost twice, so it runs alone in this process", job.id)
+                log(
+                    _log,
+                    logging.WARNING,
+                    "job %s of queue %r was lost twice, and may be what kills the process. It runs "
+                    "alone, so the other jobs of this process wait for it",
+                    job.id,
+                    self._queue,
+                )
                 self._isolation.add(job.token, self._engine.clock)
                 self._isolated.append(job)
                 self._count_starts([job])
+                self._isolated_tokens.add(job.token)
                 self._schedule_beat(self._engine.clock.timeline_ms())
+                self._report_isolation_soon()
             else:
                 others.append(job)
         return others
@@ -583,6 +595,26 @@ class Executor:
         crash could still count against this job."""
         self._isolation.remove(job.token)
         self._isolation.leave(runner)
+        self._report_isolation_soon()
+
+    def _report_isolation_soon(self) -> None:
+        """Leaves the report to the heartbeat thread, since it may wait for the owner of a file."""
+        if self._isolated_tokens:
+            self._engine.beat_at(self._engine.clock.timeline_ms())
+
+    def _report_isolation(self) -> None:
+        """Makes `health()` show a problem for as long as the worker holds an isolated job."""
+        if not self._isolated_tokens:
+            return
+        self._isolated_tokens -= self._isolated_tokens - self._isolation.tokens
+        problem = None
+        if self._isolated_tokens:
+            problem = (
+                f"worker {self._name!r} runs a job alone, because the job was lost twice: the "
+                "other jobs of its process are delayed"
+            )
+        self.status.problem = problem
+        self._engine.report_problem(self.status, problem)
 
     def _requeue_isolated(self) -> None:
         """Requeues the jobs that wait to run alone."""
@@ -591,6 +623,7 @@ class Executor:
             while self._isolated:
                 jobs.append(self._isolated.popleft())
                 self._isolation.remove(jobs[-1].token)
+        self._report_isolation_soon()
         with suppress(ManagerClosedError):  # The close has requeued the jobs.
             self._requeue_unstarted(jobs)
 
@@ -623,6 +656,7 @@ class Executor:
     def beat(self) -> tuple[int, int | None]:
         """Sends heartbeats if they are due. Called on the manager's heartbeat thread. Returns how
         many locks it has renewed, and when to call it again (`None`: after the next claim)."""
+        self._report_isolation()
         held = self._held_jobs()
         return self._renew(held) if held or self._unsent else (0, None)
 

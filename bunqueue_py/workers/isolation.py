@@ -4,6 +4,9 @@ A crash ends the handlers of all queues, so all workers of a process share one `
 claim of such a job until its outcome is reported, the isolation blocks the start of other jobs. The
 job itself starts when the running handlers have returned.
 
+One crash can leave many suspects. So that other queues do not wait for all of them, each job that
+has run alone is followed by a turn in which only ordinary jobs start.
+
 A handler may wait for another job, which would then never start. So the isolation has a deadline,
 which is renewed whenever a job starts alone. After the deadline nothing is blocked, until all
 isolated jobs of the process have ended.
@@ -13,10 +16,14 @@ from __future__ import annotations
 
 from bunqueue_py._util import forks
 from bunqueue_py._util.sync import LEAF, make_lock
-from bunqueue_py.clock import Clock
+from bunqueue_py.clock import Clock, elapsed
 
 LIMIT_MS = 60_000
 """How long a job waits to be alone, and how long it then keeps other jobs from starting."""
+MIN_TURN_S = 0.05
+MAX_TURN_S = 1.0
+"""Within these bounds, the turn of the ordinary jobs lasts as long as the isolated job has run. It
+is real time, like the polling by which the workers notice the turn."""
 POLL_S = 0.01
 """How often a blocked worker checks again. Polling spares ordinary jobs a notification."""
 
@@ -37,10 +44,20 @@ class Isolation:
         self.tokens: set[str | None] = set()
         #: The deadline comes with its clock, because each manager may have another one.
         self._deadline: tuple[Clock, int] | None = None
+        #: the runner whose job has started alone, and when it did
+        self._alone: object = None
+        self._alone_since_s = 0.0
+        self._turn_until_s = 0.0
 
     @property
     def is_blocking(self) -> bool:
         """Whether ordinary jobs must not start now."""
+        return self._is_before_deadline() and not self._turn_left_s()
+
+    def _turn_left_s(self) -> float:
+        return max(0.0, self._turn_until_s - elapsed.monotonic())
+
+    def _is_before_deadline(self) -> bool:
         if not self.tokens or self._deadline is None:
             return False
         clock, until_ms = self._deadline
@@ -73,18 +90,37 @@ class Isolation:
     def enter_alone(self, runner: object, clock: Clock) -> bool:
         """Like `enter`, for an isolated job."""
         with self._lock:
+            if self._turn_left_s():
+                return False
             if not self._runners:
                 self._renew_deadline(clock)
+                self._alone = runner
+                self._alone_since_s = elapsed.monotonic()
             elif self.is_blocking:
                 return False
             self._runners.add(runner)
             return True
 
     def leave(self, runner: object) -> None:
+        if runner is self._alone:
+            self._begin_turn()
         self._runners.discard(runner)
 
+    def _begin_turn(self) -> None:
+        with self._lock:
+            self._alone = None
+            assert self._deadline is not None
+            clock, until_ms = self._deadline
+            if clock.timeline_ms() >= until_ms:  # Ordinary jobs have been free to start since then.
+                return
+            now = elapsed.monotonic()
+            self._turn_until_s = now + min(max(now - self._alone_since_s, MIN_TURN_S), MAX_TURN_S)
+            self._renew_deadline(clock)
+
     def _renew_deadline(self, clock: Clock) -> None:
-        self._deadline = clock, clock.timeline_ms() + self._limit_ms
+        # A handler that starts at the end of the turn must get the whole limit too.
+        turn_ms = round(self._turn_left_s() * 1000)
+        self._deadline = clock, clock.timeline_ms() + turn_ms + self._limit_ms
 
 
 process_isolation = Isolation(LIMIT_MS)

@@ -563,6 +563,7 @@ class ThreadExecutor(Executor):
     def beat(self) -> tuple[int, int | None]:
         """See `Executor.beat`. Also sends overdue acks, requeues prefetched jobs that have waited
         too long, and revokes a claim lock that is kept for too long."""
+        self._report_isolation()
         now = self._engine.clock.timeline_ms()
         busy = [slot for slot in self.slots if slot.has_jobs]
         if not (busy or self._shared.acks or self._acking or self._unsent or self._isolated):

@@ -3,11 +3,13 @@
 
 import asyncio
 import threading
+from types import SimpleNamespace
 
 import pytest
 
 from bunqueue_py import BatchOptions, Queue, Worker
 from bunqueue_py.model.cancel import DeliveryOwner
+from bunqueue_py.workers import isolation
 from bunqueue_py.workers.isolation import process_isolation
 from tests.support.waiting import TIMEOUT, Gate, until
 
@@ -94,6 +96,11 @@ def test_a_manual_pull_starts_a_job_that_was_lost_twice(queue, clock, manager):
 # -- with real workers -----------------------------------------------------------------------------
 
 
+@pytest.fixture(autouse=True)
+def no_turn_from_an_earlier_test(monkeypatch):
+    monkeypatch.setattr(process_isolation, "_turn_until_s", 0.0)
+
+
 def stalled_twice(queue, count=1):
     jobs = [queue.add("lost", n, backoff=0) for n in range(count)]
     for stalls in (1, 2):
@@ -158,6 +165,46 @@ def test_a_job_that_was_lost_twice_runs_alone_among_the_workers_of_all_queues(ma
         running += 1 if event == "begins" else -1
     assert [(job.refresh().state, job.attempts_made) for job in lost] == [("completed", 2)] * 2
     assert [job.attempts_made for job in other.get_jobs("completed")] == [0, 0, 0]
+
+
+@pytest.mark.slow
+@pytest.mark.threads
+@ONLY_IN_THE_WORKER
+@pytest.mark.parametrize("kind", KINDS)
+def test_other_queues_get_a_turn_between_two_jobs_that_run_alone(manager, monkeypatch, kind):
+    now = [0.0]
+    monkeypatch.setattr(isolation, "elapsed", SimpleNamespace(monotonic=lambda: now[0]))
+    queue = Queue("q", manager)
+    other = Queue("other", manager)
+    stalled_twice(queue, 2)
+    names = []
+
+    def handle(job):
+        names.append(job.name)
+
+    with worker_of(kind, other, handle), worker_of(kind, queue, handle):
+        until(lambda: queue.counts().completed, "the end of the first job")
+        await_claim(queue)
+        other.add("urgent").result(TIMEOUT)
+        now[0] += 1
+        queue.wait_until_empty(TIMEOUT)
+    assert names == ["lost", "urgent", "lost"]
+
+
+@pytest.mark.slow
+@pytest.mark.threads
+@pytest.mark.parametrize("kind", KINDS)
+def test_the_log_and_the_health_report_say_that_a_job_runs_alone(manager, caplog, kind):
+    queue = Queue("q", manager)
+    (job,) = stalled_twice(queue)
+    gate = Gate()
+    with worker_of(kind, queue, gate):
+        until(lambda: "alone" in str(manager.health().problems), "the problem")
+        gate.open.set()
+        until(lambda: manager.health().ok, "the end of the problem")
+    (record,) = [each for each in caplog.records if "alone" in each.getMessage()]
+    assert record.levelname == "WARNING"
+    assert job.id in record.getMessage()
 
 
 @pytest.mark.slow
