@@ -24,21 +24,6 @@ class Formatter(logging.Formatter):
         return visible_lines(super().format(record)).replace("\n", "\n  ")
 
 
-def enable_own_loggers() -> None:
-    """Enables the library's loggers after `django.setup()`. By default, the setting `LOGGING`
-    disables the loggers that exist already, so the order of imports would decide which ones log."""
-    for name in list(logging.root.manager.loggerDict):
-        if name.partition(".")[0] == "bunqueue_py":
-            logging.getLogger(name).disabled = False
-    # `get_wsgi_application()` calls `django.setup()` again, which applies `LOGGING` again but calls
-    # no `ready()`. Python leaves the children of a logger enabled if the setting names that logger.
-    settings = sys.modules["django.conf"].settings
-    config = settings.LOGGING
-    if config and isinstance(config, dict) and config.get("disable_existing_loggers", True):
-        loggers = {"bunqueue_py": {}, **config.get("loggers", {})}
-        settings.LOGGING = {**config, "loggers": loggers}
-
-
 def show(level: str | None) -> None:
     """Leaves logging as it is if the application has configured it, except for a given level."""
     os.environ[_LEVEL] = level or ""

@@ -34,7 +34,7 @@ class Announcement:
             self._print(
                 "jobs in memory are lost at exit, and no other process can add any: name a file, "
                 'as in Tasks("jobs.db")',
-                level="WARNING",
+                level=logging.WARNING,
             )
         for worker in self._workers:
             worker._logs_start = False
@@ -56,7 +56,7 @@ class Announcement:
         try:
             schedulers = self._manager.scheduler_list(with_data=False)
         except StorageError as error:
-            self._print(f"the schedules cannot be listed: {error}", level="WARNING")
+            self._print(f"the schedules cannot be listed: {error}", level=logging.WARNING)
             return found
         for scheduler in schedulers:
             paused = ", paused" if scheduler.paused else ""
@@ -64,8 +64,8 @@ class Announcement:
             found.setdefault(scheduler.queue, []).append(text)
         return found
 
-    def _print(self, text: str, level: str = "INFO") -> None:
-        record = logging.makeLogRecord({"name": "bunqueue_py", "levelname": level, "msg": text})
+    def _print(self, text: str, level: int = logging.INFO) -> None:
+        record = logging.LogRecord("bunqueue_py", level, "", 0, text, (), None)
         self._say(logs.Formatter().format(record))
 
 

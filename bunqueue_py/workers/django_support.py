@@ -12,7 +12,6 @@ from importlib import import_module
 from inspect import iscoroutinefunction
 from typing import Any
 
-from bunqueue_py._util.logs import enable_own_loggers
 from bunqueue_py.client.django_connections import (
     SETTINGS,
     is_set_up,
@@ -40,7 +39,6 @@ def set_up_django() -> None:
         )
     else:
         import_module("django").setup()
-        enable_own_loggers()
 
 
 def closing_connections(handler: Any) -> Any:

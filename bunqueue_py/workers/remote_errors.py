@@ -192,7 +192,8 @@ def _traceback_of(frames: Sequence[tuple[str, str, str, int]]) -> TracebackType 
         line = max(line or 0, 0)  # Some instructions have no line.
         code = _never_run.__code__.replace(co_filename=file, co_name=function, co_firstlineno=line)
         generator = FunctionType(code, {"__name__": module})()
-        trace = TracebackType(trace, generator.gi_frame, -1, line)
+        # Django's error report looks the instruction up, so its index must exist.
+        trace = TracebackType(trace, generator.gi_frame, 0, line)
     return trace
 
 

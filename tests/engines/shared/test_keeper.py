@@ -285,7 +285,32 @@ def test_the_keeper_of_a_killed_worker_counts_the_run_as_lost_and_closes_the_fil
     assert "failed permanently" in worker.log  # With no parent left, the keeper prints it.
     assert side_files() == []
     with QueueManager(FILE) as manager:
-        assert manager.get_job(job.id).failed_reason == "stalled"
+        assert manager.get_job(job.id).failed_reason == "worker_lost"
+
+
+@pytest.mark.parametrize("next_has_keeper", ["0", "1"])
+def test_the_next_owner_logs_the_job_that_killed_the_worker(next_has_keeper, monkeypatch, caplog):
+    write_app("""
+        tasks = Tasks("jobs.db")
+
+        @tasks.task(name="crash")
+        def crash():
+            os._exit(139)
+    """)
+    with service() as worker:
+        keeper = owner()
+        with QueueManager(FILE, share="join") as manager:
+            # The parent logs this failure itself, so the next owner must not.
+            logged = Queue("other", manager).add("expires", ttl=0.01)
+            worker.await_log(logged.id)
+            job = Queue("default", manager).add("crash", {}, attempts=1, delay=0.3)
+        await_exit(keeper)
+    monkeypatch.setenv("BUNQUEUE_KEEPER", next_has_keeper)
+    for _ in range(2):
+        QueueManager(FILE, share=True).close()
+    (record,) = [each for each in caplog.records if each.name == "bunqueue_py.jobs"]
+    assert (record.levelname, record.job_id) == ("ERROR", job.id)
+    assert "has died" in record.getMessage()
 
 
 @pytest.mark.posix

@@ -54,6 +54,27 @@ def test_the_keepers_log_records_reach_the_applications_handlers_with_their_temp
     assert "in broken" in record.getMessage()
 
 
+def test_a_log_record_factory_gets_complete_records_under_the_command():
+    write_app("""
+        def with_package(*arguments):
+            record = logging.LogRecord(*arguments)
+            record.package = record.name.partition(".")[0]
+            return record
+
+        logging.setLogRecordFactory(with_package)
+        logging.basicConfig(format="%(levelname)s from %(package)s")
+        tasks = Tasks("jobs.db")
+
+        @tasks.task(attempts=1)
+        def charge():
+            raise ValueError
+
+        charge.delay()
+    """)
+    with service() as worker:
+        worker.await_log("ERROR from bunqueue_py")
+
+
 class Reversed:
     name = "reversed"
 

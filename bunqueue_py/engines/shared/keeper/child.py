@@ -15,6 +15,7 @@ from dataclasses import fields
 from typing import IO, Any, cast
 
 from bunqueue_py._util import forks
+from bunqueue_py._util.loggers import log_record_of_other_process
 from bunqueue_py._util.sync import join_thread, spawn
 from bunqueue_py.clock import SystemIds, elapsed
 from bunqueue_py.config import ManagerConfig
@@ -137,7 +138,8 @@ class Keeper:
                 case messages.CannotOpen():
                     reason = message.reason
                 case messages.Logged():
-                    _pass_on(message.attributes)
+                    log_record_of_other_process(message.attributes)
+                    self._unsent.put(messages.Handled())
                 case messages.Question():
                     # A log handler may raise while a broken back-off is logged. Without an answer,
                     # the keeper uses the default back-off.
@@ -223,12 +225,3 @@ def _package_folder() -> str:
     for _ in __name__.split("."):
         folder = os.path.dirname(folder)
     return folder
-
-
-def _pass_on(attributes: dict[str, Any]) -> None:
-    """Logs a record of the keeper as if this process had made it."""
-    with suppress(Exception):  # The application's filters and handlers may raise anything.
-        record = logging.makeLogRecord(attributes)
-        logger = logging.getLogger(record.name)
-        if logger.isEnabledFor(record.levelno):
-            logger.handle(record)

@@ -54,6 +54,10 @@ class Answer(NamedTuple):
     value: Any
 
 
+class Handled(NamedTuple):
+    """The application's log handlers have got one more `Logged`."""
+
+
 class Close(NamedTuple):
     timeout_s: float | None
 

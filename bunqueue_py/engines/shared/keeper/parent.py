@@ -7,6 +7,7 @@ import math
 import os
 import sys
 import threading
+from collections import deque
 from collections.abc import Iterator
 from contextlib import suppress
 from itertools import count
@@ -45,6 +46,8 @@ class Parent:
         self._parent_id = os.getppid()
         self._pipe = pipe
         self._unsent: SimpleQueue[object] = SimpleQueue()
+        #: the attributes of the log records that the parent has not confirmed, oldest first
+        self._unhandled: deque[dict[str, Any]] = deque()
         self._numbers = count()
         self._answers: dict[int, SimpleQueue[Any]] = {}
         spawn("from-parent", lambda: self._read(incoming))
@@ -62,8 +65,22 @@ class Parent:
         self.is_done.set()
 
     def send(self, message: object) -> None:
-        if not isinstance(message, messages.Logged) or self._unsent.qsize() < MAX_UNSENT:
-            self._unsent.put(message)
+        self._unsent.put(message)
+
+    def send_record(self, attributes: dict[str, Any]) -> None:
+        """Sends a log record. The lock of the log handler keeps these calls in order."""
+        if len(self._unhandled) < MAX_UNSENT:
+            self._unhandled.append(attributes)
+            self.send(messages.Logged(attributes))
+
+    def unhandled_warnings(self) -> list[dict[str, Any]]:
+        """The warnings and errors that the parent has not logged. An earlier keeper's are left out,
+        or a log handler that ends the process on an error would do so after every restart."""
+        return [
+            record
+            for record in self._unhandled.copy()
+            if record["levelno"] >= logging.WARNING and not record.get("is_replayed")
+        ]
 
     def flush(self) -> None:
         """Waits until all messages are sent. Nothing can be sent afterwards."""
@@ -111,6 +128,8 @@ class Parent:
                     self._is_stuck = False
                     if answers := self._answers.get(message.number):
                         answers.put(message.value)
+                case messages.Handled():
+                    self._unhandled.popleft()
                 case messages.Close():
                     self.close_timeout_s = message.timeout_s
                     self.is_done.set()
@@ -147,7 +166,7 @@ class ParentsLog(logging.Handler):
             attributes.update(msg=str(record.msg), args=record.args)
         if record.exc_info:
             attributes["exc_text"] = logging.Formatter().formatException(record.exc_info)
-        self._parent.send(messages.Logged(attributes))
+        self._parent.send_record(attributes)
 
 
 class ParentsSerializer:

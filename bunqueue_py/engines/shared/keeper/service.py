@@ -11,6 +11,7 @@ from bunqueue_py.clock import SystemClock, SystemIds, elapsed
 from bunqueue_py.config import ManagerConfig
 from bunqueue_py.engines.interface import Engine
 from bunqueue_py.engines.memory.engine import MemoryEngine
+from bunqueue_py.engines.memory.ops.unlogged import save_unlogged
 from bunqueue_py.engines.shared.keeper import messages
 from bunqueue_py.engines.shared.keeper.parent import Parent, ParentsLog, ParentsSerializer
 from bunqueue_py.engines.shared.sharing import BeforeRecovery, Sharing, SharingManager
@@ -61,6 +62,7 @@ class Service:
         self._parent = parent
         self._order = order
         self._clock = SystemClock()
+        self._owned: MemoryEngine | None = None
         self.is_open = False
 
     def run(self) -> None:
@@ -97,9 +99,10 @@ class Service:
     def _open_file(
         self, config: ManagerConfig, storage: SqliteStorage, before_recovery: BeforeRecovery
     ) -> MemoryEngine:
-        return MemoryEngine(
+        self._owned = MemoryEngine(
             self, config, self._clock, SystemIds(), storage, before_recovery=before_recovery
         )
+        return self._owned
 
     def _switch_engine(self, engine: Engine) -> None:
         """Called when the keeper has taken the file over. It has nothing to move to the engine."""
@@ -124,6 +127,9 @@ class Service:
         for peer in sharing.peers_of_parent():
             peer.has_exited.wait(until - elapsed.monotonic())
         has_died = self._parent.has_died()
+        if has_died and self._owned is not None:
+            self._owned.state.failures.sum_up()
+            save_unlogged(self._owned.state, self._parent.unhandled_warnings())
         timeout_s = ORPHAN_CLOSE_S if has_died else self._parent.close_timeout_s
         deadline = None
         if timeout_s is not None:

@@ -1,0 +1,34 @@
+"""Log records that a keeper could not deliver, because its parent had died. They wait in the file
+for the next owner, so that the application's log and error tracker learn of the crash."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from bunqueue_py._util.loggers import log_record_of_other_process
+from bunqueue_py.engines.memory.state import State
+
+UNLOGGED_KIND = "unlogged"
+
+
+def save_unlogged(state: State, records: list[dict[str, Any]]) -> None:
+    """Marks a row with the attributes of the records."""
+    if records:
+        _mark_row(state, records)
+
+
+def log_unlogged(state: State, records: list[dict[str, Any]]) -> None:
+    """Logs the records of that row, and deletes the row."""
+    # A command such as `add` does not have the application's log handlers.
+    is_command = state.storage is not None and state.storage._leaves_schedules
+    if records and not is_command:
+        _mark_row(state, None)
+        for attributes in records:
+            log_record_of_other_process({**attributes, "is_replayed": True})
+
+
+def _mark_row(state: State, body: list[dict[str, Any]] | None) -> None:
+    shard = state.shards.shards[0]
+    with shard.lock:
+        if shard.dirty is not None:
+            shard.dirty.mark_metadata(UNLOGGED_KIND, "records", body)

@@ -1,0 +1,101 @@
+"""Failures reach the application's log, however and whenever the application configures it."""
+
+import re
+import subprocess
+import sys
+
+import pytest
+
+from tests.support import ROOT
+from tests.support.waiting import TIMEOUT
+
+pytestmark = pytest.mark.slow
+
+PROGRAM = """
+import configparser, logging.config
+from bunqueue_py import Queue, QueueManager, Worker
+
+def from_dict(**loggers):
+    logging.config.dictConfig(dict(version=1, loggers=loggers))
+
+def from_file():
+    parser = configparser.ConfigParser()
+    for section, keys in dict(loggers="root", handlers="", formatters="").items():
+        parser[section] = dict(keys=keys)
+    parser["logger_root"] = dict(handlers="")
+    logging.config.fileConfig(parser)
+
+def charge(job):
+    {in_task}
+    raise ConnectionError("the bank does not answer")
+
+{on_import}
+if __name__ == "__main__":
+    errors = []
+    with QueueManager() as manager:
+        queue = Queue("q", manager)
+        worker = Worker(queue, charge, executor={executor!r})
+        worker.on("failed", lambda job, error, will_retry: errors.append(error))
+        with worker:
+            queue.add("charge", attempts=1)
+            queue.wait_until_empty()
+    {at_end}
+"""
+
+MAIL = """
+    import django.conf, django.views.debug
+    django.conf.settings.configure(SECRET_KEY="test")
+    django.setup()
+    report = django.views.debug.ExceptionReporter(
+        None, type(errors[0]), errors[0], errors[0].__traceback__, is_email=True
+    )
+    print(report.get_traceback_text())
+"""
+
+
+@pytest.fixture
+def output_of(tmp_path):
+    def run(**parts):
+        defaults = {"on_import": "", "in_task": "", "at_end": "", "executor": "thread"}
+        script = tmp_path / "shop.py"
+        script.write_text(PROGRAM.format_map(defaults | parts))
+        return subprocess.check_output(
+            [sys.executable, script], stderr=subprocess.STDOUT, text=True, timeout=TIMEOUT
+        )
+
+    return run
+
+
+@pytest.mark.parametrize("place", ["on_import", "in_task"])
+@pytest.mark.parametrize("call", ["from_dict()", "from_file()"])
+def test_a_configuration_does_not_hide_failures(output_of, place, call):
+    assert "failed permanently" in output_of(**{place: call})
+
+
+@pytest.mark.parametrize(
+    "code",
+    [
+        "from_dict(bunqueue_py=dict(level='CRITICAL'))",
+        "logging.getLogger('bunqueue_py.jobs').disabled = True; from_dict()",
+    ],
+)
+def test_an_application_can_silence_the_loggers_by_name(output_of, code):
+    assert output_of(on_import=code) == ""
+
+
+def test_all_loggers_of_the_library_and_no_others_stay_enabled_in_a_worker_process(output_of):
+    source = "".join(file.read_text("utf-8") for file in (ROOT / "bunqueue_py").rglob("*.py"))
+    names = {"other", *re.findall(r'(?:getLogger|LogThrottle)\("(bunqueue_py[\w.]*)"', source)}
+    output = output_of(
+        executor="process",
+        on_import=f"loggers = list(map(logging.getLogger, {names}))",
+        in_task="from_dict(); raise ValueError([each.name for each in loggers if each.disabled])",
+    )
+    assert "ValueError: ['other']" in output
+
+
+def test_django_can_write_its_error_mail_for_an_exception_from_a_worker_process(output_of):
+    pytest.importorskip("django")
+    quiet = "logging.disable()"
+    output = output_of(executor="process", on_import=quiet, at_end=MAIL)
+    assert 'raise ConnectionError("the bank does not answer")' in output
