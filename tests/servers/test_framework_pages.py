@@ -14,6 +14,7 @@ import pytest
 from bunqueue_py import QueueManager
 from tests.servers.programs import needs, python, write_page
 from tests.support import ROOT
+from tests.support.keeper_processes import kill_all, processes_in
 from tests.support.servers import ask, serve
 from tests.support.waiting import TIMEOUT, until
 
@@ -58,6 +59,22 @@ def test_flask(manual: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) ->
         command = f"gunicorn --workers 2 {module}:app --bind fd://{listener.fileno()}"
         with serve(tmp_path, *command.split(), listener=listener):
             check_shop(listener.getsockname()[1], f"session={session}")
+
+
+@pytest.mark.posix
+@needs("flask")
+def test_only_the_reloaded_flask_server_has_workers(tmp_path):
+    write_page(ROOT / "docs", "flask", tmp_path)
+    try:
+        with serve(tmp_path, *"flask --app develop run --debug --port 0".split()) as server:
+            port = int(server.read_until(r"Running on http://127.0.0.1:(\d+)\s")[0])
+            job_id = ask(port, "POST", "/welcome", '{"name": "ada"}')["id"]
+            with QueueManager(tmp_path / "jobs.db", share="join") as manager:
+                assert manager.get_job(job_id).result(timeout=TIMEOUT) == "Welcome, ada"
+                (worker,) = manager.workers.list()
+                assert worker.pid != server.process.pid
+    finally:
+        kill_all(processes_in(tmp_path))
 
 
 @needs("flask")
