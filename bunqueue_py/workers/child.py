@@ -17,7 +17,9 @@ import multiprocessing.util
 import os
 import select
 import sys
+import threading
 from collections.abc import Callable, Coroutine, Sequence
+from contextlib import suppress
 from contextvars import Context
 from dataclasses import dataclass
 from datetime import datetime
@@ -302,6 +304,8 @@ class ProcessSettings(NamedTuple):
     hooks: list[str]
     #: set if the parent runs a Django test
     test_databases: Databases | None = None
+    #: the folder in which the worker was started, if the parent has left it since
+    folder: str | None = None
 
 
 def run_process(pipe: Connection, settings: ProcessSettings) -> None:
@@ -309,12 +313,27 @@ def run_process(pipe: Connection, settings: ProcessSettings) -> None:
     leave_stopping_to_parent()
     with own_process_group():
         _load_and_serve(pipe, settings)
+        _shut_down_pools()
+
+
+def _shut_down_pools() -> None:
+    """Ends the pools that handlers have left open, as joblib does, like the end of a program.
+
+    Older versions of multiprocessing first wait for the idle processes of these pools. The parent
+    would then kill this process, and they would stay behind.
+    """
+    exit_functions = getattr(threading, "_threading_atexits", [])
+    while exit_functions:
+        exit_functions.pop()()
 
 
 def _load_and_serve(pipe: Connection, settings: ProcessSettings) -> None:
     # A kill destroys what is in the buffer, and the last lines often say why a job hangs.
     if isinstance(sys.stdout, io.TextIOWrapper):
         sys.stdout.reconfigure(line_buffering=True)
+    if settings.folder is not None:
+        with suppress(OSError):  # The folder may have been deleted.
+            os.chdir(settings.folder)
     files_of_parent.update(settings.declared_files)
     databases = settings.test_databases
     try:

@@ -342,6 +342,7 @@ class ProcessExecutor(ThreadExecutor):
         self._recycle = options.recycle or Recycle()
         self._close_for_error = setup.close_for_error
         self._children: dict[Slot, ChildProcess] = {}
+        self._start_folder: str | None = None
         self._deaths = 0
         #: the slots whose processes have exceeded `SLOW_START_MS`
         self._slow_starts: set[Slot] = set()
@@ -352,6 +353,7 @@ class ProcessExecutor(ThreadExecutor):
         """Starts a thread for each slot, which starts its process."""
         if _lacks_freeze_support():
             raise BunqueueError(f"this program has started a copy of itself. {_FREEZE_SUPPORT}")
+        self._start_folder = _current_folder()
         atexit.register(self._at_exit)
         super().start()
 
@@ -420,6 +422,12 @@ class ProcessExecutor(ThreadExecutor):
         """Starts a process, and returns whether it has become ready."""
         number = self.slots.index(slot)
         settings = self._settings._replace(test_databases=databases_of_test())
+        # A handler on a thread may have called `os.chdir`, which affects the whole program.
+        folder = _current_folder()
+        if self._start_folder is not None and folder != self._start_folder:
+            settings = settings._replace(folder=self._start_folder)
+            if folder is None:  # multiprocessing cannot start a process from a deleted folder.
+                os.chdir(self._start_folder)
         late_ms = self._engine.clock.timeline_ms() + SLOW_START_MS
         child = self._children[slot] = ChildProcess(f"{CHILD_NAME}-{self._name}-{number}", settings)
         if self.stopping:
@@ -637,6 +645,14 @@ class ProcessExecutor(ThreadExecutor):
             if child is not None and token in self._tokens(slot):
                 child.kill(CANCELLED)
         return renewed, due
+
+
+def _current_folder() -> str | None:
+    """The current folder, or `None` if it has been deleted."""
+    try:
+        return os.getcwd()
+    except FileNotFoundError:
+        return None
 
 
 def _kill_at_exit(reference: weakref.ref[ProcessExecutor]) -> None:
