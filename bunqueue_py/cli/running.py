@@ -91,7 +91,11 @@ class Service(NamedTuple):
         repeat the work of the job's next run."""
         if any(worker._has_waited_in_vain for worker in self.workers):
             return exit_stays_blocked(_LAST_WAIT_S)
-        return False
+        timeout_ms = self.workers[0]._options.close_timeout_ms
+        if timeout_ms is None or not any(w._executor.has_interrupted_handler for w in self.workers):
+            return False
+        # The remaining work may also be the application's own, so it gets the whole close timeout.
+        return exit_stays_blocked(max(_LAST_WAIT_S, timeout_ms / 1000))
 
     def _run_and_save(self, say: Callable[[str], None]) -> None:
         # In a pipe or a file, the lines that tasks print would otherwise appear only at the exit.
@@ -101,6 +105,9 @@ class Service(NamedTuple):
             Announcement(self.workers, say).begin()
             self.target.run()
         save(cast(QueueManager, self.workers[0]._manager))
+        for worker in self.workers:
+            if worker._executor.unsaved_error is not None:
+                raise worker._executor.unsaved_error
 
 
 def load_service(path: str | None, arguments: Mapping[str, Any]) -> Service:

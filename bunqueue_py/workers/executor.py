@@ -253,6 +253,10 @@ class Executor:
         self._isolated: deque[Job] = deque()
         #: the tokens that this worker has added to `_isolation`, until `beat` finds them gone
         self._isolated_tokens: set[str | None] = set()
+        #: whether a run has ended before its handler, as at a timeout or a cancellation
+        self.has_interrupted_handler = False
+        #: set if the worker has closed before it could save all outcomes
+        self.unsaved_error: StorageError | None = None
 
     def switch_engine(self, engine: Engine) -> None:
         """Takes jobs from another engine from now on. Current runs report their outcomes to the new
@@ -285,6 +289,7 @@ class Executor:
 
     def _run_ended(self, job_id: str, token: str, reason: str) -> Callable[[], None] | None:
         """Counts the ended run and emits its event. Subclasses also stop the handler."""
+        self.has_interrupted_handler = True
         if reason in (STALLED, TIMEOUT):
             # Count the failure here, because the handler's own outcome will be refused.
             self.status.count(0, 1)
@@ -423,12 +428,11 @@ class Executor:
 
     def _report_lost(self, jobs: Sequence[Job], error: BunqueueError) -> None:
         if jobs and isinstance(error, StorageError):
-            self._report(
-                StorageError(
-                    f"the worker closed before the outcomes of {len(jobs):,} jobs were saved, so "
-                    f"these jobs may run again (the first is {jobs[0].id}): {error}"
-                )
+            self.unsaved_error = StorageError(
+                f"the worker closed before the outcomes of {len(jobs):,} jobs were saved, so "
+                f"these jobs may run again (the first is {jobs[0].id}): {error}"
             )
+            self._report(self.unsaved_error)
 
     def _requeue(self, jobs: Iterable[Job]) -> None:
         """Requeues started jobs. That does not count as an attempt."""
@@ -516,6 +520,8 @@ class Executor:
             and self.stopping
         ):
             self._release_run(job)
+            text = "job %s stopped for the shutdown, and is requeued without using an attempt"
+            log(_log, logging.INFO, text, job.id)
         elif issubclass(cls, WaitForChildren):
             self._send(lambda engine: engine.wait_for_children(job._id, job.token))
         elif cls is Suspension:

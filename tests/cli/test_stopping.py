@@ -13,6 +13,7 @@ import pytest
 from bunqueue_py import QueueManager
 from tests.engines.shared.keepers import await_exit, service, write_app
 from tests.support.commands import COMMAND
+from tests.support.postgres_server import Server, needs_programs
 from tests.support.processes import pause_between_signals
 from tests.support.waiting import TIMEOUT
 
@@ -40,6 +41,12 @@ def work():
 @tasks.task
 def wait():
     work()
+
+@tasks.task
+def cooperate():
+    print("the task waits")
+    current_job().cancelled.wait(600)
+    current_job().cancelled.raise_if_set()
 
 @tasks.task
 def in_thread_pool():
@@ -191,7 +198,7 @@ def test_the_pool_of_a_requeued_job_ends_with_the_command(command, name):
     assert outcome(job) == ("waiting", 0)
 
 
-@pytest.mark.parametrize("name", ["to_thread"])
+@pytest.mark.parametrize("name", ["to_thread", "in_executor"])
 def test_the_thread_of_a_job_that_has_timed_out_ends_with_the_command(name):
     write_app(APP + ASYNC_TASKS)
     with service(*RUN, "--close-timeout", "0.1") as worker:
@@ -229,3 +236,21 @@ def test_the_exit_code_is_3_if_changes_cannot_be_saved(command):
         Path("go").touch()
         assert worker.stop() == 3
     assert "ignored in atexit" not in worker.log
+
+
+@needs_programs
+def test_the_exit_code_is_3_if_an_outcome_cannot_reach_postgres():
+    with Server(fsync="off") as server:
+        write_app(APP.replace("jobs.db", server.address) + "wait.delay()")
+        with service(*RUN, "--close-timeout", "5") as worker:
+            worker.await_log("the task waits")
+            server.stop()
+            Path("go").touch()
+            assert worker.stop() == 3, worker.log
+
+
+def test_the_log_names_a_job_that_has_stopped_for_the_shutdown():
+    with service() as worker:
+        job = start_job(worker, "cooperate")
+        assert worker.stop() == 0
+    assert f"job {job.id} stopped for the shutdown, and is requeued" in worker.log
