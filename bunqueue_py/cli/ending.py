@@ -8,23 +8,25 @@ import logging
 import os
 import sys
 import threading
+from collections.abc import Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, NoReturn
+from typing import NoReturn
 
 from bunqueue_py._util.sync import flush_output, spawn
+from bunqueue_py.cli.output import EXIT_NEGATIVE, EXIT_OK, EXIT_UNAVAILABLE, say, without_password
 from bunqueue_py.client.at_exit import EXIT_TIMEOUT, find_activity
 from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.errors import ManagerClosedError, StorageError, WaitTimeoutError
 from bunqueue_py.model.events import log
-
-if TYPE_CHECKING:
-    from multiprocessing.process import BaseProcess
+from bunqueue_py.workers.worker import Worker
 
 _log = logging.getLogger("bunqueue_py.worker")
 
 ATEXIT_S = 10.0
 """How long a hard exit waits for the `atexit` functions, which may wait for the abandoned work."""
+_LAST_WAIT_S = 1.0
 _POLL_S = 0.05
+_SIGKILL = 9  # Windows has no name for it.
 
 
 def save(manager: QueueManager) -> None:
@@ -39,46 +41,87 @@ def save(manager: QueueManager) -> None:
         manager.close(EXIT_TIMEOUT)
 
 
-def exit_stays_blocked(seconds: float) -> bool:
-    """Whether threads or processes that Python's regular exit waits for run longer than that."""
+def end_abandoned_work(workers: Sequence[Worker], error: Exception | None) -> None:
+    """Keeps the pools of handlers that were given up from delaying the exit. They would repeat the
+    work of the job's next run. Returns unless only a hard exit can end them. `error` is what the
+    command is about to raise."""
+    seconds = _seconds_for_abandoned_work(workers)
+    if seconds is None:
+        return
+    for worker in workers:
+        worker._finish()  # Otherwise the manager's close would wait for the handlers again.
+    if _pools_stay_busy(seconds):
+        _limit_exit_of_multiprocessing(0)
+        _hard_exit(error)
+    _limit_exit_of_multiprocessing(seconds)
+
+
+def _seconds_for_abandoned_work(workers: Sequence[Worker]) -> float | None:
+    """How much longer such work may run. `None`: there is none, or the close has no timeout."""
+    if any(worker._has_waited_in_vain for worker in workers):
+        return _LAST_WAIT_S
+    deadline = workers[0]._close_deadline
+    if deadline is None or not any(each._executor.has_interrupted_handler for each in workers):
+        return None
+    # The remaining work may also be the application's own, so it gets the whole close timeout.
+    return max(_LAST_WAIT_S, (deadline - workers[0]._engine.clock.timeline_ms()) / 1000)
+
+
+def _pools_stay_busy(seconds: float) -> bool:
+    """Whether a pool of `concurrent.futures` has tasks for that long. Python's regular exit would
+    wait for the tasks."""
     for _ in range(round(seconds / _POLL_S)):
-        has_threads, has_pool_tasks = find_activity(with_pools_of_handlers=True)
-        has_processes = any(not child.daemon for child in _children())
-        if not (has_threads or has_pool_tasks or has_processes):
+        _, has_tasks = find_activity(with_pools_of_handlers=True)
+        if not has_tasks:
             return False
         threading.Event().wait(_POLL_S)
     return True
 
 
-def hard_exit(code: int) -> NoReturn:
+def _limit_exit_of_multiprocessing(seconds: float) -> None:
+    """The `atexit` function of `multiprocessing` waits for all children, and hangs if a signal has
+    killed a process of a `Pool`. This replacement kills the children that take too long."""
+    multiprocessing_util = sys.modules.get("multiprocessing.util")
+    if multiprocessing_util is None:
+        return
+    exit_function = multiprocessing_util._exit_function
+    is_exiting = threading.Event()
+
+    def clean_up() -> None:
+        is_exiting.wait()
+        exit_function()
+
+    def wait_and_kill() -> None:
+        is_exiting.set()
+        thread.join(seconds)
+        for child in sys.modules["multiprocessing"].active_children():
+            # Another thread may have closed the object, and joblib's processes lack `kill()`.
+            with suppress(OSError, ValueError):
+                os.kill(child.pid, _SIGKILL)
+
+    thread = spawn("children", clean_up)  # Python starts no threads in an `atexit` function.
+    atexit.unregister(exit_function)
+    atexit.register(wait_and_kill)
+
+
+def _hard_exit(error: Exception | None) -> NoReturn:
     """Calls the `atexit` functions, which also close the managers and flush the logs. Then exits
-    without waiting for threads, and kills the children of `multiprocessing`."""
-    text = "handlers were given up, and threads or processes still run: exiting without them"
+    without waiting for threads."""
+    code = EXIT_OK
+    if error is not None:
+        say(without_password(f"bunqueue-py: {type(error).__name__}: {error}"))
+        code = EXIT_UNAVAILABLE if isinstance(error, StorageError) else EXIT_NEGATIVE
+    text = "handlers were given up, and a pool is still working: exiting without waiting for it"
     log(_log, logging.WARNING, text)
 
     def exit_when_overdue() -> None:
         threading.Event().wait(ATEXIT_S)
         log(_log, logging.WARNING, "the atexit functions have not returned after %g s", ATEXIT_S)
         logging.shutdown()
-        _exit_now(code)
+        flush_output()
+        os._exit(code)
 
     spawn("exit", exit_when_overdue)
-    if multiprocessing_util := sys.modules.get("multiprocessing.util"):
-        atexit.unregister(multiprocessing_util._exit_function)  # It would wait for the children.
     atexit._run_exitfuncs()
-    _exit_now(code)
-
-
-def _exit_now(code: int) -> NoReturn:
     flush_output()
-    for child in _children():
-        # Another thread may have closed the object, and joblib's processes lack `kill()`.
-        with suppress(OSError, ValueError):
-            if child.pid is not None:
-                os.kill(child.pid, 9)
     os._exit(code)
-
-
-def _children() -> list[BaseProcess]:
-    multiprocessing = sys.modules.get("multiprocessing")
-    return [] if multiprocessing is None else multiprocessing.active_children()

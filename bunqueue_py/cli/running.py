@@ -13,12 +13,11 @@ from bunqueue_py._util.reprs import shown
 from bunqueue_py._util.service_start import starting_service
 from bunqueue_py.cli.announcement import Announcement
 from bunqueue_py.cli.app import import_from_here, search_current_folder
-from bunqueue_py.cli.ending import exit_stays_blocked, hard_exit, save
+from bunqueue_py.cli.ending import end_abandoned_work, save
 from bunqueue_py.cli.inputs import number, seconds
 from bunqueue_py.cli.liveness import AliveFile
-from bunqueue_py.cli.output import EXIT_NEGATIVE, EXIT_OK, EXIT_UNAVAILABLE, without_password
 from bunqueue_py.client.manager import QueueManager
-from bunqueue_py.errors import StorageError, ValidationError
+from bunqueue_py.errors import ValidationError
 from bunqueue_py.tasks import Tasks, TaskWorkers
 from bunqueue_py.workers.django_support import set_up_django
 from bunqueue_py.workers.worker import Worker
@@ -26,7 +25,6 @@ from bunqueue_py.workers.worker import Worker
 _LOG_LEVELS = ("DEBUG", "INFO", "WARNING", "ERROR", "CRITICAL")
 _WORKER_OPTIONS = ("concurrency", "executor", "close_timeout")
 _DJANGO_APP = "bunqueue_py.django"
-_LAST_WAIT_S = 1.0
 
 
 def add_options(option: Callable[..., object]) -> None:
@@ -79,23 +77,11 @@ class Service(NamedTuple):
         try:
             self._run_and_save(say)
         except Exception as error:  # A lifespan may raise anything.
-            if owns_process and self._abandoned_work_blocks_exit():
-                say(without_password(f"{type(error).__name__}: {error}"))
-                hard_exit(EXIT_UNAVAILABLE if isinstance(error, StorageError) else EXIT_NEGATIVE)
+            if owns_process:
+                end_abandoned_work(self.workers, error)
             raise
-        if owns_process and self._abandoned_work_blocks_exit():
-            hard_exit(EXIT_OK)
-
-    def _abandoned_work_blocks_exit(self) -> bool:
-        """The thread pool of a handler that was given up would keep the process alive, and would
-        repeat the work of the job's next run."""
-        if any(worker._has_waited_in_vain for worker in self.workers):
-            return exit_stays_blocked(_LAST_WAIT_S)
-        timeout_ms = self.workers[0]._options.close_timeout_ms
-        if timeout_ms is None or not any(w._executor.has_interrupted_handler for w in self.workers):
-            return False
-        # The remaining work may also be the application's own, so it gets the whole close timeout.
-        return exit_stays_blocked(max(_LAST_WAIT_S, timeout_ms / 1000))
+        if owns_process:
+            end_abandoned_work(self.workers, None)
 
     def _run_and_save(self, say: Callable[[str], None]) -> None:
         # In a pipe or a file, the lines that tasks print would otherwise appear only at the exit.
@@ -103,8 +89,10 @@ class Service(NamedTuple):
             sys.stdout.reconfigure(line_buffering=True)
         with self.alive_file:
             Announcement(self.workers, say).begin()
-            self.target.run()
-        save(cast(QueueManager, self.workers[0]._manager))
+            try:
+                self.target.run()
+            finally:
+                save(cast(QueueManager, self.workers[0]._manager))
         for worker in self.workers:
             if worker._executor.unsaved_error is not None:
                 raise worker._executor.unsaved_error

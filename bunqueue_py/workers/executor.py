@@ -8,6 +8,7 @@ import sys
 import threading
 from collections import OrderedDict, deque
 from collections.abc import Callable, Iterable, Sequence
+from concurrent.futures import BrokenExecutor
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -514,11 +515,7 @@ class Executor:
             # Start the cool-down first, or the requeued job could start again at once.
             self._send(lambda engine: engine.cool_down(self._queue, job.group, delay_ms))
             self._release_run(job)
-        elif (
-            issubclass(cls, JobInterrupted)
-            and plain_attribute(error, "reason") == CLOSING
-            and self.stopping
-        ):
+        elif self.stopping and _is_caused_by_stop(error):
             self._release_run(job)
             text = "job %s stopped for the shutdown, and is requeued without using an attempt"
             log(_log, logging.INFO, text, job.id)
@@ -697,6 +694,14 @@ def _postponing_member(error: BaseException) -> BaseException:
         members,
         key=lambda m: (issubclass(type(m), RateLimited), plain_attribute(m, "delay_ms") or 0),
     )
+
+
+def _is_caused_by_stop(error: BaseException) -> bool:
+    """Whether a handler that raises this during a shutdown was interrupted by the shutdown."""
+    if issubclass(type(error), JobInterrupted):
+        return bool(plain_attribute(error, "reason") == CLOSING)
+    # Ctrl-C, or SIGTERM to every process, also reaches the processes of the handler's own pool.
+    return issubclass(type(error), (BrokenExecutor, KeyboardInterrupt))
 
 
 def _is_interpreter_shutdown(error: BaseException) -> bool:

@@ -203,6 +203,7 @@ class Worker(Emitter[WorkerEvent]):
         self._unfinished: list[str] = []
         #: a close has reached its timeout while it waited for handlers
         self._close_timed_out = False
+        self._close_deadline: int | None = None
         self._has_coroutines = checked.is_async and self._options.executor != "process"
         self._lifespan: Lifespan | None = None
         #: The commands print these names at the start, in place of the worker's own log line.
@@ -460,6 +461,7 @@ class Worker(Emitter[WorkerEvent]):
             return True
         now = self._engine.clock.timeline_ms
         deadline = None if timeout_ms is None else now() + timeout_ms
+        self._close_deadline = deadline
         returned = self._close_until(deadline)
         if self._lifespan is not None and not self._executor.runs_caller:
             self._lifespan.worker_ended(self)

@@ -58,6 +58,17 @@ def in_process_pool():
         processes.submit(work).result()
 
 @tasks.task
+def in_pool():
+    with multiprocessing.Pool(3) as processes:
+        processes.apply(work)
+
+@tasks.task
+def in_process():
+    child = multiprocessing.Process(target=work)
+    child.start()
+    child.join()
+
+@tasks.task
 def in_background():
     pool.submit(work)
 
@@ -186,7 +197,7 @@ def test_a_task_can_terminate_a_child_that_it_has_just_forked(command):
 
 
 @each_command
-@pytest.mark.parametrize("name", ["in_thread_pool", "in_process_pool"])
+@pytest.mark.parametrize("name", ["in_thread_pool", "in_process_pool", "in_process"])
 def test_the_pool_of_a_requeued_job_ends_with_the_command(command, name):
     with service(*command, "--close-timeout", "0.1") as worker:
         job = start_job(worker, name)
@@ -254,3 +265,26 @@ def test_the_log_names_a_job_that_has_stopped_for_the_shutdown():
         job = start_job(worker, "cooperate")
         assert worker.stop() == 0
     assert f"job {job.id} stopped for the shutdown, and is requeued" in worker.log
+
+
+@pytest.mark.parametrize("name", ["in_pool", "in_process_pool"])
+def test_a_job_whose_pool_gets_the_signal_too_is_requeued(name):
+    with service(*RUN, "--close-timeout", "4") as worker:
+        job = start_job(worker, name)
+        children = psutil.Process(worker.pid).children(recursive=True)
+        worker.process.terminate()
+        worker.await_log("received SIGTERM")
+        pause_between_signals()
+        for child in children:
+            child.terminate()
+        assert worker.process.wait(TIMEOUT) == 0
+    assert outcome(job) == ("waiting", 0)
+
+
+def test_the_exit_is_regular_if_a_handler_that_was_given_up_has_no_pool():
+    last_words = "lambda: threading.main_thread().join() or print('the thread ends')"
+    write_app(APP + f"import threading\nthreading.Thread(target={last_words}).start()")
+    with service(*RUN, "--close-timeout", "0") as worker:
+        start_job(worker)
+        assert worker.stop() == 0
+    assert "the thread ends" in worker.log
