@@ -1,0 +1,1 @@
+-- No table changes. The functions are replaced.
