@@ -35,11 +35,16 @@ from bunqueue_py.engines.interface import Engine, EngineUser, Transaction
 from bunqueue_py.engines.values import NOT_ISSUED, FlowParent
 from bunqueue_py.errors import (
     DuplicateJobError,
+    JobFailedError,
+    JobNotFoundError,
     JobStateError,
     LockError,
+    ResultExpiredError,
+    SerializationError,
     StorageError,
     UnrecoverableError,
     ValidationError,
+    WaitTimeoutError,
 )
 from bunqueue_py.job import Ack, Job, JobManager, SearchResult
 from bunqueue_py.model.checks import checked_log_line, name_of_queue, read_past
@@ -608,7 +613,26 @@ class BaseManager(QueueMirrors):
         `Worker.cancel`."""
         if reason is not None and not isinstance(reason, str):
             raise ValidationError(f"reason must be text, not {shown(reason)}")
-        return self._engine.cancel(id_of_job(job), name_to_look_up(queue), reason)
+        job_id = id_of_job(job)
+        try:
+            return self._engine.cancel(job_id, name_to_look_up(queue), reason)
+        except JobStateError:
+            return False  # The job has completed, and only the file still has it.
+        except JobNotFoundError:
+            if self._has_only_outcome(job_id):
+                return False
+            raise
+
+    def _has_only_outcome(self, job_id: str) -> bool:
+        """Whether the job has finished and was deleted, but `wait_for` still knows how it ended."""
+        if self._engine.get_job(job_id) is not None:
+            return False
+        try:
+            with suppress(JobFailedError, ResultExpiredError, SerializationError):
+                self._engine.wait_for_result(job_id, 0)
+        except (JobNotFoundError, WaitTimeoutError):
+            return False
+        return True
 
     def update_data(
         self,
