@@ -8,7 +8,7 @@ belongs under `if __name__ == "__main__":`.
 
 from time import perf_counter
 
-from bunqueue_py import Job, Queue, QueueManager, Worker
+from bunqueue_py import Job, Queue, QueueManager, Worker, as_completed
 
 PARTS = 8
 SIZE = 20_000
@@ -31,10 +31,12 @@ def main() -> None:
         queue = Queue("primes", manager)
         with Worker(queue, count_primes, executor="process", concurrency=2):
             began = perf_counter()
-            jobs = [
+            # A generator adds the jobs as their results are read. With a long list, the queue
+            # could delete the oldest results before they are read.
+            jobs = (
                 queue.add("part", {"start": n * SIZE, "stop": (n + 1) * SIZE}) for n in range(PARTS)
-            ]
-            total = sum(job.result(timeout=60) for job in jobs)
+            )
+            total = sum(job.result() for job in as_completed(jobs))
             took = perf_counter() - began
     print(f"{total} primes below {PARTS * SIZE:,}, in {took:.1f} s with 2 processes")
 

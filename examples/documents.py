@@ -3,7 +3,7 @@
 split -> its pages, in parallel -> merge -> notify. `split` reads a file and adds a job for each
 page while it runs; `merge` waits for the split, and the split for its pages. One page of each
 document cannot be read, and the output shows the effect of each `on_failure` policy. With the
-policy "wait", the page is repaired and retried at the end.
+policy "wait", the page is repaired and retried.
 """
 
 import sys
@@ -13,16 +13,15 @@ from pathlib import Path
 from bunqueue_py import (
     FlowNode,
     FlowProducer,
-    FlowResult,
     Job,
-    QueueEvents,
+    ManagerConfig,
     QueueManager,
     WaitForChildren,
     Worker,
 )
 
 LINES = 20  # of a page
-POLICIES = ("fail_parent", "continue_parent", "ignore_dependency", "remove_dependency")
+POLICIES = ("fail_parent", "continue_parent", "ignore_dependency", "remove_dependency", "wait")
 ROOT = Path(__file__).resolve().parents[1]
 
 
@@ -31,11 +30,16 @@ def split(job: Job) -> dict[str, object]:
     if not job.children_ids:
         lines = Path(job.data["path"]).read_text(encoding="utf-8").splitlines()
         for number, start in enumerate(range(0, len(lines), LINES)):
-            page = {"number": number, "lines": lines[start : start + LINES]}
+            page = {
+                "number": number,
+                "lines": lines[start : start + LINES],
+                "policy": job.data["policy"],
+            }
             job.add_child(
                 FlowNode("pages", "count", page, on_failure=job.data["policy"], attempts=1)
             )
-        raise WaitForChildren()
+        if lines:
+            raise WaitForChildren()
     words = sum(job.children_values().values())
     lost = len(job.failed_children()) + len(job.ignored_failures())
     return {"words": words, "lost": lost}
@@ -67,34 +71,31 @@ def document(path: Path, policy: str) -> FlowNode:
     return FlowNode("documents", "notify", data, [merging])
 
 
-def mend_and_wait(manager: QueueManager, flows: FlowProducer, path: Path) -> FlowResult:
-    """Adds a flow with the policy "wait", then repairs and retries its failed page."""
-    with QueueEvents("pages", manager) as events:
-        heard = iter(events)  # subscribe before adding, so that no event is missed
-        tree = flows.add(document(path, "wait"))
-        torn = next(event.job_id for event in heard if event.type == "failed")
-    page = manager.get_job(torn)
-    page.update_data({**page.data, "mended": True})
-    page.retry()
-    tree.job.result(timeout=60)
-    return tree
+def mend(manager: QueueManager, failed: Job) -> None:
+    """With the policy "wait", a parent waits until its failed page is repaired and retried."""
+    if failed.data["policy"] == "wait" and not failed.data.get("mended"):
+        page = manager.get_job(failed.id)
+        page.update_data({**page.data, "mended": True})
+        page.retry()
 
 
 def main(paths: list[Path]) -> None:
     paths = paths or [ROOT / "README.md"]
-    with tempfile.TemporaryDirectory() as folder, QueueManager(Path(folder) / "jobs.db") as manager:
+    config = ManagerConfig(keep_completed=None)  # The results are read only at the end.
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        QueueManager(Path(folder) / "jobs.db", config=config) as manager,
+    ):
         flows = FlowProducer(manager)
         trees = [
             (policy, flows.add(document(path, policy))) for path in paths for policy in POLICIES
         ]
         routes = {"split": split, "merge": merge, "notify": notify}
-        with (
-            Worker("documents", routes, manager=manager, concurrency=2),
-            Worker("pages", count, manager=manager, concurrency=4),
-        ):
+        pages = Worker("pages", count, manager=manager, concurrency=4)
+        pages.on("failed", lambda page, *_: mend(manager, page))
+        with pages, Worker("documents", routes, manager=manager, concurrency=2):
             for queue in ("documents", "pages"):
-                manager.wait_until_empty(queue, timeout=60)
-            trees += [("wait", mend_and_wait(manager, flows, path)) for path in paths]
+                manager.wait_until_empty(queue)
         for policy, tree in trees:
             job = tree.job.refresh()
             told = job.return_value if str(job.state) == "completed" else f"FAILED: {job.error}"

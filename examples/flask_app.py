@@ -12,7 +12,7 @@ from collections import Counter
 
 from flask import Flask, abort, request
 
-from bunqueue_py import Tasks
+from bunqueue_py import JobFailedError, Tasks, WaitTimeoutError
 
 app = Flask(__name__)
 tasks = Tasks(os.environ.get("TEXTS_DB", "texts.db"))
@@ -36,8 +36,12 @@ def add() -> dict[str, object]:
 
 
 @app.get("/texts/<job_id>")
-def result(job_id: str) -> dict[str, object]:
-    """Waits for that job, up to ten seconds."""
+def result(job_id: str) -> tuple[dict[str, object], int]:
+    """Waits for that job, up to ten seconds. The queue keeps only the newest finished jobs."""
     job = tasks.manager.get_job(job_id) or abort(404)
-    found: dict[str, object] = job.result(timeout=10)
-    return found
+    try:
+        return job.result(timeout=10), 200
+    except WaitTimeoutError:
+        return {"state": job.state}, 202
+    except JobFailedError:
+        return {"state": "failed"}, 500

@@ -9,7 +9,7 @@ whose result is stored in pipeline.db. Delete that file to start over.
 import sys
 import time
 
-from bunqueue_py import Job, JobSpec, Queue, QueueManager, Worker, steps
+from bunqueue_py import Job, ManagerConfig, Queue, QueueManager, Worker, steps
 
 PAGES = {"contract.pdf": 4, "invoice.pdf": 2, "report.pdf": 5}
 SECONDS_PER_CALL = float(sys.argv[1]) if sys.argv[1:] else 1.0
@@ -43,10 +43,14 @@ def process(job: Job) -> str:
 
 
 def main() -> None:
-    with QueueManager("pipeline.db") as manager:
+    # Keep every completed job, or the documents of the oldest ones would be paid for again.
+    config = ManagerConfig(keep_completed=None)
+    with QueueManager("pipeline.db", config=config) as manager:
         documents = Queue("documents", manager)
-        if not documents.counts().total:  # only at the first start
-            documents.add_bulk([JobSpec("process", document) for document in PAGES])
+        known = {job.data for job in documents.iter_jobs()}
+        for document in PAGES:
+            if document not in known:
+                documents.add("process", document)
         try:
             # on Ctrl-C, the worker finishes the current step and requeues the job
             with Worker(documents, process):
@@ -55,7 +59,8 @@ def main() -> None:
             print("Stopped. Start it again to continue.")
             return
         for job in sorted(documents.iter_jobs(), key=lambda job: job.data):
-            print(f"{job.data}: {job.result()}")
+            outcome = job.result() if job.state == "completed" else f"FAILED: {job.error}"
+            print(f"{job.data}: {outcome}")
 
 
 if __name__ == "__main__":

@@ -3,7 +3,8 @@
     pip install tqdm
     python examples/progress_bar.py
 
-`map` reads its input as the results are used, so the memory does not grow with the input.
+`map` reads its input as the results are used, so the memory does not grow with the input. A job
+that fails permanently ends the loop with its error, unless `map` has `return_exceptions=True`.
 """
 
 from hashlib import sha256

@@ -5,6 +5,7 @@ succeed and becomes a dead letter.
 """
 
 import logging
+import sys
 import time
 from pathlib import Path
 
@@ -30,23 +31,24 @@ def count(name: str) -> tuple[int, int]:
 if __name__ == "__main__":
     logging.disable(logging.ERROR)  # without this line, the failures are logged as they happen
     names = ["pictures/queues.png", *sorted(path.name for path in DOCS.glob("*.md"))]
-    jobs = [count.delay(name) for name in names]  # enqueue a job for each file
+    enqueued = (count.delay(name) for name in names)  # a job for each file
 
+    rows = []
+    problems = []
     with tasks.workers(concurrency=4):
-        for done, _ in enumerate(as_completed(jobs), start=1):
-            bar = ("#" * done).ljust(len(jobs), ".")
-            print(f"[{bar}] {done} of {len(jobs)} files", end="\r", flush=True)
+        # Read each job as it finishes, because the queue keeps only the newest results.
+        for done, job in enumerate(as_completed(enqueued), start=1):
+            name = job.data["name"]
+            if job.refresh().state == "completed":
+                rows.append((*job.result(), name, job.attempt))
+            outcome = "dead letter" if job.state == "failed" else "retried"
+            problems += [f"{outcome}: {name} ({attempt.error})" for attempt in job.failed_attempts]
+            if sys.stdout.isatty() or done == len(names):
+                bar = ("#" * (40 * done // len(names))).ljust(40, ".")
+                print(f"[{bar}] {done} of {len(names)} files", end="\r", flush=True)
 
-    jobs = [job.refresh() for job in jobs]
-    completed = [job for job in jobs if job.state == "completed"]
-    completed.sort(key=lambda job: job.result(), reverse=True)
     print(f"\n\n{'longest pages':<20}  {'words':>6}  {'links':>5}  {'attempts':>8}")
-    for job in completed[:8]:
-        words, links = job.result()
-        print(f"{job.data['name']:<20}  {words:>6,}  {links:>5}  {job.attempt:>8}")
-    print(f"... and {len(completed) - 8} more\n")
-
-    for job in jobs:
-        outcome = "dead letter" if job.state == "failed" else "retried"
-        for attempt in job.failed_attempts:
-            print(f"{outcome}: {job.data['name']} ({attempt.error})")
+    for words, links, name, attempts in sorted(rows, reverse=True)[:8]:
+        print(f"{name:<20}  {words:>6,}  {links:>5}  {attempts:>8}")
+    print(f"... and {len(rows[8:])} more\n")
+    print("\n".join(problems))

@@ -21,14 +21,15 @@ from pathlib import Path
 from flask import Flask, Response, abort, request, send_file
 from werkzeug.serving import make_server
 
-from bunqueue_py import Job, Queue, Tasks, current_job
+from bunqueue_py import Job, ManagerConfig, Queue, Tasks, current_job
 
 STORAGE = Path("conversions").absolute()
 CHUNK_BYTES = 256 * 1024
 
 app = Flask(__name__)
 app.config["TRUSTED_HOSTS"] = ["127.0.0.1", "localhost"]
-tasks = Tasks(STORAGE / "jobs.db")
+# The jobs are the only record of the results, so none of the completed ones may be deleted.
+tasks = Tasks(STORAGE / "jobs.db", config=ManagerConfig(keep_completed=None))
 
 
 def delete_files(job: Job) -> None:

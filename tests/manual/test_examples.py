@@ -15,7 +15,7 @@ from tests.support import ROOT
 EXAMPLES = ROOT / "examples"
 
 
-def run(name: str, folder: Path, *arguments: str) -> str:
+def run(name: str, folder: Path, *arguments: str, log: str = "") -> str:
     made = subprocess.run(
         [sys.executable, EXAMPLES / name, *arguments],
         cwd=folder,
@@ -26,7 +26,7 @@ def run(name: str, folder: Path, *arguments: str) -> str:
         timeout=60,
     )
     assert made.returncode == 0, made.stdout + made.stderr
-    assert made.stderr == ""
+    assert log in made.stderr if log else made.stderr == ""
     return made.stdout
 
 
@@ -53,7 +53,7 @@ def test_the_map_with_a_progress_bar_reads_every_result(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_the_crawler_fetches_every_page_once(tmp_path: Path) -> None:
-    assert run("crawler.py", tmp_path) == "40 pages fetched, 0 failed\n"
+    assert run("crawler.py", tmp_path, log="/7 answered 503") == "40 pages fetched, 0 failed\n"
 
 
 @pytest.mark.slow
@@ -86,3 +86,70 @@ def test_the_pipeline_repeats_no_call_after_ctrl_c(tmp_path: Path) -> None:
         "report.pdf: a summary of 5 pages",
     ]
     assert second.endswith(results)
+
+
+def adapted(name: str, folder: Path, changes: dict[str, str]) -> str:
+    """Writes a copy of the example with these texts replaced, and returns its path."""
+    source = (EXAMPLES / name).read_text(encoding="utf-8")
+    for old, new in changes.items():
+        assert old in source
+        source = source.replace(old, new)
+    (folder / name).write_text("from bunqueue_py import ManagerConfig\n" + source, encoding="utf-8")
+    return str(folder / name)
+
+
+REAL_SITE = r"""
+requests = []
+
+async def site(reader, writer):
+    path = (await reader.readline()).split()[1].decode()
+    requests.append(path)
+    links = ["/0#top", "/gone", "/busy", "/silent", "/" + "long" * 500]
+    links += [f"/{n}" for n in range(min(len(requests) + 2, 60))]
+    body = "".join(f'<a href="{link}">é</a>' for link in links)
+    status = {"/gone": 404, "/busy": 503}.get(path, 200)
+    if path != "/silent":
+        writer.write(f"HTTP/1.0 {status} -\r\n\r\n{body}".encode("latin-1"))
+    writer.close()
+
+async def fetch("""
+
+
+@pytest.mark.slow
+def test_the_crawler_ends_on_a_site_with_back_links_long_urls_and_errors(tmp_path: Path) -> None:
+    changes = {
+        "async def fetch(": REAL_SITE,
+        "QueueManager()": "QueueManager(config=ManagerConfig(keep_completed=5))",
+    }
+    crawler = adapted("crawler.py", tmp_path, changes)
+    assert run(crawler, tmp_path, log="/gone answered 404") == "61 pages fetched, 3 failed\n"
+
+
+@pytest.mark.slow
+def test_the_pipeline_takes_new_documents_and_reports_a_failed_one(tmp_path: Path) -> None:
+    run("pipeline.py", tmp_path, "0")
+    changes = {"PAGES = {": 'PAGES = {"broken.pdf": "?", "new.pdf": 1, '}
+    shown = run(adapted("pipeline.py", tmp_path, changes), tmp_path, "0", log="ValueError")
+    assert "broken.pdf: FAILED" in shown
+    assert "new.pdf: a summary of 1 pages" in shown
+    assert "split report.pdf" not in shown
+
+
+@pytest.mark.slow
+def test_the_flow_of_documents_ends_for_short_empty_and_missing_files(tmp_path: Path) -> None:
+    (tmp_path / "short").write_text("two words")
+    (tmp_path / "empty").touch()
+    shown = run("documents.py", tmp_path, "short", "empty", "missing", log="FileNotFoundError")
+    outcomes = ("short: 2 words", "empty: 0 words", "FAILED")
+    assert [shown.count(text) for text in outcomes] == [5, 5, 5]
+
+
+@pytest.mark.slow
+def test_the_quickstart_reads_more_results_than_the_queue_keeps(tmp_path: Path) -> None:
+    changes = {
+        "Path(__file__).resolve().parents[1]": f"Path({str(ROOT)!r})",
+        "time.sleep(0.2)": "pass",
+        "names = [": 'names = ["index.md"] * 4000 + [',
+        "QueueManager()": "QueueManager(config=ManagerConfig(keep_results=3000))",
+    }
+    assert "retried: jobs.md" in run(adapted("quickstart.py", tmp_path, changes), tmp_path)
