@@ -38,7 +38,7 @@ SILENT_CHECKS = 3
 """A worker counts as dead once this many checks in a row have found its `last_seen` unchanged. A
 live worker is seen at least every 10 s, and PostgreSQL learns of that within another second."""
 UNKNOWN_JOB_MS = 300_000
-"""How long a scheduled job waits for a worker that knows its task."""
+"""How long a scheduled job or a failure call waits for a worker that knows its function."""
 
 Key = tuple[str, str]
 """A queue, and the id of a scheduler."""
@@ -241,7 +241,8 @@ class ScheduleUpkeep:
         age_ms = round((job.now - job.created_at).total_seconds() * 1000)
         if age_ms >= UNKNOWN_JOB_MS and job.queue not in self._contested_queues:
             return None
-        if not self._is_scheduled(job):
+        is_failure_call = job._extras is not None and job._extras.failed_job is not None
+        if not is_failure_call and not self._is_scheduled(job):
             return None
         return min(1_000 + max(0, age_ms) // 10, 30_000)
 

@@ -241,6 +241,7 @@ class Executor:
         #: why recent runs were ended from outside (as by a timeout), by token. The engine may
         #: report such an end before the claim has returned, so a starting run looks here
         self._end_reasons: OrderedDict[str, str] = OrderedDict()
+        self._max_end_reasons = MAX_END_REASONS
         #: set by the subclass
         self.status: ExecutorStatus
         #: the events that have listeners
@@ -284,7 +285,7 @@ class Executor:
         # Store the reason first. A run that is just starting then either finds the reason, or is
         # stopped by `_run_ended`.
         self._end_reasons[token] = reason
-        if len(self._end_reasons) > MAX_END_REASONS:
+        if len(self._end_reasons) > self._max_end_reasons:
             self._end_reasons.popitem(last=False)
         return self._run_ended(job_id, token, reason)
 

@@ -614,6 +614,8 @@ class ThreadBatchExecutor(ThreadExecutor):
         super().__init__(setup, call)
         assert setup.options.batch is not None
         self._batch: BatchSettings = setup.options.batch
+        # A bulk cancellation can end all jobs of all batches at once.
+        self._max_end_reasons += self._batch.size * len(self.slots)
         #: by slot and token: the jobs whose runs have not ended. The thread that removes a job from
         #: here reports its outcome
         self._unfinished: dict[Slot, dict[str, Job]] = {slot: {} for slot in self.slots}
@@ -644,9 +646,18 @@ class ThreadBatchExecutor(ThreadExecutor):
             return
         try:
             for batch in _split_off_suspects(jobs):
-                self._run_batch(slot, batch)
+                if remaining := self._without_ended_runs(slot, batch):
+                    self._run_batch(slot, remaining)
         finally:
             self._isolation.leave(slot)
+
+    def _without_ended_runs(self, slot: Slot, jobs: list[Job]) -> list[Job]:
+        """Drops the jobs that were cancelled, timed out or requeued while their batch filled."""
+        unfinished = self._unfinished[slot]
+        for job in jobs:
+            if job.token in self._end_reasons:
+                unfinished.pop(str(job.token), None)
+        return [job for job in jobs if job.token in unfinished]
 
     def _run_isolated(self, slot: Slot, job: Job) -> None:
         self._unfinished[slot][str(job.token)] = job
@@ -657,7 +668,6 @@ class ThreadBatchExecutor(ThreadExecutor):
         """Claims the next batch, waiting up to `max_wait` until it is full. Only one slot does this
         at a time, so that two slots do not get half a batch each."""
         batch = self._batch
-        unfinished = self._unfinished[slot]
         self._claim_lock.acquire(slot)
         try:
             jobs = [] if self.stopping or self._isolated else self._claim(slot, batch.size, None)
@@ -679,7 +689,7 @@ class ThreadBatchExecutor(ThreadExecutor):
                     break
         finally:
             self._claim_lock.release(slot)
-        return [job for job in jobs if job.token in unfinished]
+        return jobs
 
     def _claim(self, slot: Slot, limit: int, timeout_ms: int | None) -> list[Job]:
         window = self._window

@@ -227,3 +227,25 @@ def test_a_thread_restores_schedules_until_the_last_worker_has_closed(monkeypatc
             manager.schedulers.remove("q", "code:tick")
             until(manager.schedulers.list, "the restored schedule")
         assert not any("upkeep" in thread.name for thread in threading.enumerate())
+
+
+@pytest.mark.parametrize("new_worker_starts", [True, False])
+def test_a_failure_call_waits_for_a_worker_that_knows_it(h, new_worker_starts):
+    def export():
+        raise OSError("no space")
+
+    reported = []
+    old = Tasks(h.manager, attempts=1)
+    old.task(export)
+    new = Tasks(h.manager, attempts=1)
+    job = new.task(on_failure=reported.append)(export).delay()
+    with old.workers():
+        h.advance(seconds=200 if new_worker_starts else 400)
+    dead = {each.name for each in h.queue("default").get_jobs(["failed"])}
+    if new_worker_starts:
+        assert dead == {"export"}
+        with new.workers():
+            h.advance(seconds=60)
+        assert [each.id for each in reported] == [job.id]
+    else:
+        assert dead == {"export", "export.on_failure"}

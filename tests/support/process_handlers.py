@@ -389,3 +389,7 @@ def react_in_batch(jobs: list[Job]) -> list[Any]:
 
 async def react_in_batch_later(jobs: list[Job]) -> list[Any]:
     return await asyncio.to_thread(react_in_batch, jobs)
+
+
+def data_of_batch(jobs):
+    return [[job.data for job in jobs]] * len(jobs)
