@@ -1,0 +1,34 @@
+"""The manual's two handlers for a job that a shutdown interrupts do what it promises."""
+
+import pytest
+
+from bunqueue_py import Queue, QueueManager, Worker
+from tests.support import ROOT
+from tests.support.manual import blocks_of
+from tests.support.waiting import TIMEOUT, until
+
+
+@pytest.mark.parametrize(
+    ("name", "state"), [("import_rows", "waiting"), ("import_rows_once", "failed")]
+)
+def test_an_interrupted_import_keeps_its_file(tmp_path, name, state):
+    page = {}
+    for block in blocks_of((ROOT / "docs" / "workers.md").read_text(encoding="utf-8")):
+        if "def import_rows" in block.code:
+            exec(block.code, page)
+    upload = tmp_path / "upload.csv"
+    upload.write_text("one row")
+    started = []
+
+    def import_during_the_shutdown(job):
+        started.append(job)
+        job.cancelled.wait(TIMEOUT)
+        page[name](job)
+
+    with QueueManager() as manager:
+        imports = Queue("imports", manager)
+        job = imports.add("import", str(upload), attempts=1)
+        with Worker(imports, import_during_the_shutdown):
+            until(lambda: started, "the import to start")
+        assert job.refresh().state == state
+    assert upload.exists()
