@@ -8,7 +8,16 @@ from typing import NoReturn
 
 from bunqueue_py._util.display import visible
 from bunqueue_py._util.version import library_version
-from bunqueue_py.cli import adding, commands, monitoring, running, schedules, services, storage
+from bunqueue_py.cli import (
+    adding,
+    bulk,
+    commands,
+    monitoring,
+    running,
+    schedules,
+    services,
+    storage,
+)
 from bunqueue_py.cli.app import APP
 from bunqueue_py.cli.inputs import STATES, number, seconds, state_name
 from bunqueue_py.cli.output import without_password
@@ -124,6 +133,7 @@ def _parser() -> ArgumentParser:
     option = command("retry", commands.retry_jobs, "run finished jobs or dead letters again")
     selection(option)
     option("--one", action="store_true", help="retry only the newest job, as a trial")
+    option("--skip-cancelled", action="store_true", help="leave out cancelled and discarded jobs")
     option("--fresh", action="store_true", help="forget the jobs' steps, and start over")
     option("--spread", **time, help="spread the retries evenly over this duration")
 
@@ -137,7 +147,11 @@ def _parser() -> ArgumentParser:
     option = command(
         "cancel", commands.cancel_jobs, "fail unfinished jobs, and stop their handlers"
     )
-    option("jobs", nargs="+", metavar="JOB", help=job_help + "; - reads them from stdin")
+    selection(option)
+    states = [name for name, each in STATES.items() if set(each).issubset(bulk.UNFINISHED)]
+    option(
+        "--state", type=state_name, choices=states, metavar="STATE", help="with --all: %(choices)s"
+    )
     option("--reason", metavar="TEXT", help="is stored in the error of each job")
 
     option = command("signal", commands.send_signal, "send a signal to a job's steps.wait")

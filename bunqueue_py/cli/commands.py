@@ -7,9 +7,10 @@ import json
 from argparse import Namespace
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from datetime import datetime, timedelta
 from functools import partial
-from typing import Any, cast
+from typing import Any
 
 from bunqueue_py._util.display import (
     MAX_CHARACTERS,
@@ -20,6 +21,7 @@ from bunqueue_py._util.display import (
 )
 from bunqueue_py._util.durations import to_ms
 from bunqueue_py._util.json_tags import for_display
+from bunqueue_py.cli import bulk
 from bunqueue_py.cli.inputs import STATES, look_up, parse_json, read_text, require_queues
 from bunqueue_py.cli.location import find_location, known_queues
 from bunqueue_py.cli.output import (
@@ -35,6 +37,7 @@ from bunqueue_py.cli.output import (
     report,
     say,
 )
+from bunqueue_py.cli.progress import showing_decrease, showing_progress
 from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.errors import (
     BunqueueError,
@@ -46,13 +49,13 @@ from bunqueue_py.errors import (
     ValidationError,
 )
 from bunqueue_py.job import Job
-from bunqueue_py.model.failure import one_line
+from bunqueue_py.model.failure import CANCELLED_REASONS, one_line
 from bunqueue_py.model.links import FAIL, UNMET, policy_of, status_of
 from bunqueue_py.model.search import SearchTerms
 from bunqueue_py.model.steps import WAITS, Step
 from bunqueue_py.model.tracebacks import as_text, has_details
+from bunqueue_py.types import DlqCause
 
-MAX_MATCHES = 1_000_000
 MAX_ADVISED = 20
 """The most jobs that a suggested `retry` names."""
 
@@ -256,18 +259,32 @@ def retry_jobs(args: Namespace) -> int:
         )
     if args.one and args.spread is not None:
         raise ValidationError("give --one or --spread, not both")
-    filters, newest_id = _select_dead_letters(args)
+    filters, causes = _select_dead_letters(args, skip_cancelled=args.skip_cancelled)
+    newest = max(causes, key=lambda cause: cause.newest)
     if args.one:
+        causes = [replace(newest, count=1)]
+    if cancelled := _total(causes) - _total(_without_cancelled(causes)):
+        say(
+            f"warning: this retries {counted(cancelled, 'cancelled or discarded job')}; "
+            "--skip-cancelled leaves such jobs out"
+        )
+    if args.one:
+        newest_id = newest.newest_id
         check = command_line(args, "job", newest_id)
         say(f"retrying the newest job; check its outcome with: {check}")
         return _change_each(args, [newest_id], Job.retry, "retried")
     if not (args.yes or confirm("Retry them?")):
         return EXIT_NEGATIVE
     with find_location(args).open_for_writing() as manager:
-        done = manager.dlq_retry_all(args.all, spread=args.spread or 0, **filters)
+        with showing_decrease("retried", _total(causes), partial(manager.dlq_len, args.all)):
+            done = manager.dlq_retry_all(
+                args.all, spread=args.spread or 0, skip_cancelled=args.skip_cancelled, **filters
+            )
         remaining = manager.dlq_causes(args.all, **filters)
+    if args.skip_cancelled:
+        remaining = _without_cancelled(remaining)
     if remaining:
-        count = sum(cause.count for cause in remaining)
+        count = _total(remaining)
         say(
             f"{counted(count, 'dead letter')} could not be retried; "
             f"to see why: {command_line(args, 'retry', remaining[0].newest_id)}"
@@ -282,18 +299,27 @@ def remove_jobs(args: Namespace) -> int:
         raise ValidationError("--all needs --state, such as --state failed")
     if STATES[args.state] != ("failed",):
         return _remove_matching(args)
-    filters, _ = _select_dead_letters(args)
+    filters, causes = _select_dead_letters(args)
     if not (args.yes or confirm("Remove them permanently?")):
         return EXIT_NEGATIVE
-    with find_location(args).open_for_writing() as manager:
+    with (
+        find_location(args).open_for_writing() as manager,
+        showing_decrease("removed", _total(causes), partial(manager.dlq_len, args.all)),
+    ):
         done = manager.dlq_purge(args.all, **filters)
     return _report(args, "removed", done)
 
 
 def cancel_jobs(args: Namespace) -> int:
+    reason = args.reason or "from the command line"
+    if _is_for_all(args):
+        ids = bulk.select(args, _search_terms(args))
+        if not ids or not (args.yes or confirm("Cancel them?")):
+            return EXIT_NEGATIVE
+        return _report(args, "cancelled", bulk.cancel(args, ids, reason))
+
     def cancel(job: Job) -> bool:
-        manager = cast(BaseManager, job._manager)
-        if not manager.cancel(job, args.reason or "from the command line"):
+        if not job.cancel(reason):
             raise JobStateError(f"job {job.id} has finished already", job_id=job.id)
         return True
 
@@ -315,33 +341,24 @@ def promote_jobs(args: Namespace) -> int:
         return _change_each(args, _named_jobs(args), Job.promote, "promoted")
     with find_location(args).open_for_writing() as manager:
         require_queues([args.all], manager.queues())
-        done = manager.promote_all(args.all)
+        total = manager.counts(args.all).delayed
+        with showing_decrease("promoted", total, lambda: manager.counts(args.all).delayed):
+            done = manager.promote_all(args.all)
     return _report(args, "promoted", done)
 
 
 def _remove_matching(args: Namespace) -> int:
-    states = STATES[args.state]
-    with find_location(args).open_for_reading() as manager:
-        require_queues([args.all], manager.queues())
-        search = manager.find_jobs(
-            args.all, states, limit=MAX_MATCHES, look_at=MAX_MATCHES, **_search_terms(args)
-        )
-        now = manager.now
-        age = timedelta(seconds=args.older_than or 0)
-    ids = [job.id for job in search.jobs if not age or now - job.entered_at >= age]
-    say(f"found {counted(len(ids), f'{args.state} job')} in {args.all}")
-    if search.looked_at < search.total:
-        say(f"there may be more: one call searches the newest {MAX_MATCHES:,}")
+    ids = bulk.select(args, _search_terms(args))
     if not ids or not (args.yes or confirm("Remove them permanently?")):
         return EXIT_NEGATIVE
-    # a job may have run while the command waited for confirmation
-    return _change_each(args, ids, lambda job: job.state in states and job.remove(), "removed")
+    return _report(args, "removed", bulk.remove(args, ids))
 
 
 def _is_for_all(args: Namespace) -> bool:
     if bool(args.jobs) == (args.all is not None):
         raise ValidationError("give either jobs or --all QUEUE")
-    for option in ("name", "error", "find", "older_than", "one", "spread", "state"):
+    options = ("name", "error", "find", "older_than", "one", "spread", "state", "skip_cancelled")
+    for option in options:
         if args.jobs and getattr(args, option, None) not in (None, False):
             raise ValidationError(f"--{option.replace('_', '-')} needs --all QUEUE")
     return not args.jobs
@@ -354,22 +371,34 @@ def _named_jobs(args: Namespace) -> list[str]:
     return list(dict.fromkeys(names))
 
 
-def _select_dead_letters(args: Namespace) -> tuple[dict[str, Any], str]:
+def _select_dead_letters(
+    args: Namespace, *, skip_cancelled: bool = False
+) -> tuple[dict[str, Any], list[DlqCause]]:
     """Prints which dead letters the options select. Returns filters that find those and no later
-    ones, and the id of the newest."""
+    ones, and their causes."""
     filters: dict[str, Any] = {**_search_terms(args)}
     with find_location(args).open_for_reading() as manager:
         require_queues([args.all], manager.queues())
         age = to_ms(args.older_than or 0, "--older-than")
         until = manager.now - timedelta(milliseconds=age) if age else None
         causes = manager.dlq_causes(args.all, older_than=until, **filters)
+    if skip_cancelled:
+        causes = _without_cancelled(causes)
     if not causes:
         raise BunqueueError(f"no dead letter of {args.all} was found")
-    say(f"found {counted(sum(cause.count for cause in causes), 'dead letter')} in {args.all}")
+    say(f"found {counted(_total(causes), 'dead letter')} in {args.all}")
     for cause in causes[:10]:
         say(f"  {cause.count:,} {cause.name}: {one_line(cause.error)}")
     newest = max(causes, key=lambda cause: cause.newest)
-    return {**filters, "older_than": until or newest.newest}, newest.newest_id
+    return {**filters, "older_than": until or newest.newest}, causes
+
+
+def _without_cancelled(causes: Sequence[DlqCause]) -> list[DlqCause]:
+    return [cause for cause in causes if cause.cause not in CANCELLED_REASONS]
+
+
+def _total(causes: Sequence[DlqCause]) -> int:
+    return sum(cause.count for cause in causes)
 
 
 def _change_each(
@@ -377,7 +406,10 @@ def _change_each(
 ) -> int:
     done = 0
     code = EXIT_OK
-    with find_location(args).open_for_writing() as manager:
+    with (
+        find_location(args).open_for_writing() as manager,
+        showing_progress(action, len(names), lambda: done),
+    ):
         for name in names:
             try:
                 done += change(look_up(manager, name))

@@ -128,9 +128,11 @@ class QueueMirrors:
         queue: Queue | str,
         state: JobState | StateName = JobState.FAILED,
         limit: int | None = None,
+        *,
+        skip_cancelled: bool | None = None,
     ) -> int:
         """See `Queue.retry_all`."""
-        return self._queue(queue).retry_all(state, limit)
+        return self._queue(queue).retry_all(state, limit, skip_cancelled=skip_cancelled)
 
     def promote_all(self, queue: Queue | str, limit: int | None = None) -> int:
         """See `Queue.promote_all`."""
@@ -195,11 +197,18 @@ class QueueMirrors:
         retriable: bool | None = None,
         *,
         spread: Duration = 0,
+        skip_cancelled: bool | None = None,
         **terms: Unpack[SearchTerms],
     ) -> int:
         """See `DeadLetterQueue.retry_all`."""
         return self._queue(queue).dlq.retry_all(
-            reason, older_than, newer_than, retriable, spread=spread, **terms
+            reason,
+            older_than,
+            newer_than,
+            retriable,
+            spread=spread,
+            skip_cancelled=skip_cancelled,
+            **terms,
         )
 
     def dlq_remove(self, queue: Queue | str, job: Job | str) -> bool:

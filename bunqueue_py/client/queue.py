@@ -26,6 +26,7 @@ from bunqueue_py.client.arguments import (
     checked_states,
     id_of_job,
 )
+from bunqueue_py.client.cancelled_retries import warn_of_cancelled_jobs
 from bunqueue_py.client.schedulers import QueueSchedulers
 from bunqueue_py.engines.values import CLEANABLE
 from bunqueue_py.errors import ValidationError
@@ -45,6 +46,7 @@ from bunqueue_py.model.options import (
 )
 from bunqueue_py.model.search import SearchTerms
 from bunqueue_py.model.settings import (
+    ALL_DEAD_LETTERS,
     dead_letter_filter,
     dlq_config,
     dlq_settings,
@@ -322,15 +324,24 @@ class DeadLetterQueue(QueuePart):
         retriable: bool | None = None,
         *,
         spread: Duration = 0,
+        skip_cancelled: bool | None = None,
         **terms: Unpack[SearchTerms],
     ) -> int:
         """Retries all dead letters that match the filters of `entries()`, except those that
         `retry()` would refuse. Returns the number of retried jobs. With `spread`, the jobs become
         ready one by one over that duration, which avoids overloading a service that has just
-        recovered."""
+        recovered.
+
+        `skip_cancelled=True` leaves out cancelled and discarded jobs, and `False` retries them. By
+        default, they are retried with a warning."""
         now = self._engine.clock.timeline_ms()
         wanted = dead_letter_filter(now, reason, older_than, newer_than, retriable, terms)
-        return self._engine.retry_dead_letters(self._queue, wanted, to_ms(spread, "spread"))
+        spread_ms = to_ms(spread, "spread")
+        if skip_cancelled is None:
+            warn_of_cancelled_jobs(self._engine, self._queue, wanted)
+        elif checked_bool(skip_cancelled, "skip_cancelled"):
+            return self._engine.retry_uncancelled(self._queue, wanted, spread_ms, None)
+        return self._engine.retry_dead_letters(self._queue, wanted, spread_ms)
 
     def purge(
         self,
@@ -728,13 +739,27 @@ class Queue:
         return self._manager.signal(job, name, value, self._name)
 
     def retry_all(
-        self, state: JobState | StateName = JobState.FAILED, limit: int | None = None
+        self,
+        state: JobState | StateName = JobState.FAILED,
+        limit: int | None = None,
+        *,
+        skip_cancelled: bool | None = None,
     ) -> int:
         """Runs all failed (or completed) jobs again, or the oldest `limit` of them, except those
         that `retry()` would refuse. Returns the number of retried jobs. Works in small steps, so an
-        interrupted call may have retried some of them."""
+        interrupted call may have retried some of them.
+
+        `skip_cancelled`: see `DeadLetterQueue.retry_all`."""
         finished = checked_state(state, (JobState.COMPLETED, JobState.FAILED))
-        return self._engine.retry_all(self._name, finished, checked_limit(limit))
+        limit = checked_limit(limit)
+        if skip_cancelled is not None:
+            checked_bool(skip_cancelled, "skip_cancelled")
+        if finished is JobState.FAILED:
+            if skip_cancelled:
+                return self._engine.retry_uncancelled(self._name, ALL_DEAD_LETTERS, 0, limit)
+            if skip_cancelled is None:
+                warn_of_cancelled_jobs(self._engine, self._name, ALL_DEAD_LETTERS)
+        return self._engine.retry_all(self._name, finished, limit)
 
     def clean(
         self, older_than: Duration, *, state: JobState | StateName, limit: int = 1000

@@ -138,3 +138,7 @@ def class_path(cls: type) -> str:
     # multiprocessing imports the parent's main module under another name.
     module = "__main__" if cls.__module__ == "__mp_main__" else cls.__module__
     return f"{module}:{cls.__qualname__}"
+
+
+CANCELLED_REASONS = (FailureReason.CANCELLED, FailureReason.DISCARDED)
+"""The reasons of the jobs that a user has ended on purpose."""

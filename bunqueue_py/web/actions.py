@@ -32,7 +32,10 @@ def dead_letter_filters(query: Query) -> dict[str, Any]:
 
 def _retry_dead_letters(manager: BaseManager, query: Query) -> int:
     spread = number_in(query, "spread", 7 * 86_400)
-    return manager.dlq_retry_all(query["queue"], spread=spread, **dead_letter_filters(query))
+    skip_cancelled = bool(number_in(query, "skip_cancelled", 1))
+    return manager.dlq_retry_all(
+        query["queue"], spread=spread, skip_cancelled=skip_cancelled, **dead_letter_filters(query)
+    )
 
 
 def _change_selected(manager: BaseManager, query: Query, change: Callable[[Job], object]) -> int:

@@ -15,6 +15,7 @@ from bunqueue_py._util.reprs import shown
 from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.errors import JobNotFoundError, ValidationError
+from bunqueue_py.model.failure import CANCELLED_REASONS
 from bunqueue_py.model.figures import QueueOverview
 from bunqueue_py.model.flow_node import MAX_LEVELS
 from bunqueue_py.model.minutes import HOUR_MS
@@ -237,13 +238,29 @@ def confirm_page(request: PageRequest) -> Values:
             for job in request.find_many(ids[:ROWS]).values()
             if (job.state == "failed" if query["do"] == "retry-selected" else job.state != "active")
         ]
-        return {"jobs": jobs, "back": back, "count": len(jobs), "skipped": len(ids) - len(jobs)}
+        cancelled = sum(job.failed_reason in CANCELLED_REASONS for job in jobs)
+        return {
+            "jobs": jobs,
+            "back": back,
+            "count": len(jobs),
+            "cancelled": cancelled,
+            "skipped": len(ids) - len(jobs),
+        }
     if query.get("do") not in ("retry-all", "purge") or "queue" not in query:
         raise ValidationError("the address does not name a valid action")
     causes = request.manager.dlq_causes(query["queue"], **dead_letter_filters(query))
     newest = max((cause.newest for cause in causes), default=request.manager.now)
     count = sum(cause.count for cause in causes)
-    return {"jobs": [], "back": back, "count": count, "until": datetime_to_ms(newest, "until")}
+    cancelled = sum(cause.count for cause in causes if cause.cause in CANCELLED_REASONS)
+    if query["do"] == "retry-all" and number_in(query, "skip_cancelled", 1):
+        count -= cancelled
+    return {
+        "jobs": [],
+        "back": back,
+        "count": count,
+        "cancelled": cancelled,
+        "until": datetime_to_ms(newest, "until"),
+    }
 
 
 def flows_page(request: PageRequest) -> Values:

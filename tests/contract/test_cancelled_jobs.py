@@ -2,7 +2,7 @@
 
 import pytest
 
-from bunqueue_py import JobNotFoundError
+from bunqueue_py import JobNotFoundError, ValidationError
 
 
 def test_a_job_can_be_cancelled_once(queue):
@@ -32,3 +32,56 @@ def test_cancel_raises_for_a_removed_job_and_for_a_job_of_another_queue(manager,
     finished.cancel()
     with pytest.raises(JobNotFoundError):
         manager.cancel(finished, queue="other")
+
+
+@pytest.fixture
+def dead(manager, queue):
+    """A cancelled job, a discarded job, and two jobs that have failed."""
+    jobs = [queue.add("charge", attempts=1) for _ in range(4)]
+    manager.pull(queue).cancel()
+    jobs[1].discard()
+    for _ in range(2):
+        manager.fail(manager.pull(queue), "no bank")
+    return jobs
+
+
+@pytest.fixture(params=["retry_all", "dlq_retry_all"])
+def retry_all(request, manager):
+    return getattr(manager, request.param)
+
+
+def states(jobs):
+    return [job.refresh().state for job in jobs]
+
+
+def test_a_bulk_retry_can_skip_cancelled_jobs(queue, dead, retry_all):
+    with pytest.raises(ValidationError):
+        retry_all(queue, skip_cancelled="no")
+    assert retry_all(queue, skip_cancelled=True) == 2
+    assert states(dead) == ["failed", "failed", "waiting", "waiting"]
+
+
+def test_skipped_jobs_do_not_count_towards_the_limit(queue, dead):
+    assert queue.retry_all(limit=1, skip_cancelled=True) == 1
+    assert states(dead) == ["failed", "failed", "waiting", "failed"]
+
+
+def test_skipped_jobs_do_not_count_towards_the_spread(queue, dead):
+    assert queue.dlq.retry_all(spread=600, skip_cancelled=True) == 2
+    assert (dead[3].refresh().run_at - dead[2].refresh().run_at).total_seconds() == 300
+
+
+def test_a_bulk_retry_warns_once_of_cancelled_jobs(queue, dead, retry_all, caplog):
+    assert retry_all(queue) == 4
+    dead[0].cancel()
+    assert retry_all(queue) == 1
+    [warning] = [text for text in caplog.messages if "skip_cancelled=True" in text]
+    assert "found 2 " in warning
+
+
+@pytest.mark.parametrize(
+    "options", [{"skip_cancelled": False}, {"reason": "cancelled"}, {"error": "no bank"}]
+)
+def test_a_deliberate_selection_gets_no_warning(queue, dead, options, caplog):
+    assert queue.dlq.retry_all(**options)
+    assert "skip_cancelled" not in caplog.text

@@ -2,6 +2,7 @@
 
 import re
 from contextlib import suppress
+from html import unescape
 
 import pytest
 
@@ -141,3 +142,17 @@ def test_the_job_page_shows_steps_without_hidden_values_and_sends_a_signal(h):
     assert web.post(form + "[2]", headers=OWN).status_code == 409
     h.run_until_idle()
     assert job.result() == [1]
+
+
+def test_retry_all_warns_of_cancelled_jobs_and_can_skip_them(manager):
+    cancelled = manager.push("q")
+    cancelled.cancel()
+    failed = manager.push("q", attempts=1)
+    manager.fail(manager.pull("q"), "no bank")
+    web = client(manager)
+    page = web.get("?page=confirm&do=retry-all&queue=q").text
+    assert "This includes 1 cancelled or discarded job" in page
+    page = web.get(unescape(re.search(r'href="([^"]*)">Skip cancelled', page)[1])).text
+    assert "Retry 1 job?" in page
+    web.post(unescape(re.search(r'action="([^"]*spread=0[^"]*)"', page)[1]), headers=OWN)
+    assert (cancelled.refresh().state, failed.refresh().state) == ("failed", "waiting")

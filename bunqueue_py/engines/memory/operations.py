@@ -20,6 +20,7 @@ from bunqueue_py.engines.memory.ops import (
     reasons,
     schedule,
     search,
+    selection,
     steps,
     wait,
     workers,
@@ -72,6 +73,7 @@ class MemoryOperations(Operations, OutboxOperations):
     get_jobs = if_open(query.get_jobs)
     iter_jobs = if_open(query.iter_jobs)
     find_jobs = with_state(search.find_jobs)
+    select_ids = if_open(selection.select_ids)
     recent_flows = with_state(search.recent_flows)
 
     # queues
@@ -142,6 +144,8 @@ class MemoryOperations(Operations, OutboxOperations):
     # changing many jobs
     retry_all = with_state(change.retry_all)
     promote_all = with_state(change.promote_all)
+    remove_jobs = with_state(selection.remove_jobs)
+    cancel_jobs = if_open(selection.cancel_jobs)
     drain = with_state(control.drain)
     obliterate = with_state(control.obliterate)
     clean = with_state(control.clean)
@@ -177,6 +181,7 @@ class MemoryOperations(Operations, OutboxOperations):
     get_dlq_settings = if_open(dead_letters.get_dlq_settings)
     retry_dead_letter = with_state(dead_letters.retry_dead_letter)
     retry_dead_letters = with_state(dead_letters.retry_dead_letters)
+    retry_uncancelled = with_state(dead_letters.retry_uncancelled)
     remove_dead_letter = with_state(dead_letters.remove_dead_letter)
     purge_dead_letters = with_state(dead_letters.purge_dead_letters)
 

@@ -16,14 +16,15 @@ from bunqueue_py.engines.postgres.query import (
     scan_jobs,
 )
 from bunqueue_py.engines.postgres.rows import record_of
-from bunqueue_py.engines.rules.errors import active_jobs_error
+from bunqueue_py.engines.rules.errors import active_jobs_error, cancel_text
 from bunqueue_py.engines.values import ALL_STATES
 from bunqueue_py.job import Job
 from bunqueue_py.model.checks import checked_name, checked_queue_name
+from bunqueue_py.model.failure import CANCELLED_REASONS
 from bunqueue_py.model.job import survives_drain
 from bunqueue_py.model.links import continues_parent, dependencies_first
 from bunqueue_py.model.settings import DeadLetterFilter, DlqSettings, StallSettings
-from bunqueue_py.types import JobState
+from bunqueue_py.types import FailureReason, JobState
 
 if TYPE_CHECKING:
     from bunqueue_py.engines.postgres.engine import PostgresEngine
@@ -147,16 +148,39 @@ def retry_all(engine: PostgresEngine, queue: str, state: JobState, limit: int | 
     return done
 
 
-def retry_dead_letters(
-    engine: PostgresEngine, queue: str, wanted: DeadLetterFilter, spread_ms: int
+def retry_uncancelled(
+    engine: PostgresEngine, queue: str, wanted: DeadLetterFilter, spread_ms: int, limit: int | None
 ) -> int:
-    batches = list(_batches(_in_retry_order(matching_dead_letters(engine, queue, wanted))))
+    return retry_dead_letters(engine, queue, wanted, spread_ms, limit, CANCELLED_REASONS)
+
+
+def retry_dead_letters(
+    engine: PostgresEngine,
+    queue: str,
+    wanted: DeadLetterFilter,
+    spread_ms: int,
+    limit: int | None = None,
+    skipped: Sequence[FailureReason] = (),
+) -> int:
+    matches = matching_dead_letters(engine, queue, wanted)
+    jobs = (job for job in matches if job.failed_reason not in skipped)
+    batches = list(_batches(_in_retry_order(jobs)))
     total = sum(map(len, batches))
+    most = total if limit is None else limit
     done = 0
     for ids in batches:
-        delays = [spread_ms * (done + i) // total for i in range(len(ids))]
+        if done == most:
+            break
+        delays = [spread_ms * (done + i) // total for i in range(min(len(ids), most - done))]
         done += engine.db.change("retry_jobs", ids, JobState.FAILED, delays, True)
     return done
+
+
+def cancel_jobs(
+    engine: PostgresEngine, queue: str, job_ids: Sequence[str], states: Sequence[JobState], why: str
+) -> int:
+    error = cancel_text(why)
+    return int(engine.db.change("cancel_jobs", queue, job_ids, states, error, size=len(job_ids)))
 
 
 def promote_all(engine: PostgresEngine, queue: str, limit: int | None) -> int:

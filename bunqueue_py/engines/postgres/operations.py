@@ -83,6 +83,7 @@ class PostgresOperations(Operations):
     get_jobs = if_open(query.get_jobs)
     iter_jobs = if_open(query.iter_jobs)
     find_jobs = if_open(query.find_jobs)
+    select_ids = if_open(query.select_ids)
     recent_flows = if_open(query.recent_flows)
 
     # queues
@@ -153,6 +154,8 @@ class PostgresOperations(Operations):
     # changing many jobs
     retry_all = if_open(change.retry_all)
     promote_all = if_open(change.promote_all)
+    remove_jobs = sql_change(Operations.remove_jobs, "remove_jobs")
+    cancel_jobs = if_open(change.cancel_jobs)
     drain = if_open(change.drain)
     obliterate = if_open(change.obliterate)
     clean = if_open(change.clean)
@@ -190,6 +193,7 @@ class PostgresOperations(Operations):
     get_dlq_settings = if_open(query.get_dlq_settings)
     retry_dead_letter = sql_change(Operations.retry_dead_letter, "retry_job", ONLY_DEAD_LETTERS)
     retry_dead_letters = if_open(change.retry_dead_letters)
+    retry_uncancelled = if_open(change.retry_uncancelled)
     remove_dead_letter = sql_change(Operations.remove_dead_letter, "remove_job", ONLY_DEAD_LETTERS)
     purge_dead_letters = if_open(change.purge_dead_letters)
 

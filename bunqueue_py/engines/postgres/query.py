@@ -8,6 +8,7 @@ from collections.abc import Iterator, Sequence
 from itertools import islice
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from bunqueue_py._util.durations import ms_to_datetime
 from bunqueue_py.engines.postgres.rows import jobs_from, record_of
 from bunqueue_py.engines.rules.errors import expired_dependency_error
 from bunqueue_py.engines.runtime.context import decode
@@ -22,6 +23,7 @@ from bunqueue_py.model.search import (
     JobFilter,
     count_causes,
     flow_roots,
+    is_selected,
 )
 from bunqueue_py.model.settings import (
     ALL_DEAD_LETTERS,
@@ -192,6 +194,24 @@ def find_jobs(
                 if offset < matches <= offset + limit:
                     jobs.append(job)
     return [_without_cut_data(job) for job in jobs], matches, looked_at, total
+
+
+def select_ids(
+    engine: PostgresEngine,
+    queue: str,
+    states: Sequence[JobState],
+    wanted: JobFilter,
+    until_ms: int | None,
+    limit: int,
+) -> list[str]:
+    newest = engine.db.value(_NEWEST_IDS, queue, states, 0, None)
+    ids = (
+        job.id
+        for job in _load_in_pages(engine, newest, states, _searched_bytes(wanted))
+        if (until_ms is None or job.entered_at <= ms_to_datetime(until_ms))
+        and is_selected(record_of(job), wanted)
+    )
+    return list(islice(ids, limit))
 
 
 def _searched_bytes(wanted: JobFilter) -> int:

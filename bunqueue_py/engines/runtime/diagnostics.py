@@ -10,18 +10,16 @@ from bunqueue_py._util.display import time_span
 from bunqueue_py._util.sync import LEAF, make_lock
 from bunqueue_py.engines.runtime.alarms import DueTime
 from bunqueue_py.model.events import PERIOD_MS, log
-from bunqueue_py.model.failure import Failure, one_line
+from bunqueue_py.model.failure import CANCELLED_REASONS, Failure, one_line
 from bunqueue_py.model.figures import Distribution, Histogram, distribution
 from bunqueue_py.model.job import JobRecord
 from bunqueue_py.model.tracebacks import as_text, group_members
-from bunqueue_py.types import FailureReason
 
 LINES_OF_QUEUE = 10
 """Maximum number of lines in a period about one queue's retries, and about its final failures."""
 LINES_IN_ALL = 100
 """The same for all queues together. Retries take no line from final failures."""
 _QUEUES_NAMED = 5
-_REQUESTED = (FailureReason.CANCELLED, FailureReason.DISCARDED)
 
 _log = logging.getLogger("bunqueue_py.jobs")
 
@@ -55,7 +53,7 @@ class FailureLog:
         `wait_ms`: the time until the next one, `None` if there is none."""
         final = wait_ms is None
         level = logging.ERROR if final else logging.WARNING
-        if failure.reason in _REQUESTED or not _log.isEnabledFor(level):
+        if failure.reason in CANCELLED_REASONS or not _log.isEnabledFor(level):
             return
         if not self._has_room(queue, final):
             return

@@ -35,13 +35,13 @@ from bunqueue_py.engines.memory.shard.records import Delivery, JobRecord
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.rules.errors import cancel_text, looked_up_error
 from bunqueue_py.engines.runtime.worker_registry import WorkerEntry
-from bunqueue_py.engines.values import NOT_ISSUED
+from bunqueue_py.engines.values import ALL_STATES, NOT_ISSUED
 from bunqueue_py.errors import JobNotFoundError, LockError, ManagerClosedError
 from bunqueue_py.model.cancel import CLOSING, LOCK_LOST, STALLED, Cancellation, DeliveryOwner
 from bunqueue_py.model.failure import Failure
 from bunqueue_py.model.job import ACTIVE, COMPLETED, FAILED, REMOVED
 from bunqueue_py.model.logs import LogLine
-from bunqueue_py.types import FailureReason
+from bunqueue_py.types import FailureReason, JobState
 
 # -- workers start and leave -----------------------------------------------------------------------
 
@@ -290,7 +290,13 @@ def _release_batch(state: State, queue: QueueState, batch: list[Delivery]) -> in
 # -- cancelling a job ------------------------------------------------------------------------------
 
 
-def cancel(state: State, job_id: str, queue_name: str | None, why: str | None) -> bool:
+def cancel(
+    state: State,
+    job_id: str,
+    queue_name: str | None,
+    why: str | None,
+    states: Sequence[JobState] = ALL_STATES,
+) -> bool:
     record, queue = find_record(state, job_id, queue_name)
     shard = queue.shard
     text = cancel_text(why)
@@ -299,6 +305,8 @@ def cancel(state: State, job_id: str, queue_name: str | None, why: str | None) -
         if record.state in (COMPLETED, FAILED):
             return False
         now = state.now()
+        if queue.state_of(record, now, state.wall()) not in states:
+            return False
         failure = Failure(FailureReason.CANCELLED, text)
         row = record.attempt_row(failure, now) if record.state == ACTIVE else None
         if state.events.any:

@@ -58,6 +58,48 @@ begin
   return ids;
 end $$;
 
+-- Locks the listed jobs, and returns the ids of those that are in the queue and in one of the states.
+create or replace function _lock_selected(queue_name text, listed_ids jsonb, states jsonb)
+returns text[] language plpgsql as $$
+declare
+  ids text[] := _texts(listed_ids);
+begin
+  return array(
+    with locked as materialized (
+      select id, queue, state, priority, run_at_ms from job where id = any(ids) order by id for update)
+    select id from locked where queue = queue_name and states ? _seen_state(state, priority, run_at_ms)::text
+    order by array_position(ids, id::text));
+end $$;
+
+create or replace function remove_jobs(queue_name text, listed_ids jsonb, states jsonb)
+returns int language plpgsql as $$
+declare
+  ids text[] := _lock_selected(queue_name, listed_ids, states);
+begin
+  if cardinality(ids) > 0 and not states <@ '["completed", "failed"]' then
+    perform _note('left', queue_name);
+  end if;
+  perform _delete(ids, true);
+  if _is_heard(queue_name, 'removed') then
+    perform _emit_each(queue_name, 'removed', ids);
+  end if;
+  return cardinality(ids);
+end $$;
+
+create or replace function cancel_jobs(queue_name text, listed_ids jsonb, states jsonb, error text)
+returns int language plpgsql as $$
+declare
+  done int := 0;
+  job_id text;
+begin
+  foreach job_id in array _lock_selected(queue_name, listed_ids, states) loop
+    -- The failure of an earlier job may have deleted this one.
+    continue when not exists (select from job where id = job_id);
+    done := done + cancel(job_id, queue_name, error)::int;
+  end loop;
+  return done;
+end $$;
+
 create or replace function announce_deletions(queue_name text, event_type text, jobs bigint, were_pending boolean)
 returns void language plpgsql as $$
 begin

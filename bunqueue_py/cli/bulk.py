@@ -1,0 +1,82 @@
+"""`remove --all` and `cancel --all`. They select ids first and change only those jobs, so that a
+job which is added during the confirmation is safe."""
+
+from __future__ import annotations
+
+from argparse import Namespace
+from collections.abc import Callable, Sequence
+
+from bunqueue_py._util.display import counted
+from bunqueue_py._util.durations import datetime_to_ms, to_ms
+from bunqueue_py.cli.inputs import STATES, require_queues
+from bunqueue_py.cli.location import find_location
+from bunqueue_py.cli.output import say
+from bunqueue_py.cli.progress import showing_progress
+from bunqueue_py.engines.operations import Queries
+from bunqueue_py.model.links import dependencies_first
+from bunqueue_py.model.search import ALL_JOBS, SearchTerms, job_filter
+from bunqueue_py.types import JobState
+
+MAX_MATCHES = 1_000_000
+BATCH = 500
+
+UNFINISHED = (*STATES["later"], *STATES["waiting"], *STATES["running"])
+
+
+def select(args: Namespace, terms: SearchTerms) -> list[str]:
+    """Prints how many jobs the options select, and returns their ids, newest first."""
+    wanted = job_filter(terms)
+    age_ms = to_ms(args.older_than or 0, "--older-than")
+    with find_location(args).open_for_reading() as manager:
+        require_queues([args.all], manager.queues())
+        until_ms = datetime_to_ms(manager.now, "now") - age_ms if age_ms else None
+        ids = manager._engine.select_ids(args.all, _states(args), wanted, until_ms, MAX_MATCHES)
+    kind = args.state or "unfinished"
+    say(f"found {counted(len(ids), f'{kind} job')} in {args.all}")
+    if len(ids) == MAX_MATCHES:
+        say(f"there may be more: one call selects the newest {MAX_MATCHES:,}")
+    return ids
+
+
+def remove(args: Namespace, ids: Sequence[str]) -> int:
+    """Returns how many of the jobs were removed."""
+    states = _states(args)
+    with find_location(args).open_for_writing() as manager:
+        engine = manager._engine
+        return _in_batches("removed", ids, lambda part: engine.remove_jobs(args.all, part, states))
+
+
+def cancel(args: Namespace, ids: Sequence[str], reason: str) -> int:
+    """Returns how many of the jobs were cancelled."""
+    states = _states(args)
+    with find_location(args).open_for_writing() as manager:
+        engine = manager._engine
+        return _in_batches(
+            "cancelled",
+            _in_cancel_order(engine, args.all, ids),
+            lambda part: engine.cancel_jobs(args.all, part, states, reason),
+        )
+
+
+def _states(args: Namespace) -> list[JobState]:
+    return [JobState(name) for name in STATES.get(args.state, UNFINISHED)]
+
+
+def _in_cancel_order(engine: Queries, queue: str, ids: Sequence[str]) -> list[str]:
+    """Dependents come first, because the failure of a dependency could start them. Running jobs
+    come last, because their workers would start the next jobs. The others come oldest first."""
+    blocked = engine.iter_jobs(queue, [JobState.WAITING_CHILDREN])
+    dependencies = {job.id: (*job.depends_on, *job.children_ids) for job in blocked}
+    ranks = {job_id: -i for i, job_id in enumerate(dependencies_first(dependencies), 1)}
+    running = engine.select_ids(queue, [JobState.ACTIVE], ALL_JOBS, None, MAX_MATCHES)
+    ranks |= dict.fromkeys(running, 1)
+    oldest_first = reversed(ids)
+    return sorted(oldest_first, key=lambda job_id: ranks.get(job_id, 0))
+
+
+def _in_batches(action: str, ids: Sequence[str], change: Callable[[Sequence[str]], int]) -> int:
+    done = 0
+    with showing_progress(action, len(ids), lambda: done):
+        for start in range(0, len(ids), BATCH):
+            done += change(ids[start : start + BATCH])
+    return done

@@ -1,0 +1,32 @@
+"""The warning for a bulk retry that includes jobs which were ended on purpose."""
+
+from __future__ import annotations
+
+import logging
+from weakref import WeakKeyDictionary
+
+from bunqueue_py.engines.interface import Engine
+from bunqueue_py.model.failure import CANCELLED_REASONS
+from bunqueue_py.model.settings import DeadLetterFilter
+
+_log = logging.getLogger("bunqueue_py")
+
+_warned_queues: WeakKeyDictionary[Engine, set[str]] = WeakKeyDictionary()
+
+
+def warn_of_cancelled_jobs(engine: Engine, queue: str, wanted: DeadLetterFilter) -> None:
+    """Warns once for each queue. A caller who selects by reason or cause needs no warning."""
+    if wanted.reason or wanted.search.cause or queue in _warned_queues.get(engine, ()):
+        return
+    # Counting by reason is much cheaper than applying the filter.
+    if engine.dead_letter_stats(queue).by_reason.keys().isdisjoint(CANCELLED_REASONS):
+        return
+    groups = engine.dead_letter_causes(queue, wanted)
+    if count := sum(group.count for group in groups if group.cause in CANCELLED_REASONS):
+        _warned_queues.setdefault(engine, set()).add(queue)
+        _log.warning(
+            "retry_all() also runs cancelled and discarded jobs, and has found %d in queue %r: "
+            "pass skip_cancelled=True to leave them out, or False to retry them without a warning",
+            count,
+            queue,
+        )

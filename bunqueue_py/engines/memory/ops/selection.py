@@ -1,0 +1,88 @@
+"""Selects many jobs, and removes or cancels those that are still in the selected states."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Sequence
+from contextlib import suppress
+from heapq import merge
+from itertools import islice
+from operator import itemgetter
+
+from bunqueue_py.engines.memory.ops import change, workers
+from bunqueue_py.engines.memory.ops.cleanup import request_cleanup
+from bunqueue_py.engines.memory.ops.finish import notify_if_empty, remove_job
+from bunqueue_py.engines.memory.ops.locking import after_change, changing, check_status
+from bunqueue_py.engines.memory.ops.push import unlocked_queue
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.errors import JobNotFoundError, JobStateError
+from bunqueue_py.model.job import ACTIVE
+from bunqueue_py.model.search import JobFilter, is_selected
+from bunqueue_py.types import JobState
+
+
+def select_ids(
+    state: State,
+    queue_name: str,
+    states: Sequence[JobState],
+    wanted: JobFilter,
+    until_ms: int | None,
+    limit: int,
+) -> list[str]:
+    """Holds the lock only to copy the lists of records."""
+    queue = unlocked_queue(state, queue_name)
+    streams = []
+    for each in states:
+        with queue.lock:
+            check_status(state, queue.shard)
+            now = state.now()
+            streams += queue.streams(each, now, state.wall(), newest_first=True, copy=sys.maxsize)
+    ids = (
+        record.id
+        for entered_ms, _, record in merge(*streams, key=itemgetter(0, 1), reverse=True)
+        if (until_ms is None or entered_ms <= until_ms) and is_selected(record, wanted)
+    )
+    # A job that changed its state meanwhile may be in two streams.
+    return list(dict.fromkeys(islice(ids, limit)))
+
+
+def remove_jobs(
+    state: State, queue_name: str, job_ids: Sequence[str], states: Sequence[JobState]
+) -> int:
+    queue = unlocked_queue(state, queue_name)
+    removed = 0
+    were_pending = False
+    not_in_memory = []
+    with queue.lock, changing(state, queue.shard):
+        now = state.now()
+        wall = state.wall()
+        for job_id in job_ids:
+            record = state.index.get(job_id)
+            if record is None:
+                not_in_memory.append(job_id)
+            elif record.queue is queue and queue.state_of(record, now, wall) in states:
+                were_pending |= record.state < ACTIVE
+                remove_job(state, queue, record, now)
+                removed += 1
+            continue  # Without this, Ctrl-C can keep the lock (see locking.md).
+        if were_pending:
+            notify_if_empty(state, queue, now)
+    after_change(state, queue.shard)
+    request_cleanup(state)
+    if JobState.COMPLETED in states:
+        # The file may keep more completed jobs than memory does.
+        for job_id in not_in_memory:
+            with suppress(JobNotFoundError, JobStateError):
+                change.remove(state, job_id, queue_name)
+                removed += 1
+    return removed
+
+
+def cancel_jobs(
+    state: State, queue_name: str, job_ids: Sequence[str], states: Sequence[JobState], why: str
+) -> int:
+    cancelled = 0
+    for job_id in job_ids:
+        with suppress(JobNotFoundError, JobStateError):
+            cancelled += workers.cancel(state, job_id, queue_name, why, states)
+    return cancelled

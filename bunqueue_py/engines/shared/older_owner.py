@@ -1,0 +1,112 @@
+"""Slower substitutes for the operations that an owner of an older version does not have."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+
+from bunqueue_py._util.durations import ms_to_datetime
+from bunqueue_py.engines.operations import Operations
+from bunqueue_py.errors import DuplicateJobError, JobNotFoundError, JobStateError, StorageError
+from bunqueue_py.job import Job
+from bunqueue_py.model.failure import CANCELLED_REASONS
+from bunqueue_py.model.links import dependencies_first
+from bunqueue_py.model.search import JobFilter
+from bunqueue_py.model.settings import DeadLetterFilter
+from bunqueue_py.types import JobState
+
+
+def is_unknown_operation(error: StorageError) -> bool:
+    """Whether the owner has refused a call that it does not know. Only the text tells."""
+    return "which does not have the operation" in str(error)
+
+
+def select_ids(
+    engine: Operations,
+    queue: str,
+    states: Sequence[JobState],
+    wanted: JobFilter,
+    until_ms: int | None,
+    limit: int,
+) -> list[str]:
+    jobs, *_ = engine.find_jobs(queue, states, wanted, 0, limit, sys.maxsize)
+    return [
+        job.id
+        for job in jobs
+        if (until_ms is None or job.entered_at <= ms_to_datetime(until_ms))
+        and (wanted.name is not None or not _is_unfinished_failure_call(job))
+    ]
+
+
+def _is_unfinished_failure_call(job: Job) -> bool:
+    extras = job._extras
+    return job.finished_at is None and extras is not None and extras.failed_job is not None
+
+
+def remove_jobs(
+    engine: Operations, queue: str, job_ids: Sequence[str], states: Sequence[JobState]
+) -> int:
+    removed = 0
+    for job_id in job_ids:
+        if engine.get_state(job_id) in states:
+            with suppress(JobNotFoundError, JobStateError):
+                engine.remove_job(job_id, queue)
+                removed += 1
+    return removed
+
+
+def cancel_jobs(
+    engine: Operations, queue: str, job_ids: Sequence[str], states: Sequence[JobState], why: str
+) -> int:
+    cancelled = 0
+    for job_id in job_ids:
+        if engine.get_state(job_id) in states:
+            with suppress(JobNotFoundError, JobStateError):
+                cancelled += engine.cancel(job_id, queue, why)
+    return cancelled
+
+
+def retry_uncancelled(
+    engine: Operations, queue: str, wanted: DeadLetterFilter, spread_ms: int, limit: int | None
+) -> int:
+    if limit is not None:
+        return _retry_oldest(engine, queue, limit)
+    stats = engine.dead_letter_stats(queue)
+    if stats.newest_ms is None:
+        return 0
+    if wanted.older_ms is None or wanted.older_ms > stats.newest_ms:
+        # Without this bound, a job that fails again at once would be retried again.
+        wanted = wanted._replace(older_ms=stats.newest_ms)
+    filters = [
+        wanted._replace(reason=reason)
+        for reason in stats.by_reason
+        if reason not in CANCELLED_REASONS and wanted.reason in (None, reason)
+    ]
+    total = 0
+    # A job is refused until its dependencies have been retried, and they may have another reason.
+    while retried := sum(engine.retry_dead_letters(queue, each, spread_ms) for each in filters):
+        total += retried
+    return total
+
+
+def _retry_oldest(engine: Operations, queue: str, limit: int) -> int:
+    dependencies = {
+        job.id: (*job.depends_on, *job.children_ids)
+        for job in engine.iter_jobs(queue, [JobState.FAILED])
+        if job.failed_reason not in CANCELLED_REASONS
+    }
+    retried = 0
+    for job_id in dependencies_first(dependencies):
+        if retried == limit:
+            break
+        with suppress(JobNotFoundError, JobStateError, DuplicateJobError):
+            engine.retry_dead_letter(job_id, queue)
+            retried += 1
+    return retried
+
+
+SUBSTITUTES: dict[str, Callable[..., object]] = {
+    function.__name__: function
+    for function in (select_ids, remove_jobs, cancel_jobs, retry_uncancelled)
+}

@@ -1,0 +1,175 @@
+"""The commands with `--all`, wherever the jobs are."""
+
+import os
+import subprocess
+import sys
+from contextlib import ExitStack
+from functools import partial
+
+import pytest
+
+from bunqueue_py import ManagerConfig, PostgresStorage, QueueManager
+from bunqueue_py.cli import bulk, commands, progress
+from bunqueue_py.model.failure_calls import ON_FAILURE_TAG
+from tests.support.commands import run_command
+from tests.support.old_releases import export_release
+from tests.support.waiting import until
+
+OWNER = """
+import sys, bunqueue_py
+with bunqueue_py.QueueManager(sys.argv[1], share=True):
+    print("open", flush=True)
+    sys.stdin.read()
+"""
+
+
+@pytest.fixture(scope="module")
+def older_package(tmp_path_factory):
+    """A release that has no operations for batches of ids."""
+    return export_release("3f31529", tmp_path_factory.mktemp("release"))
+
+
+@pytest.fixture(
+    params=[
+        "closed",
+        pytest.param("shared", marks=pytest.mark.slow),
+        pytest.param("older_owner", marks=[pytest.mark.slow, pytest.mark.posix]),
+        pytest.param("database", marks=pytest.mark.slow),
+    ]
+)
+def place(request, path):
+    """The value of `--at`, and a function that opens a manager there."""
+    if request.param == "database":
+        address = request.getfixturevalue("address")
+        schema = request.getfixturevalue("schema")
+        url = f"{address}{'&' if '?' in address else '?'}schema={schema}"
+        yield url, lambda: QueueManager(PostgresStorage(address, schema=schema))
+        return
+    with ExitStack() as stack:
+        if request.param == "shared":
+            stack.enter_context(QueueManager(path, share=True))
+        elif request.param == "older_owner":
+            owner = subprocess.Popen(
+                [sys.executable, "-c", OWNER, path],
+                cwd=path.parent,
+                env=os.environ | {"PYTHONPATH": str(request.getfixturevalue("older_package"))},
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+            )
+            assert stack.enter_context(owner).stdout.readline()
+        yield path, partial(QueueManager, path, share=True)
+
+
+@pytest.fixture
+def opened(place):
+    return place[1]
+
+
+@pytest.fixture
+def run(place, capsys, monkeypatch):
+    monkeypatch.setattr(bulk, "BATCH", 2)
+    return partial(run_command, capsys, monkeypatch, "--at", place[0])
+
+
+def states(opened, jobs):
+    with opened() as manager:
+        return [manager.get_state(job.id) for job in jobs]
+
+
+@pytest.mark.parametrize("command", ["remove", "cancel"])
+def test_failure_calls_are_kept_unless_they_are_named(run, opened, command):
+    with opened() as manager:
+        manager.push("q", name="export", tags=[ON_FAILURE_TAG]).cancel()
+        for _ in range(3):
+            manager.push("q", name="export")
+    change = partial(run, command, "--all", "q", "--state", "waiting", "--yes")
+    assert change("--older-than", "1h")[0] == 1
+    assert change()[2].endswith("ed 3 jobs\n")
+    assert change("--find", "export")[0] == 1
+    assert change("--name", "export.on_failure")[2].endswith("ed 1 job\n")
+
+
+@pytest.mark.parametrize(("command", "end"), [("remove", "unknown"), ("cancel", "failed")])
+def test_jobs_that_change_during_the_confirmation_are_kept(run, opened, monkeypatch, command, end):
+    with opened() as manager:
+        jobs = [manager.push("q") for _ in range(4)]
+
+    def confirm(question):
+        with opened() as manager:
+            manager.ack(manager.pull("q"))
+            manager.change_delay(jobs[1], 3600)
+            manager.remove(jobs[2])
+            jobs.append(manager.push("q"))
+        return True
+
+    monkeypatch.setattr(commands, "confirm", confirm)
+    assert run(command, "--all", "q", "--state", "waiting")[2].endswith("ed 1 job\n")
+    assert states(opened, jobs) == ["completed", "delayed", "unknown", end, "waiting"]
+
+
+def test_cancel_all_cancels_the_matching_jobs_in_every_unfinished_state(run, opened):
+    with opened() as manager:
+        push = partial(manager.push, "q", "ada")
+        jobs = [push(), push(), push(delay=3600)]
+        for _ in range(2):
+            jobs.append(push(depends_on=[jobs[-1].id]))
+        other = manager.push("q", "bob")
+        manager.pull("q")
+        assert run("cancel", "--all", "q")[0] == 2
+        answer = run("cancel", "--all", "q", "--find", "ada", "--reason", "left", "-y", "--json")
+        assert answer[:2] == (0, '{"cancelled": 5}\n')
+        assert all(job.refresh().failed_reason == "cancelled" for job in jobs)
+        assert all("left" in job.error for job in jobs)
+        assert other.refresh().state == "waiting"
+
+
+def test_retry_all_skips_cancelled_jobs_or_warns_before_it_asks(run, opened):
+    with opened() as manager:
+        jobs = [manager.push("q", attempts=1) for _ in range(5)]
+        jobs[0].discard()
+        for _ in range(3):
+            manager.fail(manager.pull("q"), "no bank")
+        jobs[4].cancel()
+        assert manager.retry_all("q", limit=1, skip_cancelled=True) == 1
+    code, _, err = run("retry", "--all", "q")
+    assert code == 2
+    assert "2 cancelled or discarded jobs; --skip-cancelled" in err
+    for option in ("--one", "--yes"):
+        err = run("retry", "--all", "q", "--skip-cancelled", option)[2]
+        assert err.endswith("retried 1 job\n")
+        assert "could not" not in err
+    assert states(opened, jobs) == ["failed", "waiting", "waiting", "waiting", "failed"]
+    assert run("retry", "--all", "q", "--yes")[2].endswith("retried 2 jobs\n")
+
+
+@pytest.mark.parametrize("is_terminal", [True, False])
+@pytest.mark.parametrize("place", ["closed"], indirect=True)
+def test_progress_is_shown_only_on_a_terminal(run, opened, monkeypatch, is_terminal):
+    monkeypatch.setattr(progress, "is_terminal", lambda stream: is_terminal)
+    with opened() as manager:
+        for _ in range(3):
+            manager.push("q", delay=3600)
+    for line in ("promote", "cancel -y", "retry -y", "cancel -y", "remove -y --state dead"):
+        assert ("0 of 3\r" in run(*line.split(), "--all", "q")[2]) == is_terminal
+
+
+@pytest.mark.slow
+def test_progress_advances_during_one_long_call(capsys, monkeypatch):
+    monkeypatch.setattr(progress, "is_terminal", lambda stream: True)
+    left = 10
+    with progress.showing_decrease("retried", 5, lambda: left):
+        left = 7
+        until(lambda: "retried 3 of 5" in capsys.readouterr().err, "the line is refreshed")
+
+
+@pytest.mark.parametrize("place", ["closed"], indirect=True)
+def test_completed_jobs_that_only_the_file_keeps_are_removed_but_not_cancelled(run, opened):
+    config = ManagerConfig(keep_completed=None, max_completed_bytes=1 << 20)
+    with opened(config=config) as manager:
+        jobs = [manager.push("q", "x" * 400_000) for _ in range(5)]
+        for _ in jobs:
+            manager.ack(manager.pull("q"))
+    with opened(config=config) as manager:
+        assert manager.counts("q").completed < 5
+        assert manager.cancel(jobs[0].id) is False
+    assert run("remove", "--all", "q", "--state", "completed", "-y")[2].endswith("ed 5 jobs\n")
