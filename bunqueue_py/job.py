@@ -51,10 +51,10 @@ class RunManager(Protocol):
     def add_log(self, job: Job, text: str, level: LogLevel, /) -> None: ...
     def extend_lock(self, job: Job, duration: Duration, /) -> bool: ...
     def update_data(self, job: Job, data: Any, /) -> bool: ...
-    def children_values(self, job_id: str, offset: int, limit: int | None, /) -> dict[str, Any]: ...
-    def failed_children(self, job_id: str, /) -> dict[str, str]: ...
-    def ignored_failures(self, job_id: str, /) -> dict[str, str]: ...
-    def unprocessed_children(self, job_id: str, /) -> list[str]: ...
+    def children_values(self, job: Job, offset: int, limit: int | None, /) -> dict[str, Any]: ...
+    def failed_children(self, job: Job, /) -> dict[str, str]: ...
+    def ignored_failures(self, job: Job, /) -> dict[str, str]: ...
+    def unprocessed_children(self, job: Job, /) -> list[str]: ...
     def job_steps(self, job_id: str, /) -> list[Step]: ...
     def _begin_steps(self, job: Job, /) -> list[StepRow]: ...
     def _save_step(
@@ -491,22 +491,24 @@ class Job(JobSnapshot, Generic[R]):
     def children_values(self, offset: int = 0, limit: int | None = None) -> dict[str, Any]:
         """Returns the results of the job's children and dependencies, by id, in the order in which
         they were added. Jobs that have not completed are left out. `offset` and `limit` choose a
-        page of these jobs. Raises `ResultExpiredError` if a result was deleted."""
-        return self._manager.children_values(self._id, offset, limit)
+        page of these jobs. Raises `ResultExpiredError` if a result was deleted.
+
+        In a handler that has lost its lock, all reads of children raise `LockError`."""
+        return self._manager.children_values(self, offset, limit)
 
     def failed_children(self) -> dict[str, str]:
         """Returns the errors of the children and dependencies that have failed permanently, by id,
         excluding those in `ignored_failures()`."""
-        return self._manager.failed_children(self._id)
+        return self._manager.failed_children(self)
 
     def ignored_failures(self) -> dict[str, str]:
         """Returns the errors of the children and dependencies that have failed permanently and have
         `on_failure="ignore_dependency"`, by id."""
-        return self._manager.ignored_failures(self._id)
+        return self._manager.ignored_failures(self)
 
     def unprocessed_children(self) -> list[str]:
         """Returns the ids of the children that have neither completed nor failed permanently."""
-        return self._manager.unprocessed_children(self._id)
+        return self._manager.unprocessed_children(self)
 
     def remove_dependency(self, job: Job | str) -> bool:
         """Stops this job from waiting for the given job, which is not changed. Returns False if
@@ -614,6 +616,12 @@ def dlq_entry(job: Job) -> DlqEntry:
     """Converts the snapshot of a failed job."""
     extras = job._extras
     assert extras is not None and extras.failure is not None and extras.dead_letter is not None
+    # In a repeat's later run, `last_retry_ms` is at first only the start of the ttl.
+    was_retried = (
+        job._options.repeat is None
+        or extras.dlq_retries > 0
+        or any(entry.state == "retried" for entry in job.timeline)
+    )
     return DlqEntry(
         job=job,
         entered_at=ms_to_datetime(extras.dead_letter.since_ms),
@@ -621,7 +629,7 @@ def dlq_entry(job: Job) -> DlqEntry:
         error=extras.failure.error,
         attempts=job.failed_attempts,
         retry_count=extras.dlq_retries,
-        last_retry_at=optional_datetime(extras.last_retry_ms),
+        last_retry_at=optional_datetime(extras.last_retry_ms if was_retried else None),
         next_retry_at=optional_datetime(extras.dead_letter.next_retry_ms),
         expires_at=optional_datetime(extras.dead_letter.expires_ms),
     )

@@ -26,6 +26,7 @@ from bunqueue_py.client.arguments import (
     name_to_look_up,
 )
 from bunqueue_py.client.async_transaction import AsyncTransaction
+from bunqueue_py.client.children import checked_read, require_results
 from bunqueue_py.client.joining import BLOCKS, in_block
 from bunqueue_py.client.mirrors import QueueMirrors
 from bunqueue_py.client.queue import Queue
@@ -712,19 +713,24 @@ class BaseManager(QueueMirrors):
     ) -> dict[str, Any]:
         """See `Job.children_values`."""
         checked_int(offset, "offset", 0, MAX_COUNT)
-        return self._engine.dependency_results(id_of_job(job), offset, checked_limit(limit))
+        most = checked_limit(limit)
+        results = checked_read(
+            self, job, lambda job_id: self._engine.dependency_results(job_id, offset, most)
+        )
+        require_results(self, job, results, slice(offset, None if most is None else offset + most))
+        return results
 
     def failed_children(self, job: Job | str) -> dict[str, str]:
         """See `Job.failed_children`."""
-        return self._engine.failed_dependencies(id_of_job(job))
+        return checked_read(self, job, self._engine.failed_dependencies)
 
     def ignored_failures(self, job: Job | str) -> dict[str, str]:
         """See `Job.ignored_failures`."""
-        return self._engine.ignored_failures(id_of_job(job))
+        return checked_read(self, job, self._engine.ignored_failures)
 
     def unprocessed_children(self, job: Job | str) -> list[str]:
         """See `Job.unprocessed_children`."""
-        return self._engine.unprocessed_children(id_of_job(job))
+        return checked_read(self, job, self._engine.unprocessed_children)
 
     def remove_dependency(self, job: Job | str, other: Job | str) -> bool:
         """See `Job.remove_dependency`."""

@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 
 from bunqueue_py._util.reprs import shown
 from bunqueue_py.client.base_manager import BaseManager
+from bunqueue_py.client.children import checked_read
 from bunqueue_py.errors import JobNotFoundError, ValidationError
 from bunqueue_py.job import Job, SearchResult
 from bunqueue_py.model.checks import checked_int, read_past
@@ -158,8 +159,10 @@ class FlowProducer:
         """Reads a job and its descendants, up to `depth` levels in total (1 to 100). Children that
         were removed are left out. Raises `JobNotFoundError`."""
         checked_int(depth, "depth", 1, MAX_LEVELS)
-        job_id = job.id if isinstance(job, Job) else job
-        stored = self._manager.get_job(job)
+        return checked_read(self._manager, job, lambda job_id: self._read_tree(job_id, depth))
+
+    def _read_tree(self, job_id: str, depth: int) -> FlowResult:
+        stored = self._manager.get_job(job_id)
         if stored is None:
             raise JobNotFoundError(f"there is no job {job_id!r}", job_id=job_id)
         root = FlowResult(stored)

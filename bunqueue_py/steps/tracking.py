@@ -356,6 +356,10 @@ class StepCall:
         while True:
             try:
                 return ask(*args)
+            except LockError:
+                # End the run now, because `job.cancelled` may learn of the lost lock only later.
+                self.run.ending = self.run.ending or JobInterrupted(LOCK_LOST)
+                raise
             except (StorageCorruptError, SchemaVersionError):
                 raise  # Waiting does not fix these errors.
             except StorageError as error:
@@ -431,10 +435,6 @@ class StepCall:
             existing = self.with_retries(self.manager._save_step, self.job, self.key, status, value)
         except (ValidationError, SerializationError) as error:
             self.refuse(str(error))
-        except LockError:
-            # End the run now, because `job.cancelled` may learn of the lost lock only later.
-            self.run.ending = self.run.ending or JobInterrupted(LOCK_LOST)
-            raise
         self._has_saved = True
         self._rows[self.key] = existing or StepRow(*self.key, status, 0, value)
 

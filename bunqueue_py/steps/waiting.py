@@ -11,6 +11,7 @@ from typing_extensions import TypeVar
 
 from bunqueue_py._util.durations import datetime_to_ms, to_ms
 from bunqueue_py._util.reprs import shown
+from bunqueue_py.client.children import had_completed, retried_error
 from bunqueue_py.errors import WaitForChildren
 from bunqueue_py.model.flow_node import FlowNode
 from bunqueue_py.model.steps import Suspension, failure_value
@@ -78,6 +79,8 @@ def await_child(call: StepCall, child_id: str) -> None:
         call.save("done", call.encoded(results[child_id]))
     elif child_id in unfinished and child_id not in errors:
         call.suspend(WaitForChildren())
+    elif child_id not in errors and had_completed(call.job, child_id):
+        raise retried_error(call.job.id, child_id)
     else:
         reason = errors.get(child_id) or f"its job {child_id} was removed"
         call.save("failed", failure_value(reason))

@@ -613,17 +613,17 @@ class ChildManager:
         blob = self._process.encode(data)
         return bool(self._process.request("update_data", [job.token], blob))
 
-    def children_values(self, job_id: str, offset: int, limit: int | None) -> dict[str, Any]:
-        return dict(self._process.request("children_values", [None, job_id, offset, limit]))
+    def children_values(self, job: Job, offset: int, limit: int | None) -> dict[str, Any]:
+        return dict(self._process.request("children_values", [job.token, job.id, offset, limit]))
 
-    def failed_children(self, job_id: str) -> dict[str, str]:
-        return dict(self._process.request("failed_children", [None, job_id]))
+    def failed_children(self, job: Job) -> dict[str, str]:
+        return dict(self._process.request("failed_children", [job.token, job.id]))
 
-    def ignored_failures(self, job_id: str) -> dict[str, str]:
-        return dict(self._process.request("ignored_failures", [None, job_id]))
+    def ignored_failures(self, job: Job) -> dict[str, str]:
+        return dict(self._process.request("ignored_failures", [job.token, job.id]))
 
-    def unprocessed_children(self, job_id: str) -> list[str]:
-        return list(self._process.request("unprocessed_children", [None, job_id]))
+    def unprocessed_children(self, job: Job) -> list[str]:
+        return list(self._process.request("unprocessed_children", [job.token, job.id]))
 
     def job_steps(self, job_id: str) -> list[Step]:
         rows = self._process.request("begin_steps", [None])

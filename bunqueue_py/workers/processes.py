@@ -28,6 +28,7 @@ from bunqueue_py.model.cancel import CANCELLED, CLOSING
 from bunqueue_py.model.events import log
 from bunqueue_py.model.failure import HandlerError, RemoteError, remote_of
 from bunqueue_py.model.import_path import Handler, import_path, is_out_of_reach
+from bunqueue_py.model.rows import CURRENT_JOB
 from bunqueue_py.model.steps import read_key
 from bunqueue_py.types import FailureReason, Recycle
 from bunqueue_py.workers.child import (
@@ -214,6 +215,8 @@ def handle_call(engine: Engine, jobs: Mapping[str, Job], message: Message) -> Re
     token, *arguments = message.values
     # A call without a token needs no particular run, so any of the jobs will do.
     job = next(iter(jobs.values())) if token is None else jobs.get(token)
+    # The call is the handler's, and reads of children check the handler's run.
+    before = CURRENT_JOB.set(job)
     try:
         if job is None:
             raise LockError("this run has ended, and its lock with it")
@@ -222,6 +225,8 @@ def handle_call(engine: Engine, jobs: Mapping[str, Job], message: Message) -> Re
         if kind in get_args(Notification):
             return None  # The process learns from another message that its run has ended.
         return [False, type(error).__name__, str(error)], NO_BLOB
+    finally:
+        CURRENT_JOB.reset(before)
 
 
 def _call_manager(

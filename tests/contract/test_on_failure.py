@@ -230,3 +230,16 @@ def test_immediate_mode_reports_a_job_that_is_ended_by_a_call(failed, end):
             job = export.after(60)
             assert getattr(h.manager, end)(job)
             assert failed == [job]
+
+
+def test_only_the_call_for_a_job_that_has_started_uses_the_rate_limit(h, tasks, export, failed):
+    h.queue("q").limits.set_rate_limit(2, per=60)
+    h.manager.cancel(export.delay())
+    export.using(ttl=1).delay()
+    h.advance(seconds=3)
+    export.delay("raises")
+    last = export.delay("completes")
+    with tasks.workers(concurrency=1):
+        h.run_until_idle()
+    assert reasons(failed) == ["cancelled", "ttl_expired", "max_attempts_exceeded"]
+    assert last.refresh().state == "waiting"

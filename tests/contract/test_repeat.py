@@ -192,7 +192,9 @@ def test_a_late_ack_schedules_only_one_next_run(queue: Queue) -> None:
 def test_each_run_has_its_own_ttl(queue: Queue) -> None:
     queue.add("x", repeat=Repeat(every=60), ttl=90)
     assert run(queue) is not None
-    wait(queue, seconds=91)
+    wait(queue, seconds=149)
+    assert queue.counts().failed == 0
+    wait(queue, seconds=2)
     assert queue.counts().failed == 1
 
 

@@ -6,7 +6,9 @@ import contextvars
 import os
 import sys
 import threading
+import time
 from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
 
 from bunqueue_py import (
@@ -393,3 +395,16 @@ async def react_in_batch_later(jobs: list[Job]) -> list[Any]:
 
 def data_of_batch(jobs):
     return [[job.data for job in jobs]] * len(jobs)
+
+
+def sum_children_when_told(job):
+    """Writes the sum, or the name of the error, into the folder that is the job's data."""
+    folder = Path(job.data)
+    (folder / "started").touch()
+    while not (folder / "go").exists():
+        time.sleep(0.01)
+    try:
+        answer = str(sum(job.children_values().values()))
+    except Exception as error:
+        answer = type(error).__name__
+    (folder / f"read {answer}").touch()

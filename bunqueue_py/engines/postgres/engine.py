@@ -27,6 +27,7 @@ from bunqueue_py.engines.postgres.session import EventFeed, Session
 from bunqueue_py.engines.postgres.signals import Signal, Signals
 from bunqueue_py.engines.postgres.steps import read_steps
 from bunqueue_py.engines.postgres.webhooks import StoredWebhooks
+from bunqueue_py.engines.rules.errors import trimmed_text
 from bunqueue_py.engines.runtime.context import build_context
 from bunqueue_py.engines.runtime.loop import RetryPolicy
 from bunqueue_py.engines.runtime.waiters import LoopWaiter, Waiter
@@ -279,6 +280,8 @@ class PostgresEngine(EngineBase, PostgresOperations):
                 queue, name, job_id, attempt, (reason, text, stack), wait_ms = subject
                 failure = failure_from((reason, text, self.full_stacks.get((job_id, text), stack)))
                 self.context.failures.failed(queue, name, job_id, attempt, failure, wait_ms)
+            elif kind == "trimmed":
+                self.context.waits.warning(trimmed_text(*subject))
             elif kind == "deliveries":
                 self.webhooks.wake()
             elif kind == "overflow":

@@ -125,7 +125,12 @@ def _unit_of(queue: str, record: JobRecord, per_job: PerJobOptions | None) -> Un
     }
     if per_job is None:
         return unit
-    extras = extras_parts(ExtrasRow(tags=per_job.tags, group=per_job.group, trace=per_job.trace))
+    ttl_start_ms = None if record.extras is None else record.extras.last_retry_ms
+    extras = extras_parts(
+        ExtrasRow(
+            tags=per_job.tags, group=per_job.group, trace=per_job.trace, last_retry_ms=ttl_start_ms
+        )
+    )
     if extras:
         record_extras = record.need_extras()
         record_extras.tags = per_job.tags

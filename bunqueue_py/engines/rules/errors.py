@@ -41,6 +41,14 @@ def cancel_text(why: str | None) -> str:
     return "cancelled before it finished" if why is None else f"cancelled: {bounded(why, 4_000)}"
 
 
+def trimmed_text(queue: str, max_entries: int) -> str:
+    """The warning that `max_entries` has deleted dead letters."""
+    return (
+        f"the oldest dead letters of queue {queue!r} are being deleted: there are more than "
+        f"max_entries ({max_entries:,}). To keep more, call queue.dlq.configure(max_entries=...)"
+    )
+
+
 def not_found_error(job_id: str) -> JobNotFoundError:
     return JobNotFoundError(
         f"there is no job {job_id!r}: it never existed or was removed", job_id=job_id

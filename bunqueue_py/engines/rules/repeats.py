@@ -85,6 +85,9 @@ def next_run(
         successor.dedup_policy = DedupPolicy(dedup.ttl_ms, dedup.mode)
     else:
         successor.dedup_policy = dedup
+    if options.ttl_ms is not None:
+        # The ttl begins at the due time, as after a delayed retry. Older processes know that field.
+        successor.need_extras().last_retry_ms = now + max(0, time_ms - (wall if by_wall else now))
     extras = record.extras
     per_job = PerJobOptions(
         0 if by_wall else time_ms - now,

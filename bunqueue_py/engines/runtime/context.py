@@ -61,7 +61,7 @@ class Context(_WeaklyReferable):
     failures: FailureLog
     faults: Faults
     waits: LogThrottle
-    """Logs waits that may never end."""
+    """Logs warnings that would recur, such as those about waits that may never end."""
 
     def resolve_dependencies(self, per_job: PerJobOptions) -> PerJobOptions:
         """The options of a new job, with the ids under which this engine knows its dependencies."""

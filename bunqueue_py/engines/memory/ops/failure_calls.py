@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+
 from bunqueue_py.engines.memory.ops.marks import mark_new
 from bunqueue_py.engines.memory.ops.notify import emit
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
@@ -11,7 +13,7 @@ from bunqueue_py.model.codec import encode, row_parts
 from bunqueue_py.model.failure_calls import ON_FAILURE_TAG, name_of_failure_call
 from bunqueue_py.model.job import JobExtras
 from bunqueue_py.model.options import MAX_PRIORITY
-from bunqueue_py.model.rows import row_of
+from bunqueue_py.model.rows import STARTED, row_of
 from bunqueue_py.types import JobState
 
 
@@ -30,6 +32,13 @@ def add_failure_call(state: State, failed: JobRecord, its_extras: JobExtras, now
     emit(state, queue, "pushed", call.id, now, {"state": str(JobState.PRIORITIZED)})
     if not queue.paused:
         queue.wake(1, now)
+
+
+def has_free_start(record: JobRecord) -> bool:
+    """Whether this is the call for a job that never started. If such calls counted against the rate
+    limit, each would make one more job expire, until only calls ran."""
+    failed_job = None if record.extras is None else record.extras.failed_job
+    return failed_job is not None and json.loads(failed_job)[STARTED] is None
 
 
 def admit_own_job(state: State, queue: QueueState, record: JobRecord, now: int) -> None:

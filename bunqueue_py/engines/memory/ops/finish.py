@@ -15,6 +15,7 @@ from bunqueue_py.engines.memory.shard.queue_state import QueueState, finished_si
 from bunqueue_py.engines.memory.shard.ready_queue import departed_key, seq_of
 from bunqueue_py.engines.memory.shard.records import Delivery, JobRecord
 from bunqueue_py.engines.memory.state import State
+from bunqueue_py.engines.rules.errors import trimmed_text
 from bunqueue_py.engines.runtime.diagnostics import note_run
 from bunqueue_py.model.cancel import LOCK_LOST
 from bunqueue_py.model.failure import Failure
@@ -31,7 +32,7 @@ from bunqueue_py.model.job import (
 )
 from bunqueue_py.model.options import Keep
 from bunqueue_py.model.tracebacks import trimmed
-from bunqueue_py.types import JobState
+from bunqueue_py.types import FailureReason, JobState
 
 
 def complete(
@@ -177,11 +178,24 @@ def _keep_dead_letter(
         # late maintenance pass.
         state.alarm.set(max(due, now))
     emit(state, queue, "dlq_added", record.id, now, {"reason": str(failure.reason)})
-    for oldest in queue.dead.excess():
-        delete_record(state, queue, oldest, remember=True)
+    trim_dead_letters(state, queue)
     keep = record.options.remove_on_fail
     if keep is not False:
         _apply_retention(state, queue, record, keep, now)
+
+
+def trim_dead_letters(state: State, queue: QueueState) -> None:
+    """Deletes the dead letters beyond `max_entries`, with a warning. Cancelled and discarded jobs
+    cause no warning, because a healthy service may have any number of them."""
+    requested = (FailureReason.CANCELLED, FailureReason.DISCARDED)
+    warns = False
+    for oldest in queue.dead.excess():
+        failure = oldest.need_extras().failure
+        warns |= failure is not None and failure.reason not in requested
+        delete_record(state, queue, oldest, remember=True)
+    if warns:
+        text = trimmed_text(queue.name, queue.dead.settings.max_entries)
+        queue.shard.after.append(partial(state.waits.warning, text))
 
 
 def log_failure(

@@ -221,6 +221,7 @@ end $$;
 
 -- Adds the job that calls the `on_failure` function of a task; see `model/failure_calls.py`.
 -- `failed_job` has the form of `row_parts` in `model/codec.py`, where 4 is the state `failed`.
+-- With `free_start`, the call does not count against the rate limit.
 create or replace function _add_failure_call(j job) returns void language plpgsql as $$
 declare
   millis text := lpad(to_hex(_now()), 12, '0');
@@ -234,7 +235,8 @@ begin
     'queue', j.queue, 'priority', 1000000, 'max_timeline', j.max_timeline, 'options', '{"remove_on_complete": true}',
     'jobs', jsonb_build_array(jsonb_build_array(uuid7::uuid, j.name || '.on_failure', 1, octet_length(j.data))),
     'extras', jsonb_strip_nulls(jsonb_build_object(
-      'failed_job', failed_job::text, 'tags', (j.extras->'tags') - 'bunqueue:on_failure', 'trace', j.extras->'trace'))
+      'failed_job', failed_job::text, 'tags', (j.extras->'tags') - 'bunqueue:on_failure', 'trace', j.extras->'trace',
+      'free_start', case when j.started_ms is null then true end))
   ), j.data, false, false);
   perform _count_added(j.queue, 1);
 end $$;
@@ -273,10 +275,17 @@ end $$;
 create or replace function _trim_dead_letters(queue_name text) returns void language plpgsql as $$
 declare
   most int := _dlq(_need_queue(queue_name))->'max_entries';
-begin
-  perform _delete_finished(array(
+  ids text[] := array(
     select id from listed where queue = queue_name and state = 'failed'
-    order by entered_ms desc, arrival desc offset most));
+    order by entered_ms desc, arrival desc offset most);
+begin
+  if ids = '{}' then
+    return;
+  end if;
+  if exists (select from job where id = any(ids) and extras#>>'{failure,0}' not in ('discarded', 'cancelled')) then
+    perform _note('trimmed', jsonb_build_array(queue_name, most));
+  end if;
+  perform _delete_finished(ids);
 end $$;
 
 -- Deletes finished jobs, and returns how many. Skips jobs that another call has locked.

@@ -84,15 +84,23 @@ declare
   now bigint := _now();
   base bigint := nextval('positions');
   numbers jsonb := (select jsonb_object_agg(id, before + n) from unnest(ids) with ordinality given (id, n));
+  has_dependent boolean;
 begin
-  update job set
-    state = 'active', in_line = false, entered_ms = now, arrival = base + (numbers->id)::int,
-    started_before_ms = started_ms, started_ms = now, beat_ms = now, suspected_until_ms = null,
-    token = tokens || (numbers->>id), owner = holder, lease_ms = lease,
-    begun = (not prefetch or numbers->id = '1') and not _is_isolated(extras, tokens),
-    due_ms = _run_deadline(queue, options, case when not _is_isolated(extras, tokens) then now end, now, lease, null),
-    extras = case when extras ? 'timeline' then _with_step(extras, 'active', max_timeline) else extras end
-  where id = any(ids);
+  with started as (
+    update job set
+      state = 'active', in_line = false, entered_ms = now, arrival = base + (numbers->id)::int,
+      started_before_ms = started_ms, started_ms = now, beat_ms = now, suspected_until_ms = null,
+      token = tokens || (numbers->>id), owner = holder, lease_ms = lease,
+      begun = (not prefetch or numbers->id = '1') and not _is_isolated(extras, tokens),
+      due_ms = _run_deadline(queue, options, case when not _is_isolated(extras, tokens) then now end, now, lease, null),
+      extras = case when extras ? 'timeline' then _with_step(extras, 'active', max_timeline) else extras end
+    where id = any(ids)
+    returning has_edges)
+  select bool_or(has_edges) into has_dependent from started;
+  if has_dependent then
+    -- This also flushes the outcomes of the dependencies, so that no crash takes them from the handler.
+    perform _commit_durably();
+  end if;
   if _is_heard(queue_name, 'active') then
     perform _emit_each(queue_name, 'active', array(
       select id::text from job where id = any(ids) and begun order by arrival));
@@ -281,6 +289,7 @@ declare
   queue_lane lane;
   c claim_state := (most, tokens, lease, holder, prefetch, past, '{}'::text[], 0, false)::claim_state;
   taken text[] := '{}';
+  starts int;
   wait bigint;
 begin
   if sent_before then
@@ -304,7 +313,12 @@ begin
     if taken = '{}' then
       wait := case when c.stopped_early then 0 else _next_start(q) - _now() end;
     elsif queue_lane.max_starts is not null then
-      perform _count_starts(queue_name, array_fill(''::text, array[cardinality(taken)]));
+      select count(*) into starts from job where id = any(taken) and not extras ? 'free_start';
+      perform _count_starts(queue_name, array_fill(''::text, array[starts]));
+      if starts < cardinality(taken) then
+        -- The rate limit still has room, which another claim can use.
+        perform _note('ready', queue_name);
+      end if;
     end if;
   end if;
   if taken <> '{}' then

@@ -1,0 +1,113 @@
+"""Keeps a run from acting on an incomplete answer about its children and dependencies.
+
+A handler takes for granted that the jobs which it has waited for have finished. That stops being
+true if a failover loses their outcomes, or if a later run of the same job adds more children. In
+both cases the run's token is no longer valid.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Container
+from typing import TYPE_CHECKING, TypeVar
+
+from bunqueue_py.client.arguments import id_of_job
+from bunqueue_py.errors import LockError, ResultExpiredError
+from bunqueue_py.job import Job
+from bunqueue_py.model.links import MET, UNLINKED, links_from, status_of
+from bunqueue_py.model.rows import CURRENT_JOB
+from bunqueue_py.types import JobState
+
+if TYPE_CHECKING:
+    from bunqueue_py.client.base_manager import BaseManager
+
+T = TypeVar("T")
+
+
+def checked_read(manager: BaseManager, job: Job | str, read: Callable[[str], T]) -> T:
+    """Calls `read` with the job's id. Raises `LockError` if a run asks that cannot trust the
+    answer."""
+    answer = read(id_of_job(job))
+    run = _run_of(manager, job)
+    if run is None:
+        return answer
+    # The check comes after the read: a token that is valid now was valid during the read.
+    try:
+        if manager.heartbeat(run):
+            return answer
+    except LockError:
+        # The storage has lost the claim, or has forgotten the token of a job that ended long ago.
+        if not _is_handled(run) and _state(manager, run) in (JobState.COMPLETED, JobState.FAILED):
+            return read(run.id)
+    else:
+        # A `Job` keeps its token after its run. And a handler whose job was cancelled may want to
+        # cancel the children.
+        if not _is_handled(run) or _state(manager, run) == JobState.FAILED:
+            return answer
+    raise LockError(
+        f"this run of job {run.id} has lost its lock, so what it reads about its children and "
+        "dependencies may be incomplete",
+        job_id=run.id,
+    )
+
+
+def require_results(
+    manager: BaseManager, job: Job | str, results: Container[str], page: slice
+) -> None:
+    """Raises if a handler would miss the result of a job that had completed before the run began,
+    because that job was retried since. `page` is the part of the dependencies that was read."""
+    run = _run_of(manager, job)
+    if run is None or not _is_handled(run):
+        return
+    # Steps read all results to get one, so `await_child` checks only that one.
+    if run._extras is not None and run._extras.step_state is not None:
+        return
+    missing = {
+        other for other, status in _edges(run)[page] if status == MET and other not in results
+    }
+    if not missing:
+        return
+    # A dependency may have been removed during the run, which also shifts the pages.
+    for other, _ in _edges(manager.get_job(run.id) or run)[page]:
+        if other in missing:
+            raise retried_error(run.id, other)
+
+
+def had_completed(job: Job, other: str) -> bool:
+    """Whether the snapshot shows that the job's dependency has completed."""
+    return (other, MET) in _edges(job)
+
+
+def retried_error(job_id: str, other: str) -> ResultExpiredError:
+    return ResultExpiredError(
+        f"job {job_id} waited for job {other}, whose result was deleted by a retry. There is no "
+        "new result yet"
+    )
+
+
+def _run_of(manager: BaseManager, job: Job | str) -> Job | None:
+    """The `Job` with the token of the caller's run, if that job has children or dependencies."""
+    for run in (job, CURRENT_JOB.get()):
+        if not isinstance(run, Job) or run.token is None or run._manager is not manager:
+            continue
+        if run.id == id_of_job(job) and _edges(run):
+            return run
+    return None
+
+
+def _is_handled(run: Job) -> bool:
+    """Whether the run's handler is the caller. This compares queues, because in a batch only the
+    first job is the current one."""
+    current = CURRENT_JOB.get()
+    return current is not None and current._queue == run.queue
+
+
+def _state(manager: BaseManager, run: Job) -> JobState:
+    return manager._engine.get_state(run.id)
+
+
+def _edges(job: Job) -> list[tuple[str, int]]:
+    """The id and the status of each dependency in the snapshot."""
+    if job._extras is None or job._extras.links is None:
+        return []
+    edges = links_from(job._extras.links).edges.items()
+    return [(other, status_of(code)) for other, code in edges if status_of(code) != UNLINKED]
