@@ -38,12 +38,22 @@ def select(args: Namespace, terms: SearchTerms) -> list[str]:
     return ids
 
 
-def remove(args: Namespace, ids: Sequence[str]) -> int:
-    """Returns how many of the jobs were removed."""
+def remove(args: Namespace, ids: Sequence[str]) -> tuple[int, int]:
+    """Returns how many of the jobs were removed, and how many no longer existed."""
     states = _states(args)
+    missing = 0
+
+    def remove_batch(part: Sequence[str]) -> int:
+        nonlocal missing
+        removed = manager._engine.remove_jobs(args.all, part, states)
+        if removed < len(part):
+            kept = manager._engine.get_many(part)
+            missing += len(part) - removed - len(kept)
+        return removed
+
     with find_location(args).open_for_writing() as manager:
-        engine = manager._engine
-        return _in_batches("removed", ids, lambda part: engine.remove_jobs(args.all, part, states))
+        done = _in_batches("removed", ids, remove_batch)
+    return done, missing
 
 
 def cancel(args: Namespace, ids: Sequence[str], reason: str) -> int:

@@ -351,7 +351,11 @@ def _remove_matching(args: Namespace) -> int:
     ids = bulk.select(args, _search_terms(args))
     if not ids or not (args.yes or confirm("Remove them permanently?")):
         return EXIT_NEGATIVE
-    return _report(args, "removed", bulk.remove(args, ids))
+    done, missing = bulk.remove(args, ids)
+    if missing:
+        say(f"{counted(missing, 'job')} no longer existed")
+    code = _report(args, "removed", done)
+    return EXIT_NEGATIVE if missing else code
 
 
 def _is_for_all(args: Namespace) -> bool:

@@ -107,6 +107,21 @@ def test_jobs_that_change_during_the_confirmation_are_kept(run, opened, monkeypa
     assert states(opened, jobs) == ["completed", "delayed", "unknown", end, "waiting"]
 
 
+@pytest.mark.parametrize(("change", "code"), [("remove", 1), ("discard", 0)])
+def test_remove_all_exits_with_1_only_if_a_job_has_vanished(run, opened, monkeypatch, change, code):
+    with opened() as manager:
+        jobs = [manager.push("q") for _ in range(3)]
+
+    def confirm(question):
+        with opened() as manager:
+            return getattr(manager, change)(jobs[1])
+
+    monkeypatch.setattr(commands, "confirm", confirm)
+    answer = run("remove", "--all", "q", "--state", "waiting", "--json")
+    assert answer[:2] == (code, '{"removed": 2}\n')
+    assert ("1 job no longer existed" in answer[2]) == bool(code)
+
+
 def test_cancel_all_cancels_the_matching_jobs_in_every_unfinished_state(run, opened):
     with opened() as manager:
         push = partial(manager.push, "q", "ada")
