@@ -53,10 +53,10 @@ def checked_read(manager: BaseManager, job: Job | str, read: Callable[[str], T])
 def require_results(
     manager: BaseManager, job: Job | str, results: Container[str], page: slice
 ) -> None:
-    """Raises if a handler would miss the result of a job that had completed before the run began,
+    """Raises if a run would miss the result of a job that had completed before the run began,
     because that job was retried since. `page` is the part of the dependencies that was read."""
     run = _run_of(manager, job)
-    if run is None or not _is_handled(run):
+    if run is None:
         return
     # Steps read all results to get one, so `await_child` checks only that one.
     if run._extras is not None and run._extras.step_state is not None:
@@ -65,6 +65,9 @@ def require_results(
         other for other, status in _edges(run)[page] if status == MET and other not in results
     }
     if not missing:
+        return
+    # A handler's own threads have no current job, so only the lock shows that their run goes on.
+    if not _is_handled(run) and not _has_lock(manager, run):
         return
     # A dependency may have been removed during the run, which also shifts the pages.
     for other, _ in _edges(manager.get_job(run.id) or run)[page]:
@@ -99,6 +102,13 @@ def _is_handled(run: Job) -> bool:
     first job is the current one."""
     current = CURRENT_JOB.get()
     return current is not None and current._queue == run.queue
+
+
+def _has_lock(manager: BaseManager, run: Job) -> bool:
+    try:
+        return manager.heartbeat(run)
+    except LockError:
+        return False
 
 
 def _state(manager: BaseManager, run: Job) -> JobState:

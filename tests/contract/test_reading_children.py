@@ -1,5 +1,6 @@
 """A handler gets the truth about its children, or an error."""
 
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 
 import pytest
@@ -80,6 +81,29 @@ def test_a_handler_does_not_miss_a_child_that_runs_again(h, bill):
     h.worker("bills", handle)
     h.run_until_idle()
     assert sums == [2]
+
+
+def test_a_thread_of_the_handler_does_not_miss_a_child_that_runs_again(h, bill):
+    errors = []
+
+    def handle(job):
+        with ThreadPoolExecutor() as pool:
+            errors.append(type(pool.submit(job.children_values).exception()))
+
+    h.manager.retry(bill.children_ids[0])
+    h.worker("bills", handle)
+    h.run_until_idle()
+    assert errors == [ResultExpiredError]
+
+
+def test_a_pulled_job_requires_all_results_only_during_its_run(h, bill):
+    job = h.manager.pull("bills")
+    h.manager.retry(bill.children_ids[0])
+    with pytest.raises(ResultExpiredError):
+        job.children_values()
+    assert list(bill.refresh().children_values().values()) == [2]
+    h.manager.ack(job)
+    assert list(job.children_values().values()) == [2]
 
 
 def test_a_step_does_not_take_a_child_that_runs_again_for_removed(h):

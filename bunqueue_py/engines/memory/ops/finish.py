@@ -18,7 +18,7 @@ from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.rules.errors import trimmed_text
 from bunqueue_py.engines.runtime.diagnostics import note_run
 from bunqueue_py.model.cancel import LOCK_LOST
-from bunqueue_py.model.failure import Failure
+from bunqueue_py.model.failure import CANCELLED_REASONS, Failure
 from bunqueue_py.model.failure_calls import ON_FAILURE_TAG
 from bunqueue_py.model.job import (
     ACTIVE,
@@ -32,7 +32,7 @@ from bunqueue_py.model.job import (
 )
 from bunqueue_py.model.options import Keep
 from bunqueue_py.model.tracebacks import trimmed
-from bunqueue_py.types import FailureReason, JobState
+from bunqueue_py.types import JobState
 
 
 def complete(
@@ -187,11 +187,10 @@ def _keep_dead_letter(
 def trim_dead_letters(state: State, queue: QueueState) -> None:
     """Deletes the dead letters beyond `max_entries`, with a warning. Cancelled and discarded jobs
     cause no warning, because a healthy service may have any number of them."""
-    requested = (FailureReason.CANCELLED, FailureReason.DISCARDED)
     warns = False
     for oldest in queue.dead.excess():
         failure = oldest.need_extras().failure
-        warns |= failure is not None and failure.reason not in requested
+        warns |= failure is not None and failure.reason not in CANCELLED_REASONS
         delete_record(state, queue, oldest, remember=True)
     if warns:
         text = trimmed_text(queue.name, queue.dead.settings.max_entries)
