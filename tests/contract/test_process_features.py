@@ -268,3 +268,15 @@ def test_a_trace_continues_in_the_process_of_its_handler(handler: Any) -> None:
     assert said == format(added.context.trace_id, "x")
     failed = exporter.get_finished_spans()[-1]
     assert (failed.name, failed.status.is_ok) == ("process q", False)
+
+
+def test_a_read_of_children_in_a_process_is_checked(queue: Queue, tmp_path: Path) -> None:
+    manager = queue.manager
+    node = FlowNode("q", "bill", str(tmp_path), children=[FlowNode("items", "item")])
+    flow = FlowProducer(manager).add(node)
+    manager.ack(manager.pull("items"), 42)
+    flow.children[0].job.retry()
+    (tmp_path / "go").touch()
+    with Worker(queue, handlers.sum_children_when_told, executor="process"):
+        flow.job.result(TIMEOUT)
+    assert (tmp_path / "read ResultExpiredError").exists()

@@ -47,7 +47,7 @@ async def sum_children_in_a_coroutine(job):
 
 
 def test_parents_whose_claims_a_failover_has_lost_get_an_error(server, tmp_path):
-    folders = [tmp_path / str(number) for number in range(4)]
+    folders = [tmp_path / str(number) for number in range(3)]
     with Server(server) as standby, QueueManager(f"{standby.address},{server.folder}") as manager:
         for folder in folders:
             folder.mkdir()
@@ -58,22 +58,20 @@ def test_parents_whose_claims_a_failover_has_lost_get_an_error(server, tmp_path)
         standby.stop("fast")
         complete_items(manager)
         pulled = manager.pull("bills")
-        # With a long lock, no heartbeat finds the loss before the handlers do.
-        options = {"manager": manager, "concurrency": 1, "lock_duration": 600}
+        options = {"manager": manager, "concurrency": 1}
         with (
             Worker("bills", sum_children_when_told, prefetch=1, **options),
             Worker("bills", sum_children_in_a_coroutine, **options),
-            Worker("bills", sum_children_when_told, executor="process", **options),
         ):
             try:
-                until(lambda: len(list(tmp_path.glob("*/started"))) == 3, "the parents run")
+                until(lambda: len(list(tmp_path.glob("*/started"))) == 2, "the parents run")
                 server.stop()
                 standby.start()
                 standby.run("pg_ctl", "promote")
             finally:
                 for folder in folders:
                     (folder / "go").touch()
-            until(lambda: len(list(tmp_path.glob("*/read *"))) == 3, "the parents have read")
+            until(lambda: len(list(tmp_path.glob("*/read *"))) == 2, "the parents have read")
         assert {path.name for path in tmp_path.glob("*/read *")} == {"read LockError"}
         with pytest.raises(LockError):
             pulled.children_values()
