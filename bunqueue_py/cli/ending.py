@@ -9,7 +9,7 @@ import os
 import sys
 import threading
 from collections.abc import Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from typing import NoReturn
 
 from bunqueue_py._util.sync import flush_output, spawn
@@ -27,6 +27,11 @@ ATEXIT_S = 10.0
 _LAST_WAIT_S = 1.0
 _POLL_S = 0.05
 _SIGKILL = 9  # Windows has no name for it.
+
+# Python calls `atexit` functions in reverse order. This one is registered before the application
+# is imported, so that the application's functions can still use their child processes.
+_after_atexit = ExitStack()
+atexit.register(_after_atexit.close)
 
 
 def save(manager: QueueManager) -> None:
@@ -94,14 +99,21 @@ def _limit_exit_of_multiprocessing(seconds: float) -> None:
     def wait_and_kill() -> None:
         is_exiting.set()
         thread.join(seconds)
-        for child in sys.modules["multiprocessing"].active_children():
-            # Another thread may have closed the object, and joblib's processes lack `kill()`.
-            with suppress(OSError, ValueError):
-                os.kill(child.pid, _SIGKILL)
+        _kill_children()
 
     thread = spawn("children", clean_up)  # Python starts no threads in an `atexit` function.
     atexit.unregister(exit_function)
-    atexit.register(wait_and_kill)
+    _after_atexit.callback(wait_and_kill)
+
+
+def _kill_children() -> None:
+    multiprocessing = sys.modules.get("multiprocessing")
+    if multiprocessing is None:
+        return
+    for child in multiprocessing.active_children():
+        # Another thread may have closed the object, and joblib's processes lack `kill()`.
+        with suppress(OSError, ValueError):
+            os.kill(child.pid, _SIGKILL)
 
 
 def _hard_exit(error: Exception | None) -> NoReturn:
@@ -119,6 +131,7 @@ def _hard_exit(error: Exception | None) -> NoReturn:
         log(_log, logging.WARNING, "the atexit functions have not returned after %g s", ATEXIT_S)
         logging.shutdown()
         flush_output()
+        _kill_children()
         os._exit(code)
 
     spawn("exit", exit_when_overdue)

@@ -288,3 +288,17 @@ def test_the_exit_is_regular_if_a_handler_that_was_given_up_has_no_pool():
         start_job(worker)
         assert worker.stop() == 0
     assert "the thread ends" in worker.log
+
+
+@each_command
+@pytest.mark.parametrize("name", ["wait", "in_thread_pool"])
+def test_atexit_functions_can_use_their_children_after_a_handler_was_given_up(command, name):
+    lines = [
+        "totals = multiprocessing.get_context('fork').Manager().dict(sold=42)",
+        "atexit.register(lambda: print('sold', totals['sold']))",
+    ]
+    write_app(APP + "\n".join(lines))
+    with service(*command, "--close-timeout", "0") as worker:
+        start_job(worker, name)
+        assert worker.stop() == 0
+    assert "sold 42" in worker.log
