@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 from datetime import datetime
+from heapq import nsmallest
 from typing import NamedTuple
 
 from bunqueue_py._moved import keep_former_module
@@ -138,7 +139,7 @@ def queue_overview(
         tuple(minutes[1::2]),
         why_waiting=None if waited_ms is None else "; ".join(obstacles) or None,
         limits=limits if has_limits else None,
-        paused_groups=tuple(sorted(paused_groups)[:MAX_PAUSED_GROUPS]),
+        paused_groups=tuple(nsmallest(MAX_PAUSED_GROUPS, paused_groups)),
         overdue=overdue,
     )
 

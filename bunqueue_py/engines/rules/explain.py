@@ -14,7 +14,7 @@ from bunqueue_py.model.job import ACTIVE, BLOCKED, PENDING, JobRecord, links_of,
 from bunqueue_py.model.rows import JobSnapshot, current_snapshot
 from bunqueue_py.types import JobCounts, JobState
 
-_JOBS_NAMED = _GROUPS_NAMED = 3
+_JOBS_NAMED = GROUPS_NAMED = 3
 _LONG_MS = 120_000
 
 
@@ -180,8 +180,8 @@ def queue_obstacles(queue: QueueFacts, groups: Sequence[GroupFacts]) -> list[str
     held = sorted(
         (g for g in groups if g.is_held), key=lambda group: (not group.paused, group.name)
     )
-    texts = [text for g in held[:_GROUPS_NAMED] for text in _describe_group("the", g, queue.now)]
-    if len(held) > _GROUPS_NAMED:
+    texts = [text for g in held[:GROUPS_NAMED] for text in _describe_group("the", g, queue.now)]
+    if len(held) > GROUPS_NAMED:
         texts.append("other groups are paused or limited too")
     return _obstacles(queue, texts)
 

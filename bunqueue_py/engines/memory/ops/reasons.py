@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
+from heapq import heapify, heappop
 
 from bunqueue_py.engines.memory.ops.locking import check_status
 from bunqueue_py.engines.memory.ops.query import get_job
@@ -18,6 +19,8 @@ from bunqueue_py.errors import WaitTimeoutError
 from bunqueue_py.model.job import ACTIVE, COMPLETED, PENDING
 from bunqueue_py.model.limits import Limits
 from bunqueue_py.types import JobState
+
+GROUPS_AT_ONCE = 32
 
 
 def why_waiting(state: State, job_id: str) -> str | None:
@@ -58,17 +61,44 @@ def not_empty_error(state: State, queue: QueueState) -> WaitTimeoutError:
     workers = _workers_of(state, queue)
     caller = held_up_by_caller(state, queue, None, blocking=True)
     causes = [] if caller is None else [caller]
+    held = held_groups(state, queue)
     due = None
     with queue.lock:
         check_status(state, queue.shard)
         now = state.now()
         left = queue.counts(now, state.wall())
         if caller is None and queue.pending:
-            groups = () if queue.groups is None else queue.groups.by_name.values()
-            with_jobs = list(group_facts(queue, group, now) for group in groups if len(group.ready))
-            causes = explain.queue_obstacles(queue_facts(state, queue, workers), with_jobs)
+            causes = explain.queue_obstacles(queue_facts(state, queue, workers), held)
             due = None if queue.ready_count else queue.next_due(now, state.wall())
     return explain.not_empty_error(queue.name, left, causes, None if due is None else due - now)
+
+
+def held_groups(state: State, queue: QueueState) -> list[explain.GroupFacts]:
+    """The groups whose ready jobs may not start, as far as `explain.queue_obstacles` needs them."""
+    groups = queue.groups
+    if groups is None:
+        return []
+    with queue.lock:
+        check_status(state, queue.shard)
+        paused = list(groups.held & groups.paused)
+        limited = list(groups.held - groups.paused)
+    return _first_held(state, queue, paused) + _first_held(state, queue, limited)
+
+
+def _first_held(state: State, queue: QueueState, names: list[str]) -> list[explain.GroupFacts]:
+    """Reads the groups in the order of their names, until more are held than a text names. A group
+    whose limit has ended stays in `Groups.held` until the next pull, so one batch may not do."""
+    heapify(names)
+    held: list[explain.GroupFacts] = []
+    while names and len(held) <= explain.GROUPS_NAMED:
+        batch = [heappop(names) for _ in names[:GROUPS_AT_ONCE]]
+        with queue.lock:
+            check_status(state, queue.shard)
+            now = state.now()
+            groups = () if queue.groups is None else map(queue.groups.by_name.get, batch)
+            facts = list(group_facts(queue, group, now) for group in groups if group is not None)
+        held += [group for group in facts if group.is_held]
+    return held
 
 
 def held_up_by_caller(
