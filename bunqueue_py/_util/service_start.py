@@ -1,4 +1,4 @@
-"""Whether a command that runs workers is starting. Shared files that it opens get a keeper."""
+"""Whether `run` or `keep` is starting. These services open shared files in their own ways."""
 
 from __future__ import annotations
 
@@ -30,3 +30,8 @@ def is_starting_service() -> bool:
     # Django imports the project's apps, which may open a manager, before it loads our command.
     is_our_command = sys.argv[1:2] == ["bunqueue"] and "django.core.management" in sys.modules
     return is_our_command and not in_multiprocessing_child()
+
+
+def is_django_loading_for_keep() -> bool:
+    """Whether Django is still importing the project for `manage.py bunqueue keep`."""
+    return _is_starting is None and is_starting_service() and sys.argv[2:3] == ["keep"]

@@ -32,7 +32,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     # a manager's warnings, such as about the owner's different settings, are for applications
     log = logging.getLogger("bunqueue_py.share")
     level = log.level
-    if args.command is not services.run_workers:
+    if args.command not in (services.run_workers, services.keep_file):
         log.setLevel(logging.ERROR)
     try:
         code: int = args.command(args)

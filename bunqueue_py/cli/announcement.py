@@ -48,8 +48,7 @@ class Announcement:
             self._print(f"{queue}, {concurrency}: {_listed(worker._handler_names)}")
             if worker._queue in schedules:
                 self._print(f"{queue}, schedules: {_listed(schedules[worker._queue])}")
-        # Scripts wait for these words.
-        self._print(f"process {os.getpid()} runs until SIGTERM or Ctrl-C")
+        self._say(runs_until_line())
 
     def _schedules_by_queue(self) -> dict[str, list[str]]:
         found: dict[str, list[str]] = {}
@@ -65,8 +64,17 @@ class Announcement:
         return found
 
     def _print(self, text: str, level: int = logging.INFO) -> None:
-        record = logging.LogRecord("bunqueue_py", level, "", 0, text, (), None)
-        self._say(logs.Formatter().format(record))
+        self._say(log_line(text, level))
+
+
+def log_line(text: str, level: int = logging.INFO) -> str:
+    record = logging.LogRecord("bunqueue_py", level, "", 0, text, (), None)
+    return logs.Formatter().format(record)
+
+
+def runs_until_line() -> str:
+    # Scripts wait for these words.
+    return log_line(f"process {os.getpid()} runs until SIGTERM or Ctrl-C")
 
 
 def _where(worker: Worker) -> str:

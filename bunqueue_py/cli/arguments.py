@@ -192,6 +192,13 @@ def _parser() -> ArgumentParser:
 
     option = command("run", services.run_workers, "run workers until SIGTERM", has_file=False)
     running.add_options(option)
+    running.add_worker_options(option)
+    running.add_backend_option(option)
+
+    option = command(
+        "keep", services.keep_file, "own the file until SIGTERM, and run no jobs", has_file=False
+    )
+    running.add_options(option)
     running.add_backend_option(option)
 
     option = command("web", services.serve_dashboard, "serve the dashboard on 127.0.0.1")

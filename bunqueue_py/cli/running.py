@@ -28,10 +28,14 @@ _DJANGO_APP = "bunqueue_py.django"
 
 
 def add_options(option: Callable[..., object]) -> None:
-    """Adds the arguments of both commands, except for `--app`. `option` is `add_argument`."""
+    """Adds the arguments of every service, except for `--app`. `option` is `add_argument`."""
     option(
         "target", nargs="?", metavar="MODULE:NAME", help="a Tasks, its workers(...), or a Worker"
     )
+    option("--log-level", type=str.upper, choices=_LOG_LEVELS, help="default: INFO")
+
+
+def add_worker_options(option: Callable[..., object]) -> None:
     option("--queue", action="append", help="only this queue; may be repeated")
     option("--concurrency", type=number, metavar="N", help="concurrent jobs per queue (default: 1)")
     option(
@@ -45,12 +49,15 @@ def add_options(option: Callable[..., object]) -> None:
         metavar="TIME",
         help="how long a shutdown waits for running jobs (default: 30 s)",
     )
-    option("--log-level", type=str.upper, choices=_LOG_LEVELS, help="default: INFO")
     option("--alive-file", metavar="PATH", help="touch this file while no worker is stuck")
 
 
 def add_backend_option(option: Callable[..., object]) -> None:
     option("--backend", metavar="ALIAS", help="run the Django tasks of this key of TASKS")
+
+
+def has_worker_options(arguments: Mapping[str, Any]) -> bool:
+    return any(arguments[name] is not None for name in (*_WORKER_OPTIONS, "queue", "alive_file"))
 
 
 def named_target(arguments: Mapping[str, Any]) -> str | None:
@@ -102,14 +109,7 @@ def load_service(path: str | None, arguments: Mapping[str, Any]) -> Service:
     """Imports the object at `path`, or without one finds the Django backend, and creates the
     workers. Raises `ValidationError`."""
     with starting_service():
-        search_current_folder()
-        set_up_django()
-        source: Any
-        if path is None:
-            source = _find_backend(arguments["backend"] or "default")
-        else:
-            _import_tasks_of_django_apps()
-            source = import_from_here(path)
+        source = import_target(path, arguments["backend"])
         # This follows the imports, so that the application's own logging.basicConfig() wins.
         logs.show(arguments["log_level"])
         queues = arguments["queue"] or []
@@ -128,6 +128,16 @@ def load_service(path: str | None, arguments: Mapping[str, Any]) -> Service:
             )
     workers = [source] if isinstance(source, Worker) else list(source)
     return Service(source, workers, AliveFile(arguments["alive_file"], workers))
+
+
+def import_target(path: str | None, backend: str | None) -> Any:
+    """Returns the object at `path`, or without one the Django backend with that alias."""
+    search_current_folder()
+    set_up_django()
+    if path is None:
+        return _find_backend(backend or "default")
+    _import_tasks_of_django_apps()
+    return import_from_here(path)
 
 
 def _workers_of_backend(backend: Any, queues: list[str], options: dict[str, Any]) -> TaskWorkers:

@@ -186,7 +186,7 @@ def test_health_is_not_ok_without_a_responsive_owner(
         until(lambda: manager.health().ok, "the owner answers")
         other.kill()
         monkeypatch.setattr(engine, "HEALTH_S", 0.1)
-        until(lambda: "no process owns" in problems(manager), "the owner is missed")
+        until(lambda: "has finished loading" in problems(manager), "the owner is missed")
 
 
 def test_a_call_that_is_refused_after_its_caller_gave_up_is_logged(

@@ -308,7 +308,10 @@ def test_calls_from_a_join_only_process_wait_for_the_next_owner(owner: Program, 
         jobs = Queue("q", manager)
         jobs.add("first", durable=True)
         owner.kill()
-        with impatient(manager), pytest.raises(StorageError, match="no process owns") as raised:
+        with (
+            impatient(manager),
+            pytest.raises(StorageError, match="has finished loading") as raised,
+        ):
             jobs.add("second")
         assert raised.value.accepted
         with QueueManager(path, share=True) as successor:

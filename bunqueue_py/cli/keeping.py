@@ -1,0 +1,83 @@
+"""Owns an application's file and runs no jobs, so that deployments need not restart the owner. Both
+`bunqueue-py keep` and `manage.py bunqueue keep` use this."""
+
+from __future__ import annotations
+
+import logging
+import threading
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from bunqueue_py._util import logs
+from bunqueue_py._util.service_start import starting_service
+from bunqueue_py._util.signals import stop_requests
+from bunqueue_py.cli.announcement import log_line, runs_until_line
+from bunqueue_py.cli.app import App, inspect_app
+from bunqueue_py.cli.location import describe_storage
+from bunqueue_py.cli.running import import_target
+from bunqueue_py.client.manager import QueueManager
+from bunqueue_py.engines.memory.engine import MemoryEngine
+from bunqueue_py.errors import StorageLockedError, ValidationError
+from bunqueue_py.model.events import log
+from bunqueue_py.storage.sqlite import ownership
+from bunqueue_py.storage.sqlite.storage import SqliteStorage
+
+_log = logging.getLogger("bunqueue_py.share")
+
+_RETRY_S = 1.0
+
+
+def keep(path: str | None, arguments: Mapping[str, Any], say: Callable[[str], None]) -> None:
+    """Blocks until SIGTERM or Ctrl-C. Takes the arguments of `load_service` and `Service.run`."""
+    with starting_service():
+        app = _load(path, arguments)
+        storage = app.storage
+        if not isinstance(storage, SqliteStorage):
+            raise ValidationError(
+                f"keep is only for a file, and the jobs of {app.path} are "
+                f"{describe_storage(storage)}: start only the workers"
+            )
+        logs.show(arguments["log_level"])
+        say(log_line(f"the jobs are {describe_storage(storage)}"))
+        ownership.is_keeper = True
+        manager = _open(app, say)
+    # The signals are released before the close, so that a second one ends a close that hangs.
+    with manager, stop_requests() as requests:
+        say(_role_line(manager, storage))
+        say(runs_until_line())
+        while not requests.received:
+            requests.wait()
+        log(_log, logging.INFO, "received %s: closing the file", requests.received[0])
+    log(_log, logging.INFO, "the file is closed")
+
+
+def _load(path: str | None, arguments: Mapping[str, Any]) -> App:
+    def find() -> object:
+        target = import_target(path, arguments["backend"])
+        return target._manager_source() if path is None else target
+
+    return inspect_app(path or "the Django backend", find)
+
+
+def _open(app: App, say: Callable[[str], None]) -> QueueManager:
+    """Waits while the file has an owner that this process cannot connect to."""
+    last_problem = None
+    while True:
+        try:
+            return QueueManager(app.storage, config=app.config, share=True)
+        except StorageLockedError as error:
+            if str(error) != last_problem:
+                say(log_line(f"{error}. This process waits for the file", logging.WARNING))
+            last_problem = str(error)
+        threading.Event().wait(_RETRY_S)
+
+
+def _role_line(manager: QueueManager, storage: SqliteStorage) -> str:
+    if isinstance(manager.backend, MemoryEngine):
+        return log_line("this process owns the file, and runs no jobs")
+    owner = ownership.read_owner(f"{storage.real_path}.lock")
+    return log_line(
+        f"{owner} owns the file, so this process waits to take it over: restart the application's "
+        'other processes with share="join"',
+        logging.WARNING,
+    )

@@ -1,0 +1,156 @@
+"""`bunqueue-py keep`, and services that start while the owner is loading the file."""
+
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from bunqueue_py import QueueManager
+from tests.engines.shared.keepers import owner, service, write_app
+from tests.support.commands import COMMAND
+from tests.support.waiting import TIMEOUT, until
+from tests.support.webhook_server import HookServer
+
+pytestmark = [pytest.mark.slow, pytest.mark.posix]
+
+KEEP = [*COMMAND, "keep", "shop:tasks"]
+MANAGE = [sys.executable, "-m", "django", "bunqueue", "keep"]
+APP = """
+logging.basicConfig(format="the application logs: %(message)s", level="INFO")
+tasks = Tasks("jobs.db", share="join", config=ManagerConfig(keep_completed=1), attempts=1)
+
+@tasks.task
+def fail():
+    raise OSError("no space")
+"""
+NEXT_RELEASE = """
+from dataclasses import dataclass
+
+@dataclass
+class Order:
+    number: int
+
+@tasks.task
+def following(order: Order) -> Order:
+    return Order(order.number + 1)
+"""
+# A project may open its manager while Django imports the apps.
+SETTINGS = """
+from bunqueue_py import QueueManager
+QueueManager("jobs.db", share="join")
+INSTALLED_APPS = ["bunqueue_py.django"]
+"""
+
+
+@pytest.fixture(autouse=True)
+def folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    write_app(APP)
+    Path("settings.py").write_text(SETTINGS)
+
+
+def evaluate(expression):
+    command = [sys.executable, "-c", f"from shop import *; print({expression})"]
+    return subprocess.check_output(command, text=True, timeout=TIMEOUT).strip()
+
+
+@pytest.mark.parametrize("command", [KEEP, [*MANAGE, "shop:tasks", "--settings=settings"]])
+def test_the_owner_stays_through_a_deployment_with_a_new_task_and_class(command, monkeypatch):
+    monkeypatch.setenv("BUNQUEUE_KEEPER", "1")
+    with service(*command) as keep:
+        job_id = evaluate("fail.delay().id")
+        with service() as worker:
+            keep.await_log(job_id)
+            assert worker.stop() == 0
+        write_app(APP + NEXT_RELEASE)
+        with service():
+            results = evaluate("[following.delay(Order(n)).result() for n in (1, 2)]")
+        assert results == "[Order(number=2), Order(number=3)]"
+        until(lambda: evaluate("tasks.manager.counts().completed") == "1", "the setting applies")
+        assert owner() == keep.pid
+        assert keep.stop() == 0
+    assert "the application logs: received SIGTERM" in keep.log
+
+
+def test_a_webhook_is_sent_for_the_result_of_a_new_class():
+    app = APP.replace("keep_completed=1", "allow_private_webhooks=True")
+    write_app(app)
+    with HookServer() as server, service(*KEEP):
+        write_app(app + NEXT_RELEASE)
+        evaluate(f"tasks.manager.webhooks.add({server.url('/ok')!r}, ['job.completed'])")
+        evaluate("following.delay(Order(1))")
+        with service():
+            until(lambda: server.requests, "the webhook is sent")
+    assert b'"dataOmitted": true' in server.requests[0].body
+
+
+def test_it_keeps_the_file_of_a_django_backend():
+    pytest.importorskip("bunqueue_py.django.backend", exc_type=ImportError)
+    backend = {"BACKEND": "bunqueue_py.django.Backend", "OPTIONS": {"path": "jobs.db"}}
+    Path("settings.py").write_text(SETTINGS + f"TASKS = dict(default={backend})")
+    with service(*MANAGE, "--settings=settings") as keep:
+        assert owner() == keep.pid
+
+
+def test_it_runs_no_workers_that_the_module_starts_and_loses_no_job_in_a_kill():
+    write_app(APP + "tasks.workers().start()")
+    with service(*KEEP) as first, QueueManager("jobs.db", share="join") as web:
+        job = web.push("default", {}, name="fail")
+        first.process.kill()
+        with service(*KEEP):
+            assert (job.refresh().state, web.workers.list()) == ("waiting", [])
+            web.close()
+
+
+@pytest.mark.parametrize("share", [True, False])
+def test_it_waits_while_another_process_has_the_file(share):
+    with QueueManager("jobs.db", share=share) as other, service(*KEEP, ready="waits") as keep:
+        other.close()
+        keep.await_log("runs until SIGTERM")
+        assert owner() == keep.pid
+
+
+@pytest.mark.parametrize("storage", ["QueueManager()", "'postgresql://u:secret@/db?host=/missing'"])
+def test_it_refuses_memory_and_postgres(storage):
+    write_app(f"tasks = Tasks({storage})")
+    done = subprocess.run(KEEP, capture_output=True, text=True, timeout=TIMEOUT)
+    assert done.returncode == 2
+    assert "keep is only for a file" in done.stderr
+    assert "secret" not in done.stderr
+
+
+SLOW_OWNER = """
+import os, time
+from bunqueue_py import QueueManager
+from bunqueue_py.engines.shared.server import Server
+
+def listen_late(*arguments, listen=Server.__init__):
+    print("loading", flush=True)
+    while not os.path.exists("loaded"):
+        time.sleep(0.01)
+    listen(*arguments)
+
+Server.__init__ = listen_late
+with QueueManager("jobs.db", share=True):
+    time.sleep(600)
+"""
+SHORT_TIMEOUT = """
+from bunqueue_py.engines.shared import sharing
+sharing.SLOW_LOAD_MS = 100
+sharing.OWNER_TIMEOUT_MS = 200
+"""
+
+
+@pytest.mark.parametrize("share", ['"join"', "True"])
+def test_a_worker_waits_for_an_owner_that_is_loading_and_the_owner_points_to_keep(share):
+    write_app(APP.replace('"join"', share) + SHORT_TIMEOUT)
+    with (
+        service(sys.executable, "-c", SLOW_OWNER, ready="loading") as slow,
+        service(ready=f"waiting for process {slow.pid}, which is still loading") as worker,
+    ):
+        with pytest.raises(subprocess.TimeoutExpired):
+            worker.process.wait(2)
+        Path("loaded").touch()
+        worker.await_log("runs until SIGTERM")
+        slow.await_log("bunqueue-py keep")
