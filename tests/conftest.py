@@ -51,6 +51,7 @@ pytest.register_assert_rewrite("tests.support")
 pytest_plugins = ["tests.support.fixtures"]
 
 from tests.support.engines import ENGINES  # noqa: E402 - the settings come first
+from tests.support.payloads import force_payloads_to_disk  # noqa: E402 - the same
 from tests.support.postgres_server import has_driver  # noqa: E402 - the same
 from tests.support.warning_filters import FILTERS  # noqa: E402 - the same
 from tests.support.wine_gaps import GAPS, IS_WINE  # noqa: E402 - the same
@@ -62,11 +63,18 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--engine", action="append", choices=ENGINES, help="runs tests/contract on this engine only"
     )
+    parser.addoption(
+        "--payloads-on-disk",
+        action="store_true",
+        help="treats every payload as long, and leaves it to the file as soon as it is committed",
+    )
 
 
 def pytest_configure(config: pytest.Config) -> None:
     for line in FILTERS:
         config.addinivalue_line("filterwarnings", line)
+    if config.getoption("--payloads-on-disk"):
+        force_payloads_to_disk()
     # The profile must be chosen before a test module makes its settings.
     if config.option.markexpr == "slow" and SLOW == "long":
         settings.load_profile(config.getoption("--hypothesis-profile") or "search")

@@ -17,6 +17,7 @@ from bunqueue_py.model.cancel import Cancellation
 from bunqueue_py.model.failure import Failure
 from bunqueue_py.model.links import Links, LinksRow, links_from
 from bunqueue_py.model.options import AnyDedupPolicy, Options
+from bunqueue_py.model.payloads import OnDisk
 from bunqueue_py.model.steps import JobSteps, StepState
 
 PENDING, BLOCKED, ACTIVE, COMPLETED, FAILED, REMOVED = range(6)
@@ -127,7 +128,7 @@ class JobRecord(Generic[QueueT]):
     name: str
     options: Options
     priority: int
-    data: bytes
+    data: bytes | OnDisk
     created_ms: int
     run_at_ms: int
     entered_ms: int
@@ -144,7 +145,13 @@ class JobRecord(Generic[QueueT]):
     state: int
 
     def __init__(
-        self, job_id: str, queue: QueueT, name: str, options: Options, priority: int, data: bytes
+        self,
+        job_id: str,
+        queue: QueueT,
+        name: str,
+        options: Options,
+        priority: int,
+        data: bytes | OnDisk,
     ) -> None:
         self.id = job_id
         self.queue = queue

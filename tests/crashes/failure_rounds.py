@@ -25,14 +25,15 @@ from tests.support.waiting import until
 
 
 class Processes:
-    def __init__(self, storage, ledger):
+    def __init__(self, storage, ledger, module="tests.crashes.failure_child"):
+        self.module = module
         self.environment = {**os.environ, STORAGE: storage, LEDGER: str(ledger)}
         self.ledger = ledger
         self.running = []
 
     def start(self, role):
         process = subprocess.Popen(
-            [sys.executable, "-m", "tests.crashes.failure_child", role],
+            [sys.executable, "-m", self.module, role],
             cwd=ROOT,
             env=self.environment,
             stderr=subprocess.DEVNULL,

@@ -9,6 +9,7 @@ import pytest
 
 from tests.crashes.failure_rounds import run_rounds as run_failure_rounds
 from tests.crashes.flow_rounds import Found, play_big_flow, play_flows
+from tests.crashes.payload_rounds import run_rounds as run_payload_rounds
 from tests.crashes.rounds import Totals, play, play_one
 from tests.crashes.share_rounds import play as play_shared
 from tests.crashes.step_rounds import run_rounds as run_step_rounds
@@ -106,3 +107,9 @@ def test_kills_repeat_no_finished_step_on_a_shared_file(
 @pytest.mark.posix
 def test_every_dead_letter_reaches_on_failure_despite_kills(slow_rounds):
     assert run_failure_rounds("file", slow_rounds(3, 50), seed=1)["dead letters"]
+
+
+@pytest.mark.slow
+@pytest.mark.posix
+def test_handlers_get_their_long_payloads_despite_kills(slow_rounds):
+    assert run_payload_rounds(slow_rounds(3, 30), seed=1)["runs"]

@@ -40,6 +40,7 @@ from bunqueue_py.model.job import extras_row, links_of
 from bunqueue_py.model.limits import Limits
 from bunqueue_py.model.minutes import MINUTE_MS, unpacked
 from bunqueue_py.model.options import Options
+from bunqueue_py.model.payloads import in_memory
 from bunqueue_py.model.rows import dedup_row
 from bunqueue_py.model.schedule import definition_body
 from bunqueue_py.model.settings import DlqSettings, StallSettings
@@ -353,7 +354,7 @@ def _job(record: JobRecord, now: int) -> Row:
         "options": _options(record.options),
         "terms": None if key is None else (*dedup_row(key, record.dedup_policy)[:-1], None),
         "extras": extras,
-        "data": _bytea(record.data),
+        "data": _bytea(in_memory(record.data)),
     }
 
 

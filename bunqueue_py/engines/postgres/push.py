@@ -42,6 +42,7 @@ from bunqueue_py.model.flow_node import FlowPlan
 from bunqueue_py.model.job import ExtrasRow, JobRecord, links_of, named_queue
 from bunqueue_py.model.links import checked_policy, edge
 from bunqueue_py.model.options import JobSpec, PerJobOptions
+from bunqueue_py.model.payloads import in_memory
 from bunqueue_py.model.rows import dedup_row, row_of
 from bunqueue_py.storage.async_connections import ConnectionBridge, is_idle_psycopg
 from bunqueue_py.storage.outbox import driver_connection, probe
@@ -81,7 +82,7 @@ class Units:
         unit = self.units[-1]
         unit["jobs"].append((record.id, record.name, self._size + 1, len(record.data)))
         self._records[-1].append(record)
-        self._payloads.append(record.data)
+        self._payloads.append(in_memory(record.data))
         self._size += len(record.data)
         return unit
 

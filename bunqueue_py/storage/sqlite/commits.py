@@ -5,14 +5,15 @@ from __future__ import annotations
 
 import logging
 import threading
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
 from itertools import chain, islice
 from typing import Any
 
+from bunqueue_py.model.payloads import PendingCopy
 from bunqueue_py.model.rows import DATA, RESULT, JobRow, Marks
 from bunqueue_py.model.steps import STEP_KIND
-from bunqueue_py.storage.sqlite.connection import Connection, code_of, sqlite3
+from bunqueue_py.storage.sqlite.connection import CORRUPT, Connection, code_of, sqlite3
 from bunqueue_py.storage.sqlite.rows import (
     RowEncoder,
     Statement,
@@ -92,6 +93,17 @@ class Committer:
     def commit(self, marks: Marks) -> None:
         """Writes all changes in one transaction. If that fails, raises SQLite's error. The next
         call then opens a new connection, if the connection may have caused the error."""
+        try:
+            self._commit(marks)
+        except sqlite3.Error as error:
+            if code_of(error) != CORRUPT or None not in marks.payloads.values():
+                raise
+            # SQLite cannot delete a payload with a damaged page, and that must not stop all writes.
+            kept = {job_id: data for job_id, data in marks.payloads.items() if data is not None}
+            self._commit(marks._replace(payloads={**kept}))
+            _log.error("the data of deleted jobs stays in the file, which is damaged: %s", error)
+
+    def _commit(self, marks: Marks) -> None:
         if self._broken:
             self._reconnect()
         try:
@@ -294,7 +306,9 @@ def _batches(rows: Iterable[Any], size: int) -> Iterator[list[Any]]:
         yield batch
 
 
-def _insertions(put: Statement, blobs: dict[str, bytes | None]) -> Iterator[FilledStatement]:
+def _insertions(
+    put: Statement, blobs: Mapping[str, bytes | PendingCopy | None]
+) -> Iterator[FilledStatement]:
     values: list[Any] = []
     size = 0
     for job_id, data in blobs.items():
@@ -304,7 +318,7 @@ def _insertions(put: Statement, blobs: dict[str, bytes | None]) -> Iterator[Fill
             yield put.filled(values)
             values = []
             size = 0
-        values += (job_id, data)
+        values += (job_id, data.read() if isinstance(data, PendingCopy) else data)
         size += len(data)
     if values:
         yield put.filled(values)

@@ -13,6 +13,7 @@ from bunqueue_py.engines.memory.ops import change, workers
 from bunqueue_py.engines.memory.ops.cleanup import request_cleanup
 from bunqueue_py.engines.memory.ops.finish import notify_if_empty, remove_job
 from bunqueue_py.engines.memory.ops.locking import after_change, changing, check_status
+from bunqueue_py.engines.memory.ops.payloads import matching
 from bunqueue_py.engines.memory.ops.push import unlocked_queue
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.errors import JobNotFoundError, JobStateError
@@ -37,11 +38,13 @@ def select_ids(
             check_status(state, queue.shard)
             now = state.now()
             streams += queue.streams(each, now, state.wall(), newest_first=True, copy=sys.maxsize)
-    ids = (
-        record.id
+    other_terms = wanted._replace(text=None)
+    records = (
+        record
         for entered_ms, _, record in merge(*streams, key=itemgetter(0, 1), reverse=True)
-        if (until_ms is None or entered_ms <= until_ms) and is_selected(record, wanted)
+        if (until_ms is None or entered_ms <= until_ms) and is_selected(record, other_terms)
     )
+    ids = (record.id for record in matching(state, records, JobFilter(text=wanted.text)))
     # A job that changed its state meanwhile may be in two streams.
     return list(dict.fromkeys(islice(ids, limit)))
 

@@ -1,4 +1,4 @@
-"""`Backlog`: notices when the data of unfinished jobs takes too much memory."""
+"""`Backlog`: notices when the data of unfinished jobs grows too large."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ class Backlog:
             return None
         self.due.arm(context.now() + context.periods.check_interval)
         problem = (
-            f"the backlog is large: unfinished jobs hold {size:,} bytes of data in memory "
+            f"the backlog is large: unfinished jobs hold {size:,} bytes of data "
             f"(backlog_alarm_bytes is {bound:,})"
         )
         if not was_large:

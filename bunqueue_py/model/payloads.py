@@ -1,0 +1,35 @@
+"""What a record has as its data while its long payload is only in the file."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+
+class OnDisk:
+    """Stands for the committed payload of a job. It has that payload's length."""
+
+    __slots__ = ("_size",)
+
+    def __init__(self, size: int) -> None:
+        self._size = size
+
+    def __len__(self) -> int:
+        return self._size
+
+
+class PendingCopy(OnDisk):
+    """Stands for the payload of the job `source_id`, until the next commit copies that payload.
+    The writer gets the bytes from `read`, which may raise `StorageError`."""
+
+    __slots__ = ("read", "source_id")
+
+    def __init__(self, size: int, source_id: str, read: Callable[[], bytes]) -> None:
+        super().__init__(size)
+        self.source_id = source_id
+        self.read = read
+
+
+def in_memory(data: bytes | OnDisk) -> bytes:
+    """Returns the data of a record whose payload cannot have been left to the file."""
+    assert isinstance(data, bytes), "the payload is only in the file"
+    return data

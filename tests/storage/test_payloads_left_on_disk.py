@@ -1,0 +1,267 @@
+"""Long payloads leave memory, and are read when their job is claimed or looked at."""
+
+import asyncio
+import sqlite3
+import tracemalloc
+from contextlib import closing
+
+import pytest
+
+from bunqueue_py import (
+    BacklogFullError,
+    Deduplication,
+    JobSpec,
+    ManagerConfig,
+    Queue,
+    QueueManager,
+    SerializationError,
+    SqliteStorage,
+    StorageCorruptError,
+    StorageError,
+)
+from bunqueue_py.engines.memory.registries import payloads
+from bunqueue_py.model.failure_calls import ON_FAILURE_TAG
+from bunqueue_py.storage.sqlite.commits import Committer
+from bunqueue_py.storage.sqlite.reader import OwnerReader
+from bunqueue_py.testing import Harness
+
+SIZE = 50_000
+A, B = "a" * SIZE, "b" * SIZE
+REPORTED = {"tags": [ON_FAILURE_TAG]}
+
+
+@pytest.fixture(autouse=True)
+def no_recent_payloads(monkeypatch):
+    monkeypatch.setattr(payloads, "RECENT_BYTES", 0)
+
+
+@pytest.fixture
+def path(tmp_path):
+    return tmp_path / "jobs.db"
+
+
+@pytest.fixture
+def h(path):
+    with Harness(path) as harness:
+        yield harness
+
+
+@pytest.fixture
+def queue(h):
+    return h.queue("q")
+
+
+def before_reads(monkeypatch, call):
+    query = OwnerReader._query
+
+    def patched(reader, text, *values):
+        call(values)
+        return query(reader, text, *values)
+
+    monkeypatch.setattr(OwnerReader, "_query", patched)
+
+
+def fail_reads(monkeypatch, job):
+    """Reads fail until the returned list is cleared."""
+    failing = [job.id]
+
+    def fail(values):
+        if set(failing) & set(values):
+            raise StorageError("disk I/O error")
+
+    before_reads(monkeypatch, fail)
+    return failing
+
+
+def damaged_file(path, **options):
+    """Stores jobs with A and B, and breaks the chain of A's pages. Returns the first job's id."""
+    with QueueManager(path) as manager:
+        job = manager.push("q", A, **options)
+        manager.push("q", B)
+    content = bytearray(path.read_bytes())
+    size = int.from_bytes(content[16:18], "big")
+    pages = range(0, len(content), size)
+    at = next(at for at in pages if content[at + 4 : at + size] == b"a" * (size - 4))
+    content[at : at + 4] = b"\x7f\xff\xff\xff"
+    path.write_bytes(content)
+    return job.id
+
+
+def unhurried(path, **config):
+    storage = SqliteStorage(path, flush_interval=3600, max_lag=3600)
+    return QueueManager(storage, config=ManagerConfig(**config))
+
+
+@pytest.mark.parametrize("kind", ["waiting", "delayed", "completed", "cancelled"])
+def test_memory_does_not_grow_with_the_payloads(path, kind):
+    size = 500_000
+    tracemalloc.start()
+    try:
+        with QueueManager(path) as manager:
+            for _ in range(60):
+                job = manager.push("q", "x" * size, delay=60 * (kind == "delayed"), **REPORTED)
+                if kind == "completed":
+                    manager.ack(manager.pull("q"))
+                elif kind == "cancelled":
+                    manager.cancel(job)
+                manager.flush()
+        with QueueManager(path) as manager:
+            assert {len(job.data) for job in manager.iter_jobs("q")} == {size}
+        _, peak = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert peak < 30 * size
+
+
+def test_the_newest_payloads_need_no_read_and_a_page_needs_one(queue, monkeypatch):
+    monkeypatch.setattr(payloads, "RECENT_BYTES", 3 * SIZE)
+    reads = []
+    before_reads(monkeypatch, reads.append)
+    ids = [queue.add("n", A).id for _ in range(10)]
+    assert [job.data for job in queue.get_jobs()] == [A] * 10
+    assert [set(read) for read in reads] == [set(ids[:8])]
+
+
+def test_snapshots_keep_their_data_after_the_job_is_deleted(h, queue):
+    job = queue.add("n", A, custom_id="c")
+    snapshots = [
+        queue.add("n", B, custom_id="c"),
+        *queue.add_bulk([JobSpec("n", B, custom_id="c")]),
+        queue.get_job(job.id),
+        *queue.get_jobs(),
+        *queue.iter_jobs(),
+        asyncio.run(h.manager.aio.pull("q")),
+    ]
+    h.manager.fail(snapshots[-1], "no", unrecoverable=True)
+    snapshots += [entry.job for entry in queue.dlq.entries()]
+    job.remove()
+    assert [each.data for each in snapshots] == [A] * 7
+
+
+def test_a_search_and_an_update_see_the_payload(queue):
+    queue.add("n", A)
+    job = queue.add("n", "needle" + B)
+    assert [each.id for each in queue.find(text="needle").jobs] == [job.id]
+    assert not queue.update_data(job, "needle" + B)
+    assert queue.update_data(job, "thread" + B)
+    assert not queue.find(text="needle").jobs
+
+
+def test_the_backlog_limit_counts_payloads_on_disk(path):
+    with QueueManager(path) as manager:
+        manager.push("q", A)
+    with unhurried(path, max_backlog_bytes=2 * SIZE) as manager, pytest.raises(BacklogFullError):
+        manager.push("q", B)
+
+
+def test_a_job_that_has_just_left_memory_has_its_data(path):
+    with unhurried(path, keep_completed=None, max_completed_bytes=0) as manager:
+        job = manager.push("q", A, deduplication=Deduplication("k", ttl=60, hold="ttl"))
+        manager.ack(manager.pull("q"))
+        manager.flush()
+        manager.push("q")
+        manager.ack(manager.pull("q"))
+        assert job.id not in manager._state.index
+        assert manager.get_job(job.id).data == A
+
+
+@pytest.mark.parametrize("reader", ["pull", "page"])
+def test_a_job_that_is_deleted_during_the_read_gives_way_to_the_next(h, queue, monkeypatch, reader):
+    doomed = [queue.add("n", A)]
+    queue.add("n", B)
+    read = OwnerReader.read_payloads
+
+    def delete_and_read(*arguments):
+        if doomed:
+            job = doomed.pop()
+            if reader == "pull":
+                h.expire_lock(job)
+            job.remove()
+        return read(*arguments)
+
+    monkeypatch.setattr(OwnerReader, "read_payloads", delete_and_read)
+    job = h.manager.pull("q") if reader == "pull" else queue.get_jobs(limit=1)[0]
+    assert job.data == B
+
+
+@pytest.mark.parametrize("how", ["pull", "coroutine", "worker"])
+def test_a_damaged_payload_makes_a_dead_letter_and_blocks_nothing(path, how):
+    job_id = damaged_file(path)
+    with Harness(path) as h:
+        manager = h.manager
+        seen = []
+        if how == "worker":
+            h.worker("q", lambda job: seen.append(job.data))
+            h.run_until_idle()
+        else:
+            job = manager.pull("q") if how == "pull" else asyncio.run(manager.aio.pull("q"))
+            seen.append(job.data)
+        assert seen == [B]
+        (dead,) = h.queue("q").get_jobs("failed")
+        assert (dead.id, dead.failed_reason) == (job_id, "undecodable")
+        assert job_id in manager.health().problems[0]
+        with pytest.raises(SerializationError):
+            _ = dead.data
+        with pytest.raises(StorageCorruptError):
+            dead.update_data(B)
+        dead.remove()
+        manager.flush()
+        assert manager.health().ok
+
+
+def test_a_job_runs_after_its_missing_payload_is_restored(h, queue, path):
+    job = queue.add("n", A)
+    with closing(sqlite3.connect(path, isolation_level=None)) as outside:
+        outside.execute("UPDATE payloads SET id = 'lost'")
+        assert h.manager.pull("q") is None
+        h.assert_failed(job, "undecodable")
+        outside.execute("UPDATE payloads SET id = ?", [job.id])
+    job.retry()
+    assert h.manager.pull("q").data == A
+    assert h.manager.health().ok
+
+
+def test_errors_of_the_disk_cost_no_attempt_and_let_other_jobs_pass(h, queue, monkeypatch):
+    failing = fail_reads(monkeypatch, queue.add("n", A, attempts=1))
+    queue.add("n", B)
+    with pytest.raises(StorageError):
+        h.manager.pull("q")
+    assert h.manager.pull("q").data == B
+    assert not h.manager.health().ok
+    failing.clear()
+    h.advance(seconds=5)
+    job = h.manager.pull("q")
+    assert (job.data, job.attempts_made) == (A, 0)
+    assert h.manager.health().ok
+
+
+def test_a_failure_is_reported_although_the_payload_is_damaged(path):
+    damaged_file(path, **REPORTED)
+    with QueueManager(path) as manager:
+        assert manager.pull("q").name.endswith("on_failure")
+        manager.flush()
+
+
+@pytest.mark.parametrize("disk_recovers", [True, False])
+@pytest.mark.parametrize("change", [lambda job: job.remove(), lambda job: job.update_data(B)])
+def test_a_failure_call_has_the_data_although_the_same_commit_changes_it(
+    path, monkeypatch, change, disk_recovers
+):
+    def refuse(*_):
+        raise sqlite3.OperationalError("disk I/O error")
+
+    manager = unhurried(path)
+    job = manager.push("q", A, **REPORTED)
+    manager.flush()
+    with monkeypatch.context() as patch:
+        patch.setattr(Committer, "commit", refuse)
+        manager.cancel(job)
+        change(job)
+        assert [call.data for call in Queue("q", manager).get_jobs("prioritized")] == [A]
+        if not disk_recovers:
+            with pytest.raises(StorageError):
+                manager.close()
+    if disk_recovers:
+        manager.close()
+    with QueueManager(path) as manager:
+        assert manager.pull("q").data == A
