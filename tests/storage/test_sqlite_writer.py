@@ -1071,6 +1071,62 @@ def test_unused_space_in_the_file_is_freed_when_idle(bench: Bench) -> None:
     assert os.path.getsize(bench.path) < 200_000 < 5_000_000 < before
 
 
+def unused_pages(bench: Bench) -> int:
+    return bench.look("PRAGMA freelist_count")[0][0]
+
+
+def leave_unused_space(bench: Bench) -> None:
+    script = "CREATE TABLE junk AS SELECT zeroblob(8000000); DROP TABLE junk"
+    bench.connection.executescript(f"{script}; PRAGMA wal_checkpoint(TRUNCATE)")
+
+
+@pytest.mark.usefixtures("small_bounds")
+@pytest.mark.parametrize("by_caller", [False, True])
+def test_a_file_that_is_never_idle_shrinks_in_small_steps(
+    bench: Bench, monkeypatch: pytest.MonkeyPatch, by_caller: bool
+) -> None:
+    leave_unused_space(bench)
+    unused = []
+
+    def add_while_the_writer_sleeps(clock: Any, seconds: float | None) -> None:
+        unused.append(unused_pages(bench))
+        bench.add(f"job-{len(unused)}")
+        bench.clock.now += 0.3
+        if by_caller:
+            assert bench.writer.step(by_caller=True)
+        if len(unused) == 12:
+            bench.writer._coordinator.close()
+
+    monkeypatch.setattr(bench.writer._coordinator, "sleep", add_while_the_writer_sleeps)
+    bench.writer._run()
+    assert os.path.getsize(bench.path) < 200_000
+    assert max(unused[i] - unused[i + 1] for i in range(11)) < 300
+    assert len(bench.ids()) == 12
+
+
+@pytest.mark.usefixtures("small_bounds")
+def test_shrinking_does_not_commit_an_interrupted_transaction(bench: Bench) -> None:
+    leave_unused_space(bench)
+    bench.add("a")
+    bench.writer.step()
+    bench.connection.executescript("BEGIN; DELETE FROM jobs")
+    bench.writer._committer.shrink()
+    assert bench.ids() == ["a"]
+
+
+@pytest.mark.usefixtures("small_bounds")
+def test_shrinking_pauses_while_a_reader_keeps_the_log_long(bench: Bench) -> None:
+    leave_unused_space(bench)
+    reader = sqlite3.connect(bench.path, isolation_level=None)
+    reader.execute("BEGIN")
+    reader.execute("SELECT * FROM jobs").fetchall()
+    write_much(bench, 10)
+    before = wal_bytes(bench)
+    bench.writer._committer.shrink()
+    reader.close()
+    assert wal_bytes(bench) == before
+
+
 def test_a_failed_checkpoint_does_not_affect_commits(
     threaded: Bench, caplog: pytest.LogCaptureFixture
 ) -> None:

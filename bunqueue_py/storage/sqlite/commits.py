@@ -49,7 +49,8 @@ reader may begin while the writer waits for the first, so the wait must last for
 RETRY_MS = 5
 _never_set = threading.Event()
 
-_VACUUM_PAGES = 1024
+_IDLE_VACUUM_PAGES = 1024
+_BUSY_VACUUM_PAGES = 256
 _ROW_OVERHEAD = 300
 
 _HARMLESS_TO_CONNECTION = frozenset((5, 6, 9, 13))
@@ -219,7 +220,16 @@ class Committer:
         Returns whether more space can be freed."""
         if self._written_bytes or self._checked_log_bytes:
             self._checkpoint(idle=True)
-        return self._free_space()
+        return self._free_space(_IDLE_VACUUM_PAGES)
+
+    def shrink(self) -> None:
+        """Frees a little unused space between two commits, for a file that is never idle."""
+        if self._broken or self.connection.in_transaction:
+            return  # Freeing space would commit the half of a transaction that Ctrl-C has left.
+        if self.log_bytes > LOG_BOUND_BYTES // 2:
+            return  # A reader keeps the file from shrinking, so only the log would grow.
+        self._free_space(_BUSY_VACUUM_PAGES)
+        self.after_commit()
 
     def _checkpoint(self, *, idle: bool = False) -> None:
         execute = self.connection.execute
@@ -267,15 +277,15 @@ class Committer:
                 size / _MIB,
             )
 
-    def _free_space(self) -> bool:
+    def _free_space(self, pages: int) -> bool:
         """Removes some unused pages from the file if it has many. The file gets shorter with the
         next checkpoint. Returns whether another call would remove more pages."""
         before = self._unused_bytes()
         if before <= FREE_BOUND_BYTES:
             return False
         # `execute` would stop after one page, because SQLite reports each one as a row.
-        self.connection.executescript(f"PRAGMA incremental_vacuum({_VACUUM_PAGES})")
-        self._written_bytes += _VACUUM_PAGES * self._page_size
+        self.connection.executescript(f"PRAGMA incremental_vacuum({pages})")
+        self._written_bytes += pages * self._page_size
         return FREE_BOUND_BYTES < self._unused_bytes() < before
 
     def _unused_bytes(self) -> int:
