@@ -114,6 +114,7 @@ _EXTRAS_NAMES = (
     "failed_job",
 )
 """The names of the fields of `ExtrasRow` in JSON, without the last field."""
+_EXTRAS_PLACES = {name: place for place, name in enumerate(_EXTRAS_NAMES)}
 
 
 def extras_text(extras: ExtrasRow) -> str:
@@ -186,29 +187,13 @@ def read_dedup(parts: Any) -> DedupRow:
 
 def read_extras(parts: Any) -> ExtrasRow:
     """Reverses `extras_parts`. The stacks of earlier attempts stay empty."""
-    parts = dict(_checked(parts, dict))  # jobs of one message may share it
-    get = parts.pop
-    extras = ExtrasRow(
-        _checked(get("anchored", False), bool),
-        tuple(map(_attempt, _checked(get("attempts", []), list))),
-        _time(get("retries", 0)),
-        _failure(get("failure", None)),
-        _text_or_none(get("group", None)),
-        _time_or_none(get("retried", None)),
-        _dead_letter(get("letter", None)),
-        _progress(get("progress", 0)),
-        _text_or_none(get("message", None)),
-        _time(get("stalls", 0)),
-        tuple(_checked(tag, str) for tag in _checked(get("tags", []), list)),
-        _timeline(get("timeline", None)),
-        _text_or_none(get("trace", None)),
-        _links(get("links", None)),
-        _step_state(get("steps", None)),
-        _checked(get("lost_unstarted", False), bool),
-        _text_or_none(get("failed_job", None)),
-        tuple(parts.items()),
-    )
-    return extras
+    values: list[Any] = list(_NO_EXTRAS)
+    for name, value in _checked(parts, dict).items():
+        if name in _EXTRAS_PLACES:
+            values[_EXTRAS_PLACES[name]] = _READ_EXTRAS[name](value)
+        else:
+            values[-1] += ((name, value),)
+    return tuple.__new__(ExtrasRow, values)
 
 
 def _require(right: bool) -> None:
@@ -219,6 +204,15 @@ def _require(right: bool) -> None:
 def _checked(value: Any, kind: type) -> Any:
     _require(value.__class__ is kind)
     return value
+
+
+def _flag(value: Any) -> bool:
+    _require(value.__class__ is bool)
+    return value  # type: ignore[no-any-return]
+
+
+def _tags(parts: Any) -> tuple[str, ...]:
+    return tuple(_checked(tag, str) for tag in _checked(parts, list))
 
 
 def _time(value: Any) -> int:
@@ -260,6 +254,10 @@ def _attempt(parts: Any) -> AttemptRow:
     )
 
 
+def _attempts(parts: Any) -> tuple[AttemptRow, ...]:
+    return tuple(map(_attempt, _checked(parts, list)))
+
+
 def _dead_letter(parts: Any) -> DeadLetterRow | None:
     if parts is None:
         return None
@@ -297,6 +295,28 @@ def _step_state(parts: Any) -> StepState | None:
     forgiven, awaits, redo = _checked(parts, list)
     keys = tuple(map(read_key, _checked(redo, list)))
     return StepState(_time(forgiven), None if awaits is None else read_key(awaits), keys)
+
+
+_READ_EXTRAS: dict[str, Callable[[Any], Any]] = {
+    "anchored": _flag,
+    "attempts": _attempts,
+    "retries": _time,
+    "failure": _failure,
+    "group": _text_or_none,
+    "retried": _time_or_none,
+    "letter": _dead_letter,
+    "progress": _progress,
+    "message": _text_or_none,
+    "stalls": _time,
+    "tags": _tags,
+    "timeline": _timeline,
+    "trace": _text_or_none,
+    "links": _links,
+    "steps": _step_state,
+    "lost_unstarted": _flag,
+    "failed_job": _text_or_none,
+}
+"""The function that reads each of `_EXTRAS_NAMES`."""
 
 
 def _read_backoff(parts: Any) -> Backoff:

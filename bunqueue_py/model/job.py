@@ -558,18 +558,35 @@ def extras_row(extras: JobExtras, *, anew: bool = False) -> ExtrasRow:
 
 def extras_from(row: ExtrasRow, max_timeline: int) -> JobExtras:
     """Returns the extras that the row describes, with at most `max_timeline` steps."""
-    extras = JobExtras()
-    for field, value in zip(ExtrasRow._fields, row, strict=True):
-        setattr(extras, field, value)
-    if row.dead_letter is not None:
-        dead_letter = extras.dead_letter = DeadLetterInfo(row.dead_letter.since_ms)
-        _, dead_letter.expires_ms, dead_letter.next_retry_ms, dead_letter.auto_retries = (
-            row.dead_letter
-        )
-    if isinstance(row.timeline, tuple):
-        extras.timeline = row.timeline[-max_timeline:]
-    if row.links is not None:
-        extras.links = links_from(row.links)
+    # Opening a file calls this for every job with a group or `run_at`, so each field is set once.
+    extras = object.__new__(JobExtras)
+    (
+        extras.by_wall_clock,
+        extras.attempts,
+        extras.dlq_retries,
+        extras.failure,
+        extras.group,
+        extras.last_retry_ms,
+        dead_letter,
+        extras.progress,
+        extras.progress_message,
+        extras.stall_count,
+        extras.tags,
+        timeline,
+        extras.trace,
+        links,
+        extras.step_state,
+        extras.lost_unstarted,
+        extras.failed_job,
+        extras.unknown,
+    ) = row
+    extras.common = extras.dead_letter = extras.progress_event_ms = extras.steps = None
+    extras.retired = ()
+    extras.timeline = timeline[-max_timeline:] if isinstance(timeline, tuple) else timeline
+    extras.links = None if links is None else links_from(links)
+    if dead_letter is not None:
+        info = extras.dead_letter = DeadLetterInfo(dead_letter.since_ms)
+        _, info.expires_ms, info.next_retry_ms, info.auto_retries = dead_letter
     return extras
 
 

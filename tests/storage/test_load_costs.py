@@ -1,0 +1,48 @@
+"""The work of opening a file with scheduled or grouped jobs, compared with ready jobs."""
+
+from datetime import datetime, timedelta, timezone
+
+import pytest
+
+from bunqueue_py import JobSpec, Queue, QueueManager
+from bunqueue_py.testing import VirtualClock
+from tests.support.checks import steps
+
+LATER = datetime(2100, 1, 1, tzinfo=timezone.utc)
+OPTIONS = {
+    "ready": lambda n: {},
+    "delay": lambda n: {"delay": 1000 + n * 37 % 101},
+    "run_at": lambda n: {"run_at": LATER + timedelta(seconds=n * 37 % 101)},
+    "group": lambda n: {"group": str(n // 10)},
+}
+
+
+def open_file(path):
+    return QueueManager(path, clock=VirtualClock(), background=False)
+
+
+def steps_to_open(path, kind, jobs):
+    with open_file(path) as manager:
+        Queue("q", manager).add_bulk([JobSpec("n", n, **OPTIONS[kind](n)) for n in range(jobs)])
+    return steps(lambda: open_file(path).close())
+
+
+def steps_for_more_jobs(folder, kind):
+    few = steps_to_open(folder / f"few-{kind}.db", kind, 10)
+    return steps_to_open(folder / f"many-{kind}.db", kind, 510) - few
+
+
+@pytest.mark.parametrize(("kind", "factor"), [("delay", 2.2), ("run_at", 2.5), ("group", 2.8)])
+def test_loading_takes_little_more_work_than_for_ready_jobs(tmp_path, kind, factor):
+    ratio = steps_for_more_jobs(tmp_path, kind) / steps_for_more_jobs(tmp_path, "ready")
+    assert ratio < factor
+
+
+def test_jobs_with_equal_rows_change_separately_after_a_restart(path):
+    with open_file(path) as manager:
+        first, second = Queue("q", manager).add_bulk([JobSpec("n", run_at=LATER, group="g")] * 2)
+    with open_file(path) as manager:
+        manager.get_job(first.id).promote()
+        manager.pull("q").update_progress(50)
+        assert manager.pull("q") is None
+        assert manager.get_job(second.id).progress == 0
