@@ -32,6 +32,7 @@ BENCHMARKS = {
     "memory": "memory",
     "drain": "drain",
     "queue": "backlog",
+    "backlog": "large_backlog",
     "huey": "peer_huey",
     "equal": "equal_guarantees",
     "idle": "idle",

@@ -60,7 +60,7 @@ def wait_until(condition: Callable[[], object], process: subprocess.Popen[bytes]
 @contextmanager
 def worker(folder: Path, command: Command) -> Iterator[subprocess.Popen[bytes]]:
     """A worker process that is running jobs. It gets SIGTERM at the end of the block."""
-    log = folder / "worker.log"
+    log = folder / f"{command.module.split()[1]}.log"  # Two services may share the folder.
     with log.open("w") as output:
         process = subprocess.Popen(
             [sys.executable, "-m", *command.module.split()],
