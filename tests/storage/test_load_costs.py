@@ -17,14 +17,17 @@ OPTIONS = {
 }
 
 
-def open_file(path):
-    return QueueManager(path, clock=VirtualClock(), background=False)
+def open_file(path, clock=None):
+    return QueueManager(path, clock=clock or VirtualClock(), background=False)
 
 
 def steps_to_open(path, kind, jobs):
-    with open_file(path) as manager:
-        Queue("q", manager).add_bulk([JobSpec("n", n, **OPTIONS[kind](n)) for n in range(jobs)])
-    return steps(lambda: open_file(path).close())
+    clock = VirtualClock()
+    with open_file(path, clock) as manager:
+        for n in range(jobs):
+            Queue("q", manager).add("n", n, **OPTIONS[kind](n))
+            clock.advance(seconds=0.001)
+    return steps(lambda: open_file(path, clock).close())
 
 
 def steps_for_more_jobs(folder, kind):
@@ -32,7 +35,7 @@ def steps_for_more_jobs(folder, kind):
     return steps_to_open(folder / f"many-{kind}.db", kind, 510) - few
 
 
-@pytest.mark.parametrize(("kind", "factor"), [("delay", 2.2), ("run_at", 2.5), ("group", 2.8)])
+@pytest.mark.parametrize(("kind", "factor"), [("delay", 1.8), ("run_at", 2.2), ("group", 2.5)])
 def test_loading_takes_little_more_work_than_for_ready_jobs(tmp_path, kind, factor):
     ratio = steps_for_more_jobs(tmp_path, kind) / steps_for_more_jobs(tmp_path, "ready")
     assert ratio < factor
@@ -46,3 +49,17 @@ def test_jobs_with_equal_rows_change_separately_after_a_restart(path):
         manager.pull("q").update_progress(50)
         assert manager.pull("q") is None
         assert manager.get_job(second.id).progress == 0
+
+
+def test_jobs_that_differ_only_in_their_times_keep_them(path):
+    clock = VirtualClock()
+    jobs = []
+    with open_file(path, clock) as manager:
+        for n in range(6):
+            name = "n" if n % 2 else f",{clock.timeline_ms()},"
+            jobs.append(Queue("q", manager).add(name, group="g"))
+            clock.advance(seconds=1)
+    with open_file(path, clock) as manager:
+        for job in jobs:
+            loaded = manager.pull("q")
+            assert (loaded.name, loaded.created_at) == (job.name, job.created_at)
