@@ -1105,6 +1105,18 @@ def test_a_file_that_is_never_idle_shrinks_in_small_steps(
 
 
 @pytest.mark.usefixtures("small_bounds")
+@pytest.mark.parametrize("task", [Committer.tidy, Committer.shrink])
+def test_freeing_much_space_can_stop_after_a_few_pages(
+    bench: Bench, monkeypatch: pytest.MonkeyPatch, task: Any
+) -> None:
+    leave_unused_space(bench)
+    before = unused_pages(bench)
+    monkeypatch.setattr(commits, "_VACUUM_SEARCH", 10 * before)
+    task(bench.writer._committer, iter([True, False]).__next__)
+    assert before - unused_pages(bench) == 20
+
+
+@pytest.mark.usefixtures("small_bounds")
 def test_shrinking_does_not_commit_an_interrupted_transaction(bench: Bench) -> None:
     leave_unused_space(bench)
     bench.add("a")

@@ -51,6 +51,9 @@ _never_set = threading.Event()
 
 _IDLE_VACUUM_PAGES = 1024
 _BUSY_VACUUM_PAGES = 256
+_VACUUM_SEARCH = 4_000_000
+"""For each page that it removes, SQLite may search the list of all unused pages. One statement
+searches at most this many entries, which takes about 10 ms."""
 _ROW_OVERHEAD = 300
 
 _HARMLESS_TO_CONNECTION = frozenset((5, 6, 9, 13))
@@ -215,20 +218,20 @@ class Committer:
         if self.needs_checkpoint:
             self._checkpoint()
 
-    def tidy(self) -> bool:
+    def tidy(self, has_time: Callable[[], bool] = lambda: True) -> bool:
         """Empties the log and frees unused space. To be called while there is nothing to write.
         Returns whether more space can be freed."""
         if self._written_bytes or self._checked_log_bytes:
             self._checkpoint(idle=True)
-        return self._free_space(_IDLE_VACUUM_PAGES)
+        return self._free_space(_IDLE_VACUUM_PAGES, has_time)
 
-    def shrink(self) -> None:
+    def shrink(self, has_time: Callable[[], bool] = lambda: True) -> None:
         """Frees a little unused space between two commits, for a file that is never idle."""
         if self._broken or self.connection.in_transaction:
             return  # Freeing space would commit the half of a transaction that Ctrl-C has left.
         if self.log_bytes > LOG_BOUND_BYTES // 2:
             return  # A reader keeps the file from shrinking, so only the log would grow.
-        self._free_space(_BUSY_VACUUM_PAGES)
+        self._free_space(_BUSY_VACUUM_PAGES, has_time)
         self.after_commit()
 
     def _checkpoint(self, *, idle: bool = False) -> None:
@@ -277,15 +280,20 @@ class Committer:
                 size / _MIB,
             )
 
-    def _free_space(self, pages: int) -> bool:
-        """Removes some unused pages from the file if it has many. The file gets shorter with the
-        next checkpoint. Returns whether another call would remove more pages."""
+    def _free_space(self, pages: int, has_time: Callable[[], bool]) -> bool:
+        """Removes up to that many unused pages from the file if it has many, in short steps while
+        `has_time()`. The file gets shorter with the next checkpoint. Returns whether another call
+        would remove more pages."""
         before = self._unused_bytes()
         if before <= FREE_BOUND_BYTES:
             return False
-        # `execute` would stop after one page, because SQLite reports each one as a row.
-        self.connection.executescript(f"PRAGMA incremental_vacuum({pages})")
-        self._written_bytes += pages * self._page_size
+        step = max(1, min(pages, _VACUUM_SEARCH * self._page_size // before))
+        for _ in range(pages // step):
+            # `execute` would stop after one page, because SQLite reports each one as a row.
+            self.connection.executescript(f"PRAGMA incremental_vacuum({step})")
+            self._written_bytes += step * self._page_size
+            if not has_time():
+                break
         return FREE_BOUND_BYTES < self._unused_bytes() < before
 
     def _unused_bytes(self) -> int:
