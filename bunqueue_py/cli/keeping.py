@@ -17,6 +17,7 @@ from bunqueue_py.cli.location import describe_storage
 from bunqueue_py.cli.running import import_target
 from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.engines.memory.engine import MemoryEngine
+from bunqueue_py.engines.shared.keeper.collector import Collector
 from bunqueue_py.errors import StorageLockedError, ValidationError
 from bunqueue_py.model.events import log
 from bunqueue_py.storage.sqlite import ownership
@@ -40,9 +41,10 @@ def keep(path: str | None, arguments: Mapping[str, Any], say: Callable[[str], No
         logs.show(arguments["log_level"])
         say(log_line(f"the jobs are {describe_storage(storage)}"))
         ownership.is_keeper = True
+        collector = Collector()
         manager = _open(app, say)
     # The signals are released before the close, so that a second one ends a close that hangs.
-    with manager, stop_requests() as requests:
+    with manager, collector.ticking(lambda: manager.backend), stop_requests() as requests:
         say(_role_line(manager, storage))
         say(runs_until_line())
         while not requests.received:

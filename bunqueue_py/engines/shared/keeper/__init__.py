@@ -5,5 +5,6 @@ busy. The keeper runs none of the application's code, so it is always free to an
 
 In the parent, `choice.py` decides when to start a keeper, and `child.py` starts and answers it. In
 the keeper, `program.py` is the script, `service.py` opens the file, and `parent.py` talks to the
-parent. `messages.py` is what the two send each other.
+parent. `messages.py` is what the two send each other. `collector.py` keeps the keeper's garbage
+collections short.
 """

@@ -13,6 +13,7 @@ from bunqueue_py.engines.interface import Engine
 from bunqueue_py.engines.memory.engine import MemoryEngine
 from bunqueue_py.engines.memory.ops.unlogged import save_unlogged
 from bunqueue_py.engines.shared.keeper import messages
+from bunqueue_py.engines.shared.keeper.collector import Collector
 from bunqueue_py.engines.shared.keeper.parent import Parent, ParentsLog, ParentsSerializer
 from bunqueue_py.engines.shared.sharing import BeforeRecovery, Sharing, SharingManager
 from bunqueue_py.model.import_path import ByPath
@@ -63,6 +64,7 @@ class Service:
         self._order = order
         self._clock = SystemClock()
         self._owned: MemoryEngine | None = None
+        self._collector = Collector()
         self.is_open = False
 
     def run(self) -> None:
@@ -119,6 +121,7 @@ class Service:
                 for peer in sharing.peers_of_parent():
                     peer.extend_locks(frozen_ms)
                 extended_until = now
+            self._collector.tick(self._owned)
 
     def _close(self, sharing: Sharing) -> None:
         # The runs of a dead parent must count as lost before the close requeues all other runs.
