@@ -14,6 +14,7 @@ from contextlib import suppress
 
 from bunqueue_py import BunqueueError, JobSpec, ManagerConfig, Queue, QueueManager
 from bunqueue_py.engines.memory.maintenance import Cleanup
+from bunqueue_py.engines.memory.ops import counters
 from bunqueue_py.engines.shared.keeper import collector
 
 
@@ -47,6 +48,8 @@ def soak(rounds):
     logging.disable()
     collector.MAX_UNFROZEN = 0
     collector.SPARE_JOBS = 500
+    # The counters of deleted queues would otherwise take thousands of rounds to reach their limit.
+    counters.MAX_DELETED_COUNTERS = 10
     tested = collector.Collector()
     config = ManagerConfig(completed_metrics_days=0)
     blocks = []
