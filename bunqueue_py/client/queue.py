@@ -629,7 +629,7 @@ class Queue:
     ) -> list[Job]:
         """Returns a page of the jobs in those states (`None`: all), in the order in which they
         entered their state. With `with_data=False` their data is read on first access to
-        `job.data`. Takes O(offset + limit) time, and O(groups) more if waiting jobs have groups."""
+        `job.data`. Takes O(offset + limit) time."""
         check_page(offset, limit)
         return self._engine.get_jobs(
             self._name,
