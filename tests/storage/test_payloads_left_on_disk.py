@@ -2,6 +2,7 @@
 
 import asyncio
 import sqlite3
+import sys
 import tracemalloc
 from contextlib import closing
 
@@ -219,6 +220,24 @@ def test_a_job_runs_after_its_missing_payload_is_restored(h, queue, path):
     job.retry()
     assert h.manager.pull("q").data == A
     assert h.manager.health().ok
+
+
+@pytest.mark.skipif(sys.platform == "win32", reason="Windows cannot move an open file")
+@pytest.mark.parametrize("mishap", ["moved", "replaced"])
+def test_payloads_come_from_the_file_that_was_opened(path, mishap):
+    backup = path.with_name("backup.db")
+    with QueueManager(path) as manager:
+        job = manager.push("q", A)
+        manager.backup(backup)
+        job.update_data(B)
+    with QueueManager(path) as manager:
+        moved = path.rename(path.with_name("moved.db"))
+        if mishap == "replaced":
+            backup.rename(path)
+        try:
+            assert manager.pull("q").data[0] == "b"
+        finally:
+            moved.replace(path)
 
 
 def test_errors_of_the_disk_cost_no_attempt_and_let_other_jobs_pass(h, queue, monkeypatch):
