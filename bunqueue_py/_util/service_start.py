@@ -6,7 +6,7 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from bunqueue_py._util.sync import in_multiprocessing_child
+from bunqueue_py._util.process_role import in_multiprocessing_child
 
 #: `None` until a command has begun
 _is_starting: bool | None = None

@@ -32,7 +32,7 @@ from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from types import FrameType
 
-from bunqueue_py._util.sync import on_main_thread
+from bunqueue_py._util.threads import on_main_thread
 from bunqueue_py.clock import elapsed
 
 SAME_REQUEST_S = 0.5

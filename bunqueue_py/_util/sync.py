@@ -1,4 +1,4 @@
-"""Locks with a fixed order, and the start of threads.
+"""Locks with a fixed order.
 
 A thread that holds a lock may only take one of a higher rank:
 
@@ -20,24 +20,18 @@ Python 3.14 an `InterruptSafeLock`.
 from __future__ import annotations
 
 import contextlib
-import gc
 import os
 import sys
 import threading
-import traceback
 from collections.abc import Callable, Iterator
-from contextvars import Context, copy_context
 from functools import partial
 from itertools import repeat, starmap
-from queue import SimpleQueue
-from types import TracebackType
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+from typing import TYPE_CHECKING, Any, Protocol
 
 from bunqueue_py._util import forks
-from bunqueue_py.clock import wait_in_steps
 
 if TYPE_CHECKING:
-    import asyncio
+    pass
 
 
 MANAGER = 10
@@ -149,41 +143,6 @@ class InterruptSafeLock:
         raise AssertionError("the iterator is endless")
 
 
-def call_with_collector_paused(function: Callable[..., _T], *args: Any) -> _T:
-    """Stops the garbage collector while the function creates very many objects. It would examine
-    all of them again and again, which takes longer than creating them.
-
-    Not a context manager: leaving one creates an object, which starts the collector before the
-    caller can drop the objects that it does not need.
-    """
-    ran = gc.isenabled()
-    try:
-        # Inside the `try`, so that Ctrl-C cannot leave the collector disabled. Only if it was
-        # enabled: another thread that had disabled it may have enabled it by now, and this thread
-        # would not enable it again.
-        if ran:
-            gc.disable()
-        return function(*args)
-    finally:
-        if ran:
-            gc.enable()
-
-
-_full_runs = -1
-
-
-def age_objects() -> None:
-    """Moves all objects into the garbage collector's oldest generation, so that its next runs do
-    not examine very many new objects that will stay. Garbage among them is only found by a full
-    run, so this does nothing unless there was one since the last call."""
-    global _full_runs
-    runs = gc.get_stats()[-1]["collections"]
-    if runs != _full_runs and not gc.get_freeze_count():
-        _full_runs = runs
-        gc.freeze()
-        gc.unfreeze()
-
-
 def make_lock(name: str, rank: int) -> AnyLock:
     """Creates a lock: a plain one, or with `BUNQUEUE_CHECK_LOCKS=1` a `CheckingLock`."""
     if os.environ.get("BUNQUEUE_CHECK_LOCKS") == "1":
@@ -271,261 +230,3 @@ def check_lock_held(lock: AnyLock) -> None:
     """Raises `LockOrderError` if `lock` is a `CheckingLock` that this thread does not hold."""
     if isinstance(lock, CheckingLock) and lock not in _held.locks:
         raise LockOrderError(f"{lock.name} must be held here")
-
-
-class LibraryThread(threading.Thread):
-    """A thread that this package has started. Its flags say when it may wait for the disk; its name
-    is only for people who read a traceback."""
-
-    never_waits = False
-    """The thread does not wait for a commit even if the journal is full. No caller depends on its
-    changes, and a slow disk must not stop heartbeats."""
-    serves_application = False
-    """The thread makes blocking calls for the application's coroutines. So it waits for a storage
-    that is behind, as a thread of the application would."""
-    slot: Any = None
-    """If the thread runs the handlers of a worker: its `Slot`, a class of a higher layer."""
-
-
-def library_thread() -> LibraryThread | None:
-    """Returns the current thread if this package has started it."""
-    thread = threading.current_thread()
-    return thread if isinstance(thread, LibraryThread) else None
-
-
-def spawn(
-    name: str,
-    target: Callable[[], None],
-    *,
-    never_waits: bool = False,
-    serves_application: bool = False,
-    slot: object = None,
-) -> threading.Thread:
-    """Starts a daemon thread named `bunqueue-<name>` and returns it. `LibraryThread` explains the
-    keywords.
-
-    If this raises, because of Ctrl-C for example, `target` is not called: the caller has no thread
-    to join then, and a second attempt would start a second one.
-    """
-    wanted: list[bool] = []
-    go_ahead = threading.Lock()
-    go_ahead.acquire()
-
-    def run() -> None:
-        go_ahead.acquire()
-        if wanted:
-            # a free-threaded Python would pass on the caller's context, and so its transaction
-            Context().run(target)
-
-    thread = LibraryThread(target=run, name=f"bunqueue-{name}", daemon=True)
-    thread.never_waits = never_waits
-    thread.serves_application = serves_application
-    thread.slot = slot
-    try:
-        thread.start()
-        wanted.append(True)
-    except BaseException:
-        wanted.clear()
-        go_ahead.release()
-        raise
-    go_ahead.release()
-    return thread
-
-
-class ExitForkedChild:
-    """Context manager around the call of a handler or listener. If that forks, and the child
-    returns from the call too, the child exits here: it would go on as a copy of its parent, and
-    report the job's outcome a second time."""
-
-    __slots__ = ("_before",)
-
-    def __enter__(self) -> None:
-        self._before = forks.generation
-
-    def __exit__(
-        self,
-        kind: type[BaseException] | None,
-        error: BaseException | None,
-        trace: TracebackType | None,
-    ) -> None:
-        # GeneratorExit: the child of another fork collects the coroutine as garbage, and goes on
-        if forks.generation == self._before or kind is GeneratorExit:
-            return
-        # the exit status that Python itself would use
-        status = 0 if error is None else 1
-        if isinstance(error, SystemExit):
-            status = error.code if isinstance(error.code, int) else int(error.code is not None)
-        elif error is not None:
-            traceback.print_exception(kind, error, trace)
-        flush_output()
-        os._exit(status & 0xFF)
-
-
-def flush_output() -> None:
-    """Flushes the standard output and the standard error output."""
-    for stream in (sys.stdout, sys.stderr):
-        try:
-            stream.flush()
-        except Exception:  # The application may have replaced the stream, or set it to None.
-            pass
-
-
-def wait_for_event(event: threading.Event, timeout_s: float | None) -> bool:
-    """Like `event.wait`, but Ctrl-C always interrupts it."""
-    return wait_in_steps(event.wait, timeout_s)
-
-
-def join_thread(thread: threading.Thread, timeout_s: float | None) -> bool:
-    """Like `thread.join`, but Ctrl-C always interrupts it. Returns whether the thread has ended."""
-
-    def join(seconds: float) -> bool:
-        thread.join(seconds)
-        return not thread.is_alive()
-
-    return wait_in_steps(join, timeout_s)
-
-
-def on_main_thread() -> bool:
-    """Whether this is the main thread, the only one that Ctrl-C interrupts."""
-    return threading.current_thread() is threading.main_thread()
-
-
-CHILD_NAME = "bunqueue-child"
-"""The names of the processes of workers begin with this."""
-
-
-is_inspecting = threading.Event()
-"""Set while a command imports the application to learn its settings. Managers are then inert."""
-
-child_is_ready = threading.Event()
-"""Set in a worker's process when it has imported its handlers."""
-
-
-def in_child_of_worker() -> bool:
-    """Whether this process belongs to a worker with `executor="process"`.
-
-    The process is recognized by its name. The answer is needed while `multiprocessing` imports the
-    main module, before any code of the worker can set a flag. An environment variable would also
-    reach the programs that a handler starts.
-    """
-    process = sys.modules.get("multiprocessing.process")
-    return process is not None and process.current_process().name.startswith(CHILD_NAME)
-
-
-def running_loop() -> asyncio.AbstractEventLoop | None:
-    """The event loop that runs on this thread, if any. Never imports asyncio: that takes long, and
-    Ctrl-C in between leaves it broken. Another thread may be importing it right now."""
-    ask = getattr(sys.modules.get("asyncio.events"), "_get_running_loop", None)
-    return None if ask is None else ask()
-
-
-def in_multiprocessing_child() -> bool:
-    """Whether `multiprocessing` has started this process. It may then end without `atexit`."""
-    process = sys.modules.get("multiprocessing.process")
-    return process is not None and process.parent_process() is not None
-
-
-MAX_THREADS = 32
-
-_T = TypeVar("_T")
-_Call = tuple["asyncio.AbstractEventLoop", "asyncio.Future[Any]", Callable[[], Any]]
-
-
-class ThreadPool:
-    """Makes blocking calls for coroutines, on up to `limit` threads that it starts when needed.
-
-    `concurrent.futures` has no daemon threads, and `asyncio.to_thread()` shares its threads with
-    the application.
-    """
-
-    def __init__(
-        self, name: str = "aio", limit: int = MAX_THREADS, *, serves_application: bool = True
-    ) -> None:
-        self._name = name
-        self._spawn = partial(spawn, serves_application=serves_application)
-        self._limit = limit
-        self._lock = make_lock("aio threads", LEAF)
-        self._calls: SimpleQueue[_Call | None] = SimpleQueue()
-        self._threads: list[threading.Thread] = []
-        #: the idents of its threads
-        self._idents: set[int] = set()
-        self._idle = 0
-        self._closed = False
-
-    async def __call__(self, fn: Callable[[], _T]) -> _T:
-        """Returns or raises what `fn()` does. If the caller is cancelled, the call goes on."""
-        return await self.submit(fn)
-
-    def submit(self, fn: Callable[[], _T]) -> asyncio.Future[_T]:
-        """Requests the call at once, and returns a future of the running event loop."""
-        import asyncio
-
-        loop = asyncio.get_running_loop()
-        future: asyncio.Future[_T] = loop.create_future()
-        with self._lock:
-            closed = self._closed
-            if not closed:
-                # with the caller's context variables
-                self._calls.put((loop, future, partial(copy_context().run, fn)))
-                if self._idle > 0:
-                    self._idle -= 1
-                elif len(self._threads) < self._limit:
-                    number = len(self._threads) + 1
-                    self._threads.append(self._spawn(f"{self._name}-{number}", self._serve))
-        if closed:
-            # the manager is closed, so the call raises at once instead of blocking the loop
-            future.set_result(fn())
-        return future
-
-    @property
-    def runs_caller(self) -> bool:
-        """Whether this is called on one of its threads."""
-        return threading.get_ident() in self._idents
-
-    def close(self, timeout: float | None = None) -> bool:
-        """Ends the threads after the calls that were requested. Waits up to `timeout` for each
-        thread; returns whether all have ended."""
-        with self._lock:
-            first, self._closed = not self._closed, True
-        if first:
-            for _ in self._threads:
-                self._calls.put(None)
-        me = threading.current_thread()
-        for thread in self._threads:
-            if thread is not me:
-                join_thread(thread, timeout)
-        return not any(t.is_alive() and t is not me for t in self._threads)
-
-    def _serve(self) -> None:
-        self._idents.add(threading.get_ident())
-        while True:
-            item = self._calls.get()
-            if item is None:
-                return
-            loop, future, fn = item
-            try:
-                result = fn()
-                error = None
-            except BaseException as raised:
-                result = None
-                error = raised
-            with self._lock:
-                self._idle += 1
-            # RuntimeError: the loop was closed meanwhile
-            with contextlib.suppress(RuntimeError):
-                loop.call_soon_threadsafe(_set_outcome, future, result, error)
-            item = loop = future = fn = result = error = None  # type: ignore[assignment]
-
-
-def _set_outcome(future: asyncio.Future[Any], result: Any, error: BaseException | None) -> None:
-    if future.done():  # its caller was cancelled
-        return
-    if error is None:
-        future.set_result(result)
-    elif issubclass(type(error), StopIteration):
-        # neither a future nor a coroutine can raise StopIteration
-        problem = RuntimeError(f"a call on another thread raised {error!r}")
-        problem.__cause__ = error
-        future.set_exception(problem)
-    else:
-        future.set_exception(error)

@@ -12,12 +12,12 @@ from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 from typing import NoReturn
 
-from bunqueue_py._util.sync import flush_output, spawn
+from bunqueue_py._util.log_calls import log
+from bunqueue_py._util.threads import flush_output, spawn
 from bunqueue_py.cli.output import EXIT_NEGATIVE, EXIT_OK, EXIT_UNAVAILABLE, say, without_password
 from bunqueue_py.client.at_exit import EXIT_TIMEOUT, find_activity
 from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.errors import ManagerClosedError, StorageError, WaitTimeoutError
-from bunqueue_py.model.events import log
 from bunqueue_py.workers.worker import Worker
 
 _log = logging.getLogger("bunqueue_py.worker")

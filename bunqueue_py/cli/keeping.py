@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from bunqueue_py._util import logs
+from bunqueue_py._util.log_calls import log
 from bunqueue_py._util.service_start import starting_service
 from bunqueue_py._util.signals import stop_requests
 from bunqueue_py.cli.announcement import log_line, runs_until_line
@@ -19,7 +20,6 @@ from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.engines.memory.engine import MemoryEngine
 from bunqueue_py.engines.shared.keeper.collector import Collector
 from bunqueue_py.errors import StorageLockedError, ValidationError
-from bunqueue_py.model.events import log
 from bunqueue_py.storage.sqlite import ownership
 from bunqueue_py.storage.sqlite.storage import SqliteStorage
 

@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
-from bunqueue_py._util.sync import spawn
+from bunqueue_py._util.threads import spawn
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.workers.worker import Worker
 

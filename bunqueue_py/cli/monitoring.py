@@ -11,7 +11,7 @@ from typing import Any
 
 from bunqueue_py._util.display import as_json_value, counted, time_span
 from bunqueue_py._util.json_tags import for_display
-from bunqueue_py._util.sync import wait_for_event
+from bunqueue_py._util.threads import wait_for_event
 from bunqueue_py.cli.inputs import require_queues
 from bunqueue_py.cli.location import NOT_OPEN, DatabaseLocation, Location, find_location
 from bunqueue_py.cli.output import (

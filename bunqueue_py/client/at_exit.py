@@ -15,10 +15,8 @@ from importlib import import_module
 from typing import TYPE_CHECKING
 
 from bunqueue_py._util import forks
-from bunqueue_py._util.sync import (
-    LibraryThread,
-    in_multiprocessing_child,
-)
+from bunqueue_py._util.process_role import in_multiprocessing_child
+from bunqueue_py._util.threads import LibraryThread
 from bunqueue_py.engines.base import HOST
 from bunqueue_py.errors import ForkedManagerError, StorageError
 

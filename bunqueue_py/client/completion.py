@@ -23,7 +23,8 @@ from bunqueue_py.errors import (
 )
 from bunqueue_py.job import Job
 from bunqueue_py.model.checks import checked_iterable
-from bunqueue_py.model.events import DirectMailbox, RawEvent
+from bunqueue_py.model.events import RawEvent
+from bunqueue_py.model.mailbox import DirectMailbox
 from bunqueue_py.model.options import MAX_BATCH, WINDOW, checked_int
 from bunqueue_py.types import Duration, JobState
 

@@ -8,7 +8,7 @@ from contextlib import AbstractContextManager, contextmanager
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any
 
-from bunqueue_py.model.events import log
+from bunqueue_py._util.log_calls import log
 
 if TYPE_CHECKING:
     from bunqueue_py.client.base_manager import BaseManager

@@ -13,6 +13,7 @@ from typing import Any, Generic, TypeVar, overload
 from weakref import WeakSet
 
 from bunqueue_py._util.durations import timeout_to_ms
+from bunqueue_py._util.log_calls import LogThrottle
 from bunqueue_py._util.reprs import shown
 from bunqueue_py._util.sync import WORKER, AnyLock, make_lock
 from bunqueue_py.client.base_manager import BaseManager
@@ -22,14 +23,8 @@ from bunqueue_py.clock import Clock
 from bunqueue_py.engines.interface import Engine
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.model.checks import checked_choices, checked_listener, name_of_queue
-from bunqueue_py.model.events import (
-    EVENT_TYPES,
-    EventMailbox,
-    EventType,
-    JobEvent,
-    LogThrottle,
-    Mailbox,
-)
+from bunqueue_py.model.events import EVENT_TYPES, EventType, JobEvent
+from bunqueue_py.model.mailbox import EventMailbox, Mailbox
 
 ALL = "*"
 Name = TypeVar("Name", bound=str)

@@ -20,15 +20,8 @@ from bunqueue_py.client.queue import Queue
 from bunqueue_py.engines.interface import Engine, EventSubscription
 from bunqueue_py.errors import BunqueueError, ValidationError
 from bunqueue_py.model.checks import name_of_queue
-from bunqueue_py.model.events import (
-    BUFFER_SIZE,
-    EVENT_TYPES,
-    EventType,
-    Inbox,
-    JobEvent,
-    RawEvent,
-    event_of,
-)
+from bunqueue_py.model.events import EVENT_TYPES, EventType, JobEvent, RawEvent, event_of
+from bunqueue_py.model.mailbox import BUFFER_SIZE, Inbox
 
 _log = logging.getLogger("bunqueue_py.events")
 

@@ -10,7 +10,8 @@ from collections.abc import Callable
 from itertools import count
 from typing import Any, TypeVar
 
-from bunqueue_py._util.sync import LEAF, ThreadPool, make_lock
+from bunqueue_py._util.sync import LEAF, make_lock
+from bunqueue_py._util.thread_pool import ThreadPool
 from bunqueue_py.clock import Clock
 from bunqueue_py.engines.interface import Engine, ManagedWorker, WaitHandle
 from bunqueue_py.engines.runtime.alarms import Alarm
@@ -18,7 +19,7 @@ from bunqueue_py.engines.runtime.context import Context, encode
 from bunqueue_py.engines.runtime.loop import MaintenanceTask, PassResult, RetryPolicy, TaskLoop
 from bunqueue_py.engines.runtime.waiters import LoopWaiter, Waiter
 from bunqueue_py.engines.runtime.worker_registry import WorkerEntry, WorkerStatus
-from bunqueue_py.model.events import Mailbox
+from bunqueue_py.model.mailbox import Mailbox
 from bunqueue_py.types import ANY, GroupChoice
 
 _T = TypeVar("_T")

@@ -6,7 +6,7 @@ from abc import abstractmethod
 from collections.abc import Callable, Container, Iterable, Sequence
 from typing import Any, Protocol, TypeVar
 
-from bunqueue_py._util.sync import ThreadPool
+from bunqueue_py._util.thread_pool import ThreadPool
 from bunqueue_py.clock import Clock
 from bunqueue_py.engines.operations import Operations
 from bunqueue_py.engines.runtime.webhooks import Webhooks
@@ -14,9 +14,9 @@ from bunqueue_py.engines.runtime.worker_registry import WorkerStatus
 from bunqueue_py.errors import StorageError, ValidationError
 from bunqueue_py.job import Job
 from bunqueue_py.model.cancel import Cancellation
-from bunqueue_py.model.events import Inbox
 from bunqueue_py.model.figures import HealthReport
 from bunqueue_py.model.flow_node import FlowPlan
+from bunqueue_py.model.mailbox import Inbox
 from bunqueue_py.model.options import JobSpec
 from bunqueue_py.model.steps import StepDatabase, StepRow
 from bunqueue_py.serializers import Serializer

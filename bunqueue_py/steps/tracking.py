@@ -37,6 +37,7 @@ from types import TracebackType
 from typing import Any, NamedTuple, NoReturn, TypeVar
 from weakref import WeakSet
 
+from bunqueue_py._util.log_calls import log
 from bunqueue_py.client.joining import is_joining
 from bunqueue_py.errors import (
     BunqueueError,
@@ -56,7 +57,6 @@ from bunqueue_py.errors import (
 from bunqueue_py.job import Job, RunManager, current_job
 from bunqueue_py.model.cancel import CLOSING, LOCK_LOST
 from bunqueue_py.model.checks import checked_name
-from bunqueue_py.model.events import log
 from bunqueue_py.model.failure import bounded, describe, members_of
 from bunqueue_py.model.hints import classes_of_callable
 from bunqueue_py.model.rows import CURRENT_JOB

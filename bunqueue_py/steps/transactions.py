@@ -10,13 +10,13 @@ from contextlib import ExitStack, contextmanager
 from functools import partial
 from typing import Any
 
+from bunqueue_py._util.log_calls import log
 from bunqueue_py.client.async_transaction import AsyncTransaction
 from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.client.joining import adding_with_all_managers
 from bunqueue_py.engines.interface import Transaction
 from bunqueue_py.errors import JobInterrupted, LockError, StorageError, ValidationError
 from bunqueue_py.model.cancel import LOCK_LOST
-from bunqueue_py.model.events import log
 from bunqueue_py.model.steps import error_and_causes
 from bunqueue_py.steps.tracking import StepCall
 from bunqueue_py.storage import transactions

@@ -16,7 +16,7 @@ from queue import SimpleQueue
 from re import sub
 from typing import Any, NamedTuple, TypeVar
 
-from bunqueue_py._util.sync import spawn
+from bunqueue_py._util.threads import spawn
 from bunqueue_py.errors import BunqueueError, StorageError, ValidationError
 
 _T = TypeVar("_T")

@@ -19,9 +19,9 @@ from collections.abc import Callable, Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from bunqueue_py._util.sync import join_thread, spawn, wait_for_event
+from bunqueue_py._util.log_calls import LogThrottle
+from bunqueue_py._util.threads import join_thread, spawn, wait_for_event
 from bunqueue_py.errors import ManagerClosedError
-from bunqueue_py.model.events import LogThrottle
 from bunqueue_py.model.fail_fast import fail_fast
 from bunqueue_py.model.options import JobSpec
 from bunqueue_py.model.schedule import Scheduler, option_parts

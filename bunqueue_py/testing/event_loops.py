@@ -11,7 +11,7 @@ from importlib import import_module
 from typing import Any
 
 from bunqueue_py._util.callers import in_django_test
-from bunqueue_py._util.sync import join_thread, running_loop, spawn
+from bunqueue_py._util.threads import join_thread, running_loop, spawn
 from bunqueue_py.workers.event_loop import end_remaining_work
 
 

@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 from bunqueue_py._util.locations import is_postgres_address
-from bunqueue_py._util.sync import LibraryThread
+from bunqueue_py._util.threads import LibraryThread
 from bunqueue_py.errors import BunqueueError
 from bunqueue_py.testing.harness import Harness
 

@@ -31,17 +31,11 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple, NoReturn, TypeVar
 from bunqueue_py import errors
 from bunqueue_py._util import logs, windows
 from bunqueue_py._util.durations import ms_to_datetime, to_ms
+from bunqueue_py._util.process_role import child_is_ready
 from bunqueue_py._util.reprs import shown
 from bunqueue_py._util.signals import leave_stopping_to_parent
-from bunqueue_py._util.sync import (
-    CONNECTION,
-    MANAGER,
-    ExitForkedChild,
-    child_is_ready,
-    flush_output,
-    make_lock,
-    spawn,
-)
+from bunqueue_py._util.sync import CONNECTION, MANAGER, make_lock
+from bunqueue_py._util.threads import ExitForkedChild, flush_output, spawn
 from bunqueue_py.client.default_manager import files_of_parent
 from bunqueue_py.clock import Clock, SystemClock
 from bunqueue_py.engines.shared.codec import Codec
@@ -56,9 +50,7 @@ from bunqueue_py.job import Job, RunManager
 from bunqueue_py.model.cancel import CANCELLED, LOCK_LOST, TIMEOUT, Cancellation
 from bunqueue_py.model.checks import checked_log_line
 from bunqueue_py.model.codec import row_from_parts, row_parts
-from bunqueue_py.model.failure import (
-    describe,
-)
+from bunqueue_py.model.failure import describe
 from bunqueue_py.model.flow_node import FlowNode
 from bunqueue_py.model.handler_options import checked_hooks
 from bunqueue_py.model.import_path import import_object, import_path, is_out_of_reach

@@ -12,18 +12,14 @@ from contextvars import Context, copy_context
 from functools import partial
 from typing import Any
 
-from bunqueue_py._util.sync import ExitForkedChild, ThreadPool, running_loop
+from bunqueue_py._util.log_calls import LogThrottle
+from bunqueue_py._util.thread_pool import ThreadPool
+from bunqueue_py._util.threads import ExitForkedChild, running_loop
 from bunqueue_py.engines.interface import Engine, FinishAckAndClaim
 from bunqueue_py.engines.runtime.worker_registry import RunningHandler
-from bunqueue_py.errors import (
-    BunqueueError,
-    ManagerClosedError,
-    RateLimited,
-    StorageError,
-)
+from bunqueue_py.errors import BunqueueError, ManagerClosedError, RateLimited, StorageError
 from bunqueue_py.job import Job
 from bunqueue_py.model.cancel import CLOSING
-from bunqueue_py.model.events import LogThrottle
 from bunqueue_py.model.fail_fast import fail_fast
 from bunqueue_py.model.no_waiting import without_waiting
 from bunqueue_py.model.rows import CURRENT_JOB

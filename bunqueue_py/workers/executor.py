@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
+from bunqueue_py._util.log_calls import log
 from bunqueue_py._util.sync import LEAF, make_lock
 from bunqueue_py.engines.interface import Engine, FinishAckAndClaim, WaitHandle
 from bunqueue_py.engines.rules.lost_jobs import needs_isolation
@@ -32,7 +33,6 @@ from bunqueue_py.errors import (
 )
 from bunqueue_py.job import Job
 from bunqueue_py.model.cancel import CANCELLED, CLOSING, STALLED, TIMEOUT, DeliveryOwner
-from bunqueue_py.model.events import log
 from bunqueue_py.model.failure import (
     class_path,
     describe,

@@ -21,7 +21,8 @@ from typing import Any, NamedTuple, Protocol
 
 from bunqueue_py._util.durations import to_ms
 from bunqueue_py._util.reprs import shown
-from bunqueue_py._util.sync import ExitForkedChild, ThreadPool
+from bunqueue_py._util.thread_pool import ThreadPool
+from bunqueue_py._util.threads import ExitForkedChild
 from bunqueue_py.errors import UnrecoverableError, ValidationError
 from bunqueue_py.job import Job
 from bunqueue_py.model.checks import is_function

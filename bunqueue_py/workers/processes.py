@@ -18,14 +18,15 @@ from typing import Any, NamedTuple, cast, get_args
 
 from typing_extensions import assert_never
 
+from bunqueue_py._util.log_calls import log
+from bunqueue_py._util.process_role import CHILD_NAME
 from bunqueue_py._util.reprs import shown
-from bunqueue_py._util.sync import CHILD_NAME, CONNECTION, make_lock
+from bunqueue_py._util.sync import CONNECTION, make_lock
 from bunqueue_py.client.default_manager import declared_files
 from bunqueue_py.engines.interface import Engine
 from bunqueue_py.errors import BunqueueError, LockError, ManagerClosedError, ValidationError
 from bunqueue_py.job import Job, RunManager
 from bunqueue_py.model.cancel import CANCELLED, CLOSING
-from bunqueue_py.model.events import log
 from bunqueue_py.model.failure import HandlerError, RemoteError, remote_of
 from bunqueue_py.model.import_path import Handler, import_path, is_out_of_reach
 from bunqueue_py.model.rows import CURRENT_JOB

@@ -10,7 +10,8 @@ from contextlib import suppress
 from contextvars import Context
 from functools import partial
 
-from bunqueue_py._util.sync import LEAF, join_thread, make_lock, spawn, wait_for_event
+from bunqueue_py._util.sync import LEAF, make_lock
+from bunqueue_py._util.threads import join_thread, spawn, wait_for_event
 from bunqueue_py.engines.interface import Engine
 from bunqueue_py.engines.rules.lost_jobs import ISOLATE_AFTER
 from bunqueue_py.errors import (

@@ -12,14 +12,16 @@ from typing_extensions import Self
 
 from bunqueue_py._util.display import counted
 from bunqueue_py._util.durations import timeout_to_ms, to_ms
-from bunqueue_py._util.sync import WORKER, ThreadPool, make_lock, spawn
+from bunqueue_py._util.log_calls import LogThrottle, log
+from bunqueue_py._util.sync import WORKER, make_lock
+from bunqueue_py._util.thread_pool import ThreadPool
+from bunqueue_py._util.threads import spawn
 from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.client.listeners import Emitter, Listeners, check_process
 from bunqueue_py.client.queue import Queue
 from bunqueue_py.engines.interface import Engine
 from bunqueue_py.errors import BunqueueError, ManagerClosedError, ValidationError
 from bunqueue_py.job import Job
-from bunqueue_py.model.events import DirectMailbox, LogThrottle, log
 from bunqueue_py.model.fail_fast import fail_fast
 from bunqueue_py.model.handler_options import (
     ErrorClasses,
@@ -32,6 +34,7 @@ from bunqueue_py.model.handler_options import (
 )
 from bunqueue_py.model.import_path import Handler
 from bunqueue_py.model.limits import MAX_PER_WINDOW
+from bunqueue_py.model.mailbox import DirectMailbox
 from bunqueue_py.model.options import checked_int, checked_name
 from bunqueue_py.types import BatchOptions, Duration, RateLimit, Recycle
 from bunqueue_py.workers.django_support import closing_connections

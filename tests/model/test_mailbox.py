@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from bunqueue_py import QueueManager
-from bunqueue_py.model import events as events_module
+from bunqueue_py.model import mailbox
 from tests.support.waiting import TIMEOUT, until
 
 
@@ -15,10 +15,10 @@ def test_every_event_added_by_many_threads_is_delivered_or_counted_as_lost(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Adders take no lock while there is room, and the reader is rung for only where it sleeps."""
-    monkeypatch.setattr(events_module, "BUFFER_SIZE", 400)
-    monkeypatch.setattr(events_module, "AT_ONCE", 100)
+    monkeypatch.setattr(mailbox, "BUFFER_SIZE", 400)
+    monkeypatch.setattr(mailbox, "AT_ONCE", 100)
     got: list[int] = []
-    box = events_module.Mailbox("test", got.append, lambda: 0)
+    box = mailbox.Mailbox("test", got.append, lambda: 0)
     box.start()
     adders, each = 8, 2_000
     start = threading.Barrier(adders)
@@ -45,7 +45,7 @@ def test_every_event_added_by_many_threads_is_delivered_or_counted_as_lost(
 def test_an_event_added_while_the_reader_goes_to_sleep_is_delivered() -> None:
     got: list[str] = []
 
-    class Late(events_module.Mailbox):
+    class Late(mailbox.Mailbox):
         def drain(self) -> int:
             delivered = super().drain()
             if "late" not in got:
@@ -61,7 +61,7 @@ def test_an_event_added_while_the_reader_goes_to_sleep_is_delivered() -> None:
 
 def test_an_interrupted_wake_up_is_repeated_by_the_next_event() -> None:
     got: list[int] = []
-    box = events_module.Mailbox("test", got.append, lambda: 0)
+    box = mailbox.Mailbox("test", got.append, lambda: 0)
     box._wakeup.release()  # as an exception leaves it that lands between bell and flag
     box.offer(1)
     assert box.awake
@@ -81,13 +81,13 @@ def test_a_reader_that_goes_to_sleep_while_an_event_is_added_is_woken(
             box._wakeup.acquire(False)
             super().append(item)
 
-    monkeypatch.setattr(events_module, "deque", Sleepy)
+    monkeypatch.setattr(mailbox, "deque", Sleepy)
     with QueueManager(background=False) as manager:
         manager.events.subscribe(
             lambda event: None, types=("pushed", "active", "completed", "empty")
         )
         (box,) = manager._state.events.mailboxes()
-        assert isinstance(box, events_module.Mailbox)
+        assert isinstance(box, mailbox.Mailbox)
 
         def rung(verb: Any) -> Any:
             before = len(box.items)

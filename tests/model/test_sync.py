@@ -16,8 +16,8 @@ from bunqueue_py._util.sync import (
     check_no_lock_held,
     contention,
     make_lock,
-    spawn,
 )
+from bunqueue_py._util.threads import spawn
 
 ALLOWED = [
     (MANAGER, WORKER),

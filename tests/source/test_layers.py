@@ -46,8 +46,8 @@ LAYERS = [
     "engines.runtime  engines.__init__",
     "job  config  storage",
     "model",
-    "_util.service_start  _util.signals",
-    "serializers  _util.sync",
+    "_util.service_start  _util.signals  _util.thread_pool  _util.log_calls",
+    "serializers  _util.sync  _util.threads",
     "clock",
     "_util+errors",  # they import each other: errors check their arguments
     "types",

@@ -3,8 +3,8 @@
 import pytest
 
 from bunqueue_py import StorageError
-from bunqueue_py.storage.sqlite import writer as writer_module
-from bunqueue_py.storage.sqlite.writer import GROUP_WAIT, TIDY, WRITE, CommitCoordinator
+from bunqueue_py.storage.sqlite import coordinator as coordinator_module
+from bunqueue_py.storage.sqlite.coordinator import GROUP_WAIT, TIDY, WRITE, CommitCoordinator
 from tests.support.sqlite_files import HurriedClock
 
 
@@ -146,25 +146,31 @@ def test_a_forced_commit_is_not_satisfied_by_an_earlier_commit(
     assert coordinator.next_task(5.1) == (WRITE, 0.0)
     coordinator.begin_attempt()
     assert coordinator.failed(StorageError("no"), 5.2) == [forced]
-    assert coordinator.next_task(5.2) == (WRITE, pytest.approx(2 * writer_module.FIRST_DISK_RETRY))
+    assert coordinator.next_task(5.2) == (
+        WRITE,
+        pytest.approx(2 * coordinator_module.FIRST_DISK_RETRY),
+    )
 
 
 def test_the_first_retry_after_a_success_comes_soon(coordinator: CommitCoordinator) -> None:
     for _ in range(5):
         coordinator.begin_commit()
         coordinator.failed(StorageError("no"), 5.0)
-    assert coordinator.next_task(5.0) == (WRITE, pytest.approx(16 * writer_module.FIRST_DISK_RETRY))
+    assert coordinator.next_task(5.0) == (
+        WRITE,
+        pytest.approx(16 * coordinator_module.FIRST_DISK_RETRY),
+    )
     coordinator.begin_commit()
     coordinator.succeeded(6, 1, 5.0, 5.1)
     coordinator.begin_commit()
     coordinator.failed(StorageError("no"), 6.0)
-    assert coordinator.next_task(6.0) == (WRITE, pytest.approx(writer_module.FIRST_DISK_RETRY))
+    assert coordinator.next_task(6.0) == (WRITE, pytest.approx(coordinator_module.FIRST_DISK_RETRY))
 
 
 def test_the_unwritten_row_limit_follows_the_speed_of_the_disk(
     coordinator: CommitCoordinator,
 ) -> None:
-    assert coordinator.row_limit == 2 * writer_module.COMMIT_ROWS
+    assert coordinator.row_limit == 2 * coordinator_module.COMMIT_ROWS
     for _ in range(50):
         # one is under way while the next one gathers: 100,000 rows/s
         rows = round(coordinator.row_limit / 2)
@@ -172,11 +178,11 @@ def test_the_unwritten_row_limit_follows_the_speed_of_the_disk(
     assert coordinator.row_limit == pytest.approx(5000, rel=0.01)
     for _ in range(50):
         coordinator.succeeded(1, 100, 5.0, 5.1)
-    assert coordinator.row_limit == writer_module.MIN_ROW_LIMIT
+    assert coordinator.row_limit == coordinator_module.MIN_ROW_LIMIT
     coordinator.succeeded(1, 1000, 5.0, 5.01)
     room = coordinator.row_limit
     coordinator.succeeded(1, 1, 5.0, 6.0)  # says nothing about how fast it could be
-    assert coordinator.row_limit == room > writer_module.MIN_ROW_LIMIT
+    assert coordinator.row_limit == room > coordinator_module.MIN_ROW_LIMIT
 
 
 def test_an_oversized_cut_does_not_lower_the_unwritten_row_limit_to_zero(

@@ -15,19 +15,20 @@ from typing import Any
 import pytest
 
 from bunqueue_py import StorageError, StorageFullError, WaitTimeoutError
-from bunqueue_py._util.sync import SHARD, LockOrderError, make_lock, spawn
+from bunqueue_py._util.sync import SHARD, LockOrderError, make_lock
+from bunqueue_py._util.threads import spawn
 from bunqueue_py.engines.memory.shard.dirty import Dirty
 from bunqueue_py.model.job import COMPLETED, JobRecord
 from bunqueue_py.model.options import Options
 from bunqueue_py.model.rows import INLINE_BYTES, Marks
-from bunqueue_py.storage.sqlite import commits
-from bunqueue_py.storage.sqlite import writer as writer_module
+from bunqueue_py.storage.sqlite import commits, coordinator
 from bunqueue_py.storage.sqlite.commits import Committer
 from bunqueue_py.storage.sqlite.connection import connect_writable
+from bunqueue_py.storage.sqlite.coordinator import WRITE
 from bunqueue_py.storage.sqlite.database import open_database
 from bunqueue_py.storage.sqlite.rows import MAX_ROWS
 from bunqueue_py.storage.sqlite.unflushed import UnflushedPaths
-from bunqueue_py.storage.sqlite.writer import WRITE, Writer
+from bunqueue_py.storage.sqlite.writer import Writer
 from tests.support.sqlite_files import HurriedClock
 
 BIG = b"x" * (INLINE_BYTES + 1)
@@ -615,7 +616,7 @@ def test_without_a_writer_thread_admit_retries_only_when_the_retry_is_due(bench:
     bench.add("b")
     bench.writer.wait_for_writer()
     assert bench.ids() == []
-    bench.clock.now += writer_module.FIRST_DISK_RETRY
+    bench.clock.now += coordinator.FIRST_DISK_RETRY
     bench.writer.wait_for_writer()
     assert bench.ids() == ["a", "b"]
 
@@ -911,11 +912,11 @@ def test_a_thread_of_the_application_waits_whatever_its_name(make: Callable[...,
 def test_marks_being_written_do_not_shorten_the_interval(bench: Bench) -> None:
     writer = bench.writer
     writer._threaded, writer._coordinator.row_limit = True, 1e9
-    writer._merged = Marks(dict.fromkeys(map(str, range(writer_module.COMMIT_ROWS))), {}, {}, {})
+    writer._merged = Marks(dict.fromkeys(map(str, range(coordinator.COMMIT_ROWS))), {}, {}, {})
     bench.add("a")
     writer.wait_for_writer()
     assert writer._coordinator.next_task(bench.clock.now) == (WRITE, pytest.approx(0.01))
-    bench.add_many(writer_module.COMMIT_ROWS)
+    bench.add_many(coordinator.COMMIT_ROWS)
     bench.clock.now += 0.001  # so often it is looked at
     writer.wait_for_writer()
     assert writer._coordinator.next_task(bench.clock.now) == (WRITE, 0.0)

@@ -11,15 +11,23 @@ from typing import Any
 
 import pytest
 
-from bunqueue_py._util.sync import spawn
+from bunqueue_py._util.threads import spawn
 from bunqueue_py.clock import SystemClock
 from bunqueue_py.engines.runtime.alarms import Alarm
 from bunqueue_py.engines.runtime.loop import MaintenanceTask, PassResult, TaskLoop
-from bunqueue_py.model.events import Mailbox
-from bunqueue_py.storage.sqlite.writer import CommitCoordinator
+from bunqueue_py.model.mailbox import Mailbox
+from bunqueue_py.storage.sqlite.coordinator import CommitCoordinator
 
 HERE = tuple(
-    map(os.path.normpath, ("engines/runtime/alarms.py", "model/events.py", "sqlite/writer.py"))
+    map(
+        os.path.normpath,
+        (
+            "engines/runtime/alarms.py",
+            "model/mailbox.py",
+            "sqlite/writer.py",
+            "sqlite/coordinator.py",
+        ),
+    )
 )
 
 

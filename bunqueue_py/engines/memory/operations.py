@@ -25,6 +25,7 @@ from bunqueue_py.engines.memory.ops import (
     wait,
     workers,
 )
+from bunqueue_py.engines.memory.ops import fail as fail_ops
 from bunqueue_py.engines.memory.ops import pull as pull_ops
 from bunqueue_py.engines.memory.ops import push as push_ops
 from bunqueue_py.engines.memory.state import State
@@ -108,8 +109,8 @@ class MemoryOperations(Operations, OutboxOperations):
     pull = with_state(pull_ops.pull)
     ack = with_state(ack_ops.ack)
     ack_batch = with_state(ack_ops.ack_batch)
-    fail = with_state(ack_ops.fail)
-    wait_for_children = with_state(ack_ops.wait_for_children)
+    fail = with_state(fail_ops.fail)
+    wait_for_children = with_state(flows.wait_for_children)
     release = with_state(workers.release)
     release_unstarted = with_state(workers.release_unstarted)
     release_owner = with_state(workers.release_owner)

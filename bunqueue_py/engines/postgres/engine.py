@@ -32,16 +32,11 @@ from bunqueue_py.engines.runtime.context import build_context
 from bunqueue_py.engines.runtime.loop import RetryPolicy
 from bunqueue_py.engines.runtime.waiters import LoopWaiter, Waiter
 from bunqueue_py.engines.runtime.worker_registry import WorkerEntry
-from bunqueue_py.errors import (
-    ManagerClosedError,
-    SchemaVersionError,
-    StorageError,
-    ValidationError,
-)
+from bunqueue_py.errors import ManagerClosedError, SchemaVersionError, StorageError, ValidationError
 from bunqueue_py.job import Job
 from bunqueue_py.model.cancel import Cancellation
-from bunqueue_py.model.events import Inbox
 from bunqueue_py.model.figures import HealthReport
+from bunqueue_py.model.mailbox import Inbox
 from bunqueue_py.model.steps import StepDatabase, StepRow
 from bunqueue_py.storage.postgres import PostgresStorage
 from bunqueue_py.types import ANY, PathInput, Report

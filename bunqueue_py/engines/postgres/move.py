@@ -23,7 +23,7 @@ from bunqueue_py.config import ManagerConfig
 from bunqueue_py.engines.memory.ops.counters import totals_of
 from bunqueue_py.engines.memory.ops.dependencies import apply_effects
 from bunqueue_py.engines.memory.ops.outbox import take_row
-from bunqueue_py.engines.memory.ops.persist import restore
+from bunqueue_py.engines.memory.ops.restore import restore
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.ready_queue import seq_of
 from bunqueue_py.engines.memory.shard.records import JobRecord

@@ -17,8 +17,9 @@ from bunqueue_py.engines.runtime.loop import MaintenanceTask, PassResult, TaskLo
 from bunqueue_py.engines.runtime.subscriptions import Subscription
 from bunqueue_py.engines.runtime.worker_registry import WorkerEntry
 from bunqueue_py.errors import BunqueueError, ManagerClosedError
-from bunqueue_py.model.events import EVENT_TYPES, Inbox
+from bunqueue_py.model.events import EVENT_TYPES
 from bunqueue_py.model.fail_fast import fail_fast
+from bunqueue_py.model.mailbox import Inbox
 
 if TYPE_CHECKING:
     from bunqueue_py.engines.postgres.engine import PostgresEngine

@@ -10,7 +10,6 @@ from bunqueue_py._util.durations import optional_datetime
 from bunqueue_py.engines.runtime.alarms import DueTime, TaskStats
 from bunqueue_py.engines.runtime.context import Context
 from bunqueue_py.engines.runtime.worker_registry import RunningHandler, WorkerEntry
-from bunqueue_py.model.events import Inbox
 from bunqueue_py.model.figures import (
     HealthReport,
     OverdueHandler,
@@ -18,6 +17,7 @@ from bunqueue_py.model.figures import (
     TaskHealth,
     WorkerInfo,
 )
+from bunqueue_py.model.mailbox import Inbox
 
 
 class OverdueRun(NamedTuple):

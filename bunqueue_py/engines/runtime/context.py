@@ -6,6 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
+from bunqueue_py._util.log_calls import LogThrottle
 from bunqueue_py._util.reprs import shown
 from bunqueue_py.clock import Clock, Ids
 from bunqueue_py.config import ManagerConfig, Periods
@@ -15,7 +16,6 @@ from bunqueue_py.engines.runtime.faults import Faults
 from bunqueue_py.engines.runtime.subscriptions import Subscriptions
 from bunqueue_py.engines.runtime.worker_registry import WorkerRegistry
 from bunqueue_py.errors import SerializationError
-from bunqueue_py.model.events import LogThrottle
 from bunqueue_py.model.options import OptionsCache, PerJobOptions
 from bunqueue_py.serializers import Serializer, bounded_dumps, too_large_error
 

@@ -7,9 +7,9 @@ from collections import Counter
 from collections.abc import Callable
 
 from bunqueue_py._util.display import time_span
+from bunqueue_py._util.log_calls import PERIOD_MS, log
 from bunqueue_py._util.sync import LEAF, make_lock
 from bunqueue_py.engines.runtime.alarms import DueTime
-from bunqueue_py.model.events import PERIOD_MS, log
 from bunqueue_py.model.failure import CANCELLED_REASONS, Failure, one_line
 from bunqueue_py.model.figures import Distribution, Histogram, distribution
 from bunqueue_py.model.job import JobRecord

@@ -8,11 +8,12 @@ import threading
 from collections.abc import Callable
 from typing import NamedTuple
 
-from bunqueue_py._util.sync import LEAF, join_thread, make_lock, spawn
+from bunqueue_py._util.log_calls import log
+from bunqueue_py._util.sync import LEAF, make_lock
+from bunqueue_py._util.threads import join_thread, spawn
 from bunqueue_py.clock import Clock
 from bunqueue_py.engines.runtime.alarms import NEVER, Alarm, DueTime, TaskRegistry
 from bunqueue_py.errors import ManagerClosedError
-from bunqueue_py.model.events import log
 from bunqueue_py.model.failure import bounded
 
 _log = logging.getLogger("bunqueue_py.tasks")

@@ -6,7 +6,7 @@ from collections import deque
 from collections.abc import Callable
 
 from bunqueue_py.engines.shared.protocol import EventEmitted, Notice
-from bunqueue_py.model.events import DirectMailbox, Mailbox
+from bunqueue_py.model.mailbox import DirectMailbox, Mailbox
 
 
 class Notices(Mailbox):

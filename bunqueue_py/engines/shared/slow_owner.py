@@ -13,7 +13,7 @@ from contextlib import suppress
 from math import inf
 from typing import TYPE_CHECKING
 
-from bunqueue_py._util.sync import spawn
+from bunqueue_py._util.threads import spawn
 from bunqueue_py.engines.shared.channel import LATE_S, LateReply, OwnerSilent
 from bunqueue_py.engines.shared.protocol import Packed
 from bunqueue_py.engines.shared.transport import Disconnected

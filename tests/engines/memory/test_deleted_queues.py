@@ -16,7 +16,7 @@ import pytest
 from bunqueue_py import FlowNode, FlowProducer, JobSpec, ManagerConfig, Queue, QueueManager
 from bunqueue_py._util.sync import CheckingLock, LockOrderError
 from bunqueue_py.engines.memory.ops.cleanup import delete_unused_queue
-from bunqueue_py.engines.memory.ops.push import ensure_queue
+from bunqueue_py.engines.memory.ops.queues import ensure_queue
 from bunqueue_py.engines.memory.ops.schedule import fire_due
 from bunqueue_py.engines.runtime.waiters import LoopWaiter
 from bunqueue_py.testing import VirtualClock

@@ -135,7 +135,7 @@ SCHEDULE_MUTATIONS = (
     ),
     Mutation(
         "a process that was killed has no grace",
-        "engines/memory/ops/persist.py",
+        "engines/memory/ops/restore.py",
         r"0 if clean else LATE_MS",
         "0",
         SCHEDULES_ON_DISK,
@@ -200,7 +200,7 @@ MUTATIONS = (
     ),
     Mutation(
         "key freed in back-off",
-        "engines/memory/ops/ack.py",
+        "engines/memory/ops/fail.py",
         r'(record\.requeue\(decision\.retry_at_ms, now, "retrying".*\))',
         r"\1; record.unique_key and queue.unique_keys.free(record)",
     ),
@@ -335,7 +335,7 @@ MUTATIONS = (
     ),
     Mutation(
         "attempts not charged on recovery",
-        "engines/memory/ops/persist.py",
+        "engines/memory/ops/restore.py",
         r"if clean:\n                requeue_run",
         "if True:\n                requeue_run",
         SQLITE,
@@ -356,14 +356,14 @@ MUTATIONS = (
     ),
     Mutation(
         "a job that came due late stands before its turn after a restart",
-        "engines/memory/ops/persist.py",
+        "engines/memory/ops/restore.py",
         r"restored\.run_at_ms <= run_at_ms <= entered_ms",
         "True",
         (*SQLITE, UNLIKE),
     ),
     Mutation(
         "a held key forgotten by a restart",
-        "engines/memory/ops/persist.py",
+        "engines/memory/ops/restore.py",
         r"if record\.state > ACTIVE and is_held\(record\.dedup_policy\)",
         "if record.state < ACTIVE and is_held(record.dedup_policy)",
         SQLITE,
@@ -414,7 +414,7 @@ MUTATIONS = (
     ),
     Mutation(
         "a listener falls asleep on an event",
-        "model/events.py",
+        "model/mailbox.py",
         r"if self\.items or self\._closed:",
         "if self._closed:",
         ("tests/client/test_listener_failures.py",),

@@ -22,7 +22,7 @@ from bunqueue_py.engines.memory.ops.locking import (
 )
 from bunqueue_py.engines.memory.ops.marks import mark_group, mark_queue
 from bunqueue_py.engines.memory.ops.notify import emit
-from bunqueue_py.engines.memory.ops.push import ensure_queue, shard_of, unlocked_queue
+from bunqueue_py.engines.memory.ops.queues import ensure_queue, shard_of, unlocked_queue
 from bunqueue_py.engines.memory.shard.groups import Group
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.records import JobRecord

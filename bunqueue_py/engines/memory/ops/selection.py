@@ -14,7 +14,7 @@ from bunqueue_py.engines.memory.ops.cleanup import request_cleanup
 from bunqueue_py.engines.memory.ops.finish import notify_if_empty, remove_job
 from bunqueue_py.engines.memory.ops.locking import after_change, changing, check_status
 from bunqueue_py.engines.memory.ops.payloads import matching
-from bunqueue_py.engines.memory.ops.push import unlocked_queue
+from bunqueue_py.engines.memory.ops.queues import unlocked_queue
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.errors import JobNotFoundError, JobStateError
 from bunqueue_py.model.job import ACTIVE

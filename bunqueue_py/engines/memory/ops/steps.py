@@ -3,12 +3,7 @@
 from __future__ import annotations
 
 from bunqueue_py.engines.memory.ops import archive
-from bunqueue_py.engines.memory.ops.ack import (
-    check_token,
-    outcome_or_lock_error,
-    requeue_run,
-    wake_for_job,
-)
+from bunqueue_py.engines.memory.ops.ack import check_token, outcome_or_lock_error
 from bunqueue_py.engines.memory.ops.change import make_ready
 from bunqueue_py.engines.memory.ops.locking import (
     after_change,
@@ -20,6 +15,7 @@ from bunqueue_py.engines.memory.ops.locking import (
     next_commit,
 )
 from bunqueue_py.engines.memory.ops.marks import mark
+from bunqueue_py.engines.memory.ops.requeue import requeue_run, wake_for_job
 from bunqueue_py.engines.memory.ops.step_rows import awaited_step, check_room, find_step, put_step
 from bunqueue_py.engines.memory.shard.records import JobRecord
 from bunqueue_py.engines.memory.state import State

@@ -20,8 +20,8 @@ from bunqueue_py.engines.memory.ops.locking import (
     log_without_waiting,
     look_up,
 )
-from bunqueue_py.engines.memory.ops.push import unlocked_queue
 from bunqueue_py.engines.memory.ops.query import decode_result
+from bunqueue_py.engines.memory.ops.queues import unlocked_queue
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.shard import CLOSED, Watcher
 from bunqueue_py.engines.memory.state import State

@@ -5,12 +5,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from bunqueue_py.engines.memory.ops.ack import (
-    check_token,
-    outcome_or_lock_error,
-    requeue_run,
-    requeue_unstarted,
-)
+from bunqueue_py.engines.memory.ops.ack import check_token, outcome_or_lock_error
 from bunqueue_py.engines.memory.ops.change import find_record, require_present
 from bunqueue_py.engines.memory.ops.finish import fail_permanently, plan_queue_deletion
 from bunqueue_py.engines.memory.ops.locking import (
@@ -28,7 +23,8 @@ from bunqueue_py.engines.memory.ops.marks import (
     wake_schedules,
 )
 from bunqueue_py.engines.memory.ops.notify import cancel_reason, emit
-from bunqueue_py.engines.memory.ops.push import ensure_queue, shard_of
+from bunqueue_py.engines.memory.ops.queues import ensure_queue, shard_of
+from bunqueue_py.engines.memory.ops.requeue import requeue_run, requeue_unstarted
 from bunqueue_py.engines.memory.shard.deadlines import LEASE
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.records import Delivery, JobRecord

@@ -7,12 +7,12 @@ from collections.abc import Sequence
 from functools import partial
 from math import inf
 
+from bunqueue_py._util.log_calls import log
 from bunqueue_py._util.sync import LEAF, make_lock
 from bunqueue_py.engines.memory.shard.shard import Shard
 from bunqueue_py.engines.rules.health import NORMAL_SHARE
 from bunqueue_py.engines.runtime.alarms import DueTime
 from bunqueue_py.engines.runtime.context import Context
-from bunqueue_py.model.events import log
 
 _log = logging.getLogger("bunqueue_py.manager")
 

@@ -15,15 +15,15 @@ from dataclasses import fields
 from typing import IO, Any, cast
 
 from bunqueue_py._util import forks
+from bunqueue_py._util.log_calls import log
 from bunqueue_py._util.loggers import log_record_of_other_process
-from bunqueue_py._util.sync import join_thread, spawn
+from bunqueue_py._util.threads import join_thread, spawn
 from bunqueue_py.clock import SystemIds, elapsed
 from bunqueue_py.config import ManagerConfig
 from bunqueue_py.engines.runtime.webhooks import as_json
 from bunqueue_py.engines.shared.keeper import messages
 from bunqueue_py.engines.shared.protocol import this_process
 from bunqueue_py.errors import StorageError
-from bunqueue_py.model.events import log
 from bunqueue_py.model.import_path import ByPath
 from bunqueue_py.model.timing import Backoff
 from bunqueue_py.storage.sqlite.storage import StorageSettings

@@ -15,7 +15,7 @@ from queue import Empty, SimpleQueue
 from typing import IO, Any
 
 from bunqueue_py._util import logs
-from bunqueue_py._util.sync import spawn
+from bunqueue_py._util.threads import spawn
 from bunqueue_py.clock import SystemIds, elapsed
 from bunqueue_py.engines.shared.keeper import messages
 from bunqueue_py.model.timing import DEFAULT_BACKOFF

@@ -6,7 +6,7 @@ import logging
 from functools import partial
 from typing import IO, cast
 
-from bunqueue_py._util.sync import spawn
+from bunqueue_py._util.threads import spawn
 from bunqueue_py.clock import SystemClock, SystemIds, elapsed
 from bunqueue_py.config import ManagerConfig
 from bunqueue_py.engines.interface import Engine

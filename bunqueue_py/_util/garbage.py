@@ -1,0 +1,48 @@
+"""Keeps Python's garbage collector from examining very many new objects again and again."""
+
+from __future__ import annotations
+
+import gc
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, TypeVar
+
+if TYPE_CHECKING:
+    pass
+
+
+_T = TypeVar("_T")
+
+
+def call_with_collector_paused(function: Callable[..., _T], *args: Any) -> _T:
+    """Stops the garbage collector while the function creates very many objects. It would examine
+    all of them again and again, which takes longer than creating them.
+
+    Not a context manager: leaving one creates an object, which starts the collector before the
+    caller can drop the objects that it does not need.
+    """
+    ran = gc.isenabled()
+    try:
+        # Inside the `try`, so that Ctrl-C cannot leave the collector disabled. Only if it was
+        # enabled: another thread that had disabled it may have enabled it by now, and this thread
+        # would not enable it again.
+        if ran:
+            gc.disable()
+        return function(*args)
+    finally:
+        if ran:
+            gc.enable()
+
+
+_full_runs = -1
+
+
+def age_objects() -> None:
+    """Moves all objects into the garbage collector's oldest generation, so that its next runs do
+    not examine very many new objects that will stay. Garbage among them is only found by a full
+    run, so this does nothing unless there was one since the last call."""
+    global _full_runs
+    runs = gc.get_stats()[-1]["collections"]
+    if runs != _full_runs and not gc.get_freeze_count():
+        _full_runs = runs
+        gc.freeze()
+        gc.unfreeze()

@@ -1,0 +1,62 @@
+"""Logging that never makes its caller fail, and that can keep up with a recurring error."""
+
+from __future__ import annotations
+
+import logging
+import traceback
+from collections.abc import Callable
+from typing import Any
+
+from cachetools import TTLCache
+
+from bunqueue_py._util.sync import LEAF, make_lock
+
+PERIOD_MS = 60_000
+_KINDS = 256
+
+
+def log(logger: logging.Logger, level: int, message: str, *args: object, **options: Any) -> None:
+    """Logs a message. A broken logging handler does not make the caller fail."""
+    try:
+        logger.log(level, message, *args, **options)
+    except Exception:  # handlers and filters of the application may raise anything
+        if logging.raiseExceptions:
+            traceback.print_exc()
+
+
+class LogThrottle:
+    """Logs each kind of error at most once a minute, and then how many there were in between.
+
+    A kind is a place and a type of exception. Any thread may call it.
+    """
+
+    def __init__(self, name: str, timeline_ms: Callable[[], int]) -> None:
+        self._log = logging.getLogger(name)
+        self._lock = make_lock(f"log {name}", LEAF)
+        self._recent: TTLCache[tuple[str, type], bool] = TTLCache(
+            _KINDS, PERIOD_MS, timer=timeline_ms
+        )
+        self._swallowed: dict[tuple[str, type], int] = {}
+
+    def warning(self, message: str) -> None:
+        """Logs a warning, at most once a minute for each text up to its first colon."""
+        kind = (message.split(":")[0], Warning)
+        with self._lock:
+            if kind in self._recent:
+                return
+            self._recent[kind] = True
+        log(self._log, logging.WARNING, "%s", message)
+
+    def error(self, place: str, error: BaseException) -> None:
+        """Logs an error with its traceback, at most once a minute for each kind."""
+        kind = (place, type(error))
+        with self._lock:
+            if kind in self._recent:
+                self._swallowed[kind] = self._swallowed.get(kind, 0) + 1
+                return
+            self._recent[kind] = True
+            swallowed = self._swallowed.pop(kind, 0)
+            if len(self._swallowed) > _KINDS:
+                self._swallowed.clear()
+        more = f" (and {swallowed:,} more of its kind since)" if swallowed else ""
+        log(self._log, logging.ERROR, "%s raised%s", place, more, exc_info=error)

@@ -1,0 +1,161 @@
+"""The end of a run that has failed: its job is retried later, or becomes a dead letter."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from bunqueue_py.engines.memory.ops.ack import NO_JOB, check_token, outcome_or_lock_error
+from bunqueue_py.engines.memory.ops.finish import fail_permanently, log_failure
+from bunqueue_py.engines.memory.ops.locking import (
+    after_lock,
+    changing,
+    check_open,
+    commit_to_await,
+    wait_for_commit,
+)
+from bunqueue_py.engines.memory.ops.marks import mark
+from bunqueue_py.engines.memory.ops.notify import cancel_reason, emit, interrupt
+from bunqueue_py.engines.memory.ops.requeue import wake_for_job
+from bunqueue_py.engines.memory.shard.queue_state import QueueState
+from bunqueue_py.engines.memory.shard.records import JobRecord
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.engines.runtime.diagnostics import note_run
+from bunqueue_py.engines.values import APPLIED, FailResult
+from bunqueue_py.model.failure import Failure, undecodable_of
+from bunqueue_py.model.job import FAILED, AttemptRow, forgiven_attempts, max_attempts
+from bunqueue_py.model.steps import steps_to_redo
+from bunqueue_py.model.tracebacks import trimmed
+from bunqueue_py.types import FailureReason
+
+
+class RetryDecision(NamedTuple):
+    """What follows a failed run: a retry at `retry_at_ms` or, if that is `None`, a permanent
+    failure for `reason`."""
+
+    retry_at_ms: int | None
+    reason: FailureReason
+
+
+def fail(
+    state: State,
+    job_id: str,
+    token: str | None,
+    text: str,
+    stack: tuple[str, ...],
+    error: BaseException | str,
+    *,
+    unrecoverable: bool,
+    work_done: bool = False,
+    cause: FailureReason = FailureReason.UNKNOWN,
+    error_type: str | None = None,
+    wait_ms: int | None = None,
+) -> FailResult:
+    record = state.index.get(job_id)
+    if record is None:
+        check_open(state)
+        return FailResult(NO_JOB, False)
+    queue = record.queue
+    shard = queue.shard
+    delivery = record.delivery
+    if wait_ms is None:
+        is_running = delivery is not None and token in (delivery.token, None)
+        # A custom back-off is application code, so it must run without the lock.
+        wait_ms = wait_before_retry(state, record, error) if is_running else 0
+    reason = FailureReason.UNRECOVERABLE if unrecoverable else cause
+    if undecodable_of(error) == job_id:
+        # The job's own data cannot be decoded, so a retry would fail in the same way.
+        reason = FailureReason.UNDECODABLE
+    with queue.lock, changing(state, shard):
+        refused = check_token(record, token, late_ack=work_done)
+        if refused is None:
+            now = state.now()
+            failure = Failure(reason, text, stack)
+            if record.delivery is None:
+                fail_permanently(state, queue, record, failure, now)
+                decision = RetryDecision(None, reason)
+            else:
+                decision = fail_run(
+                    state, queue, record, failure, wait_ms, now, error_type=error_type
+                )
+            extras = record.extras
+            if record.state == FAILED and extras is not None and extras.step_state is not None:
+                extras.step_state = extras.step_state._replace(redo=tuple(steps_to_redo(error)))
+                mark(queue, record)
+            commit = -1
+            if shard.dirty is not None:
+                commit = commit_to_await(state, record) if decision.retry_at_ms is None else 0
+    if refused is not None:
+        return FailResult(outcome_or_lock_error(record, refused), False)
+    after_lock(state, shard)
+    if commit >= 0:
+        wait_for_commit(state, commit, job_id)
+    return FailResult(APPLIED, decision.retry_at_ms is not None)
+
+
+def wait_before_retry(state: State, record: JobRecord, error: BaseException | str) -> int:
+    """The back-off after the current run, in milliseconds. It may call application code, so no lock
+    may be held. The number of the attempt cannot change while the delivery lasts."""
+    attempt = record.attempts_made + 1 - forgiven_attempts(record.extras)
+    if attempt >= record.options.attempts:
+        return 0
+    return record.options.backoff.wait_ms(attempt, error, state.ids.random)
+
+
+def decide_retry(
+    record: JobRecord, row: AttemptRow, wait_ms: int, now: int, *, lost: bool
+) -> RetryDecision:
+    """Decides whether the job is retried after the attempt in `row`. Changes nothing."""
+    cause = row.failure.reason
+    if cause in (FailureReason.UNRECOVERABLE, FailureReason.UNDECODABLE):
+        return RetryDecision(None, cause)
+    if row.attempt >= max_attempts(record):
+        # After a timeout or a lost run, that remains the reason. After a plain error, the reason is
+        # that no attempts are left.
+        plain = cause is FailureReason.UNKNOWN
+        return RetryDecision(None, FailureReason.MAX_ATTEMPTS_EXCEEDED if plain else cause)
+    stalls = (0 if record.extras is None else record.extras.stall_count) + lost
+    bound: int = record.queue.stalls.max_stalls
+    if lost and bound and stalls >= bound:
+        return RetryDecision(None, cause)
+    return RetryDecision(now + wait_ms, cause)
+
+
+def fail_run(
+    state: State,
+    queue: QueueState,
+    record: JobRecord,
+    failure: Failure,
+    wait_ms: int,
+    now: int,
+    *,
+    lost: bool = False,
+    error_type: str | None = None,
+) -> RetryDecision:
+    """Ends the failed run of an active job: schedules a retry, or fails the job permanently. The
+    shard's lock is held. `lost`: the run was declared lost."""
+    whole = failure
+    failure = failure._replace(stack=trimmed(failure.stack, record.options.stack_trace_limit))
+    row = record.attempt_row(failure, now, error_type)
+    decision = decide_retry(record, row, wait_ms, now, lost=lost)
+    if decision.retry_at_ms is None:
+        whole = whole._replace(reason=decision.reason)
+        fail_permanently(state, queue, record, whole, now, attempt_row=row, lost=lost)
+        return decision
+    if queue.shard.times is not None:
+        note_run(queue.shard.times, record, now)
+    interrupt(queue.shard, record.delivery, cancel_reason(failure))
+    queue.leave_active(record, now)
+    record.requeue(decision.retry_at_ms, now, "retrying", attempt_row=row, lost=lost)
+    ready = queue.place(record, now)
+    mark(queue, record)
+    log_failure(state, queue, record, whole, attempt_row=row, wait_ms=decision.retry_at_ms - now)
+    if state.events.any:
+        carried = {
+            "error": failure.error,
+            "attempt": row.attempt,
+            "terminal": False,
+            "retry_at_ms": decision.retry_at_ms,
+        }
+        emit(state, queue, "failed", record.id, now, carried)
+    wake_for_job(state, queue, now, ready=ready)
+    return decision

@@ -1,0 +1,76 @@
+"""The end of a run that does not count as an attempt: its job waits again."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from bunqueue_py.engines.memory.ops.locking import after_lock, changing
+from bunqueue_py.engines.memory.ops.marks import mark
+from bunqueue_py.engines.memory.ops.notify import emit, interrupt
+from bunqueue_py.engines.memory.ops.rebuild import ttl_due
+from bunqueue_py.engines.memory.shard.deadlines import TTL
+from bunqueue_py.engines.memory.shard.queue_state import QueueState
+from bunqueue_py.engines.memory.shard.ready_queue import seq_of
+from bunqueue_py.engines.memory.shard.records import JobRecord
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.model.cancel import LOCK_LOST
+
+
+def wake_for_job(state: State, queue: QueueState, now: int, *, ready: bool) -> None:
+    """Wakes a waiter for a job that is pending again."""
+    if queue.waiters.line and not queue.paused:
+        if ready:
+            queue.wake(1, now)
+        else:
+            # The job must wait, but it no longer counts against the limits, so another may run.
+            queue.freed(now)
+            queue.update_timer(now, state.wall())
+
+
+def requeue_run(
+    state: State,
+    queue: QueueState,
+    record: JobRecord,
+    now: int,
+    delay_ms: int,
+    *,
+    started: bool,
+    lost: bool = False,
+) -> None:
+    """Requeues an active job; the run does not count as an attempt. The shard's lock is held.
+    `started`: its handler had started. Otherwise the job keeps the start time of its previous run,
+    if any. `lost`: the run was declared lost."""
+    delivery = record.delivery
+    queue.leave_active(record, now)
+    interrupt(queue.shard, delivery, LOCK_LOST)
+    seq = None if delay_ms else seq_of(record)
+    record.requeue(now + delay_ms if delay_ms else record.run_at_ms, now, "released", lost=lost)
+    if not started:
+        record.started_ms = getattr(delivery, "before_ms", None)
+        if record.options.ttl_ms is not None and record.started_ms is None:
+            queue.shard.deadlines.push(ttl_due(record), TTL, record)
+            # The ttl may have expired. An alarm in the past would be reported as late maintenance.
+            state.alarm.set(max(ttl_due(record), now))
+    ready = queue.place(record, now, seq)
+    mark(queue, record)
+    if state.events.any:
+        emit(state, queue, "released", record.id, now)
+    wake_for_job(state, queue, now, ready=ready)
+
+
+def requeue_unstarted(
+    state: State, queue: QueueState, items: Sequence[tuple[str, str | None]]
+) -> None:
+    """Requeues jobs of one queue, by id and token, whose handlers have not started. Holds the lock
+    once for all, so that no worker can take a later one before an earlier one is back."""
+    shard = queue.shard
+    with queue.lock, changing(state, shard):
+        now = state.now()
+        for job_id, token in items:
+            record = state.index.get(job_id)
+            if record is None or record.queue is not queue or record.delivery is None:
+                continue
+            if record.delivery.token == token:
+                requeue_run(state, queue, record, now, 0, started=False)
+            continue  # Without this, Ctrl-C can keep the lock (see locking.md).
+    after_lock(state, shard)

@@ -1,0 +1,262 @@
+"""The start of a run: the job gets a token and a lease, and is prepared for its handler."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from heapq import heappush
+
+from bunqueue_py.engines.memory.ops.ack import check_token
+from bunqueue_py.engines.memory.ops.fail import fail_run
+from bunqueue_py.engines.memory.ops.failure_calls import has_free_start
+from bunqueue_py.engines.memory.ops.finish import add_deadline
+from bunqueue_py.engines.memory.ops.locking import (
+    after_lock,
+    changing,
+    check_open,
+    log_changes,
+    wait_for_writer,
+)
+from bunqueue_py.engines.memory.ops.marks import mark
+from bunqueue_py.engines.memory.ops.notify import emit
+from bunqueue_py.engines.memory.ops.payloads import payload_of, read_ahead
+from bunqueue_py.engines.memory.ops.requeue import requeue_run, requeue_unstarted
+from bunqueue_py.engines.memory.shard.deadlines import LEASE, TIMEOUT, watch_for_stall
+from bunqueue_py.engines.memory.shard.queue_state import QueueState
+from bunqueue_py.engines.memory.shard.records import Delivery, JobRecord
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.engines.rules.lost_jobs import was_lost
+from bunqueue_py.errors import StorageCorruptError, StorageError
+from bunqueue_py.job import Job
+from bunqueue_py.model.failure import Failure, bounded
+from bunqueue_py.model.rows import DATA, with_data
+from bunqueue_py.types import FailureReason, JobState
+
+_READ_AGAIN_MS = 5000
+
+
+def includes_lost_job(queue: QueueState, views: Sequence[Job]) -> bool:
+    """Whether the start of one of the jobs must be recorded before its handler runs."""
+    return queue.shard.has_lost_jobs and any(was_lost(view._extras) for view in views)
+
+
+def may_be_unsaved_child(queue: QueueState, views: Sequence[Job]) -> bool:
+    """Whether one of the jobs may be a child of `steps.start` that is not on disk yet. If it ran
+    now, a crash could lose it after it has acted, and its parent would start another one."""
+    return queue.shard.step_child_commit > 0 and any(view.parent_id for view in views)
+
+
+def hand_over(state: State, queue: QueueState, views: list[Job], prefetch: bool = False) -> None:
+    """Called without a lock before a pull returns jobs, if there is a storage. Waits until the
+    start of a job that was lost before would survive a kill, and until children of `steps.start`
+    are on disk. If the disk fails, requeues the jobs and raises `StorageError`.
+
+    Also reads the payloads that are only in the file, and removes from `views` the jobs that cannot
+    run for lack of theirs."""
+    shard = queue.shard
+    storage = state.storage
+    assert storage is not None
+    try:
+        for view in views:
+            if view._row[DATA] is None:
+                views[:] = _with_data_to_run(state, queue, views, prefetch=prefetch)
+                break
+        if shard.has_lost_jobs and includes_lost_job(queue, views):
+            record_start(state)
+        if shard.step_child_commit and may_be_unsaved_child(queue, views):
+            storage.wait_committed(shard.step_child_commit)
+    except BaseException:
+        requeue_unstarted(state, queue, [(view._id, view.token) for view in views])
+        raise
+    wait_for_writer(state)
+
+
+def _with_data_to_run(
+    state: State, queue: QueueState, views: list[Job], *, prefetch: bool
+) -> list[Job]:
+    lacking = [view for view in views if view._row[DATA] is None]
+    ahead: dict[str, bytes] = {}
+    for at, view in enumerate(lacking):
+        ahead = ahead or read_ahead(state, (later._id for later in lacking[at:]))
+        data = ahead.pop(view._id, None) or _payload_to_run(state, queue, view)
+        view._row = with_data(view._row, data)
+    runnable = [view for view in views if view._row[DATA] is not None]
+    if prefetch and views[0]._row[DATA] is None:
+        # The worker takes the first job of a claim for started, which none of the others is.
+        requeue_unstarted(state, queue, [(view._id, view.token) for view in runnable])
+        return []
+    return runnable
+
+
+def _payload_to_run(state: State, queue: QueueState, view: Job) -> bytes | None:
+    """Returns `None` if the run has ended. A damaged payload makes a dead letter. Any other error
+    is raised once, and then delays the job, so that the jobs behind it can run."""
+    has_failed_before = view._id in state.payloads.unreadable
+    failure = None
+    try:
+        return payload_of(state, view._id)
+    except StorageCorruptError as error:
+        if view._extras is not None and view._extras.failed_job is not None:
+            return b""  # The application must learn of the failure even without the job's data.
+        failure = Failure(FailureReason.UNDECODABLE, bounded(str(error)))
+    except StorageError:
+        if not has_failed_before:
+            raise
+    with queue.lock, changing(state, queue.shard):
+        record = state.index.get(view._id)
+        if record is not None and check_token(record, view.token, late_ack=False) is None:
+            if failure is None:
+                requeue_run(state, queue, record, state.now(), _READ_AGAIN_MS, started=False)
+            else:
+                fail_run(state, queue, record, failure, 0, state.now())
+    after_lock(state, queue.shard)
+    return None
+
+
+def record_start(state: State) -> None:
+    """Makes the start of a job survive a kill, or raises `StorageError`. Called without a lock."""
+    if state.storage is not None and not log_changes(state):
+        raise StorageError(
+            "a job that was recovered after a crash is not started until its start can be saved: "
+            f"{state.storage.writer.health().error}"
+        )
+
+
+def is_claimed_singly(record: JobRecord) -> bool:
+    """Whether the job must not be prefetched: its timeout or ttl would run before its handler
+    starts, or its start must be recorded first."""
+    options = record.options
+    return (
+        options.timeout_ms is not None
+        or (options.ttl_ms is not None and record.started_ms is None)
+        or was_lost(record.extras)
+    )
+
+
+_ACTIVE = JobState.ACTIVE
+
+
+def start_run(state: State, queue: QueueState, delivery: Delivery, now: int) -> Job:
+    """Makes the record of a new delivery active. The caller has taken the record out of the ready
+    jobs."""
+    shard = queue.shard
+    record = delivery.record
+    expires_ms = delivery.expires_ms
+    is_first_start = record.started_ms is None
+    if record.started_ms is not None:
+        # The record gets this time back if the job is requeued before its handler starts.
+        delivery.before_ms = record.started_ms
+    if expires_ms is None:
+        # A run without a lease is watched by its heartbeats, which need these two fields.
+        # Set these before the record is active: a rebuild reads them for every active record.
+        delivery.beat_ms = now
+        delivery.suspected_ms = None
+    # Count the start first, so that an exception cannot leave a run that the rate limit missed.
+    if queue.limits is not None and not has_free_start(record):
+        queue.limits.started(now)
+    if queue.groups is not None and record.extras is not None and record.extras.group is not None:
+        queue.groups.start(record, record.extras.group, now)
+    record.start(delivery, now)
+    queue.started_ms = now
+    queue.active[record.id] = record
+    if expires_ms is not None:
+        due: int | None = expires_ms
+        deadlines = shard.deadlines  # `deadlines.push`, inlined because every pull passes here
+        heappush(deadlines.heap, (expires_ms, next(deadlines.numbers), LEASE, delivery))
+    else:
+        due = watch_for_stall(shard.deadlines, delivery, queue.stalls)
+    if due is not None and due < state.alarm.due_ms:
+        state.alarm.set(due)
+    options = record.options
+    if options.ttl_ms is not None and is_first_start:
+        # The first start makes the ttl deadline stale. For the order of calls, see `drop_ttl`.
+        shard.deadlines.count_stale()
+    if delivery.begun:
+        if options.timeout_ms is not None:
+            delivery.timeout_ms = now + options.timeout_ms
+            add_deadline(state, queue, delivery.timeout_ms, TIMEOUT, delivery)
+        publish = state.events.active
+        if publish is not None:
+            publish(queue, record.id, now, None)
+        if shard.dirty is not None:
+            shard.dirty.mark(record)
+    return state.snapshot(record, _ACTIVE, False)
+
+
+def begin_handler(state: State, job_id: str, token: str | None) -> bool:
+    """Notes that the handler of a prefetched job starts now. Returns `False` if the delivery has
+    ended, or if the queue is paused, in which case the job is requeued. With a storage, the caller
+    calls `mark_begun` soon after, unless the job has ended by then. No timeout starts here, because
+    a job with a timeout is never prefetched (`is_claimed_singly`)."""
+    record = state.index.get(job_id)
+    if record is None:
+        check_open(state)
+        return False
+    queue = record.queue
+    shard = queue.shard
+    # In the usual case nobody listens, the queue is not paused, and the status is OPEN (0).
+    if not (state.events.active is not None or queue.paused or shard.status):
+        delivery = record.delivery
+        if delivery is None or delivery.token != token:
+            return False
+        if delivery.begun:
+            return True
+        # There is no event to publish, so the lock is not needed. Taking it for each short job
+        # would cost two thread switches if another thread pushes. If another thread ends the
+        # delivery right now, the handler counts as having begun before that. `entered_ms` stays the
+        # time of the pull, because indexes are ordered by it.
+        delivery.begun = True
+        record.started_ms = state.now()
+        return True
+    with queue.lock, changing(state, shard):
+        delivery = record.delivery
+        if delivery is None or delivery.token != token:
+            return False
+        if delivery.begun:
+            return True
+        now = state.now()
+        if queue.paused:
+            requeue_run(state, queue, record, now, 0, started=False)
+            return False
+        delivery.begun = True
+        record.started_ms = now
+        mark(queue, record)
+        if state.events.any:
+            emit(state, queue, "active", job_id, now)
+    return True
+
+
+def start_isolated(state: State, job_id: str, token: str | None) -> bool:
+    """See `Engine.start_isolated`."""
+    if not begin_handler(state, job_id, token):
+        return False
+    record = state.index.get(job_id)
+    if record is None:
+        return False
+    queue = record.queue
+    with queue.lock, changing(state, queue.shard):
+        delivery = record.delivery
+        if delivery is None or delivery.token != token:
+            return False
+        allowed_ms = record.options.timeout_ms
+        if allowed_ms is not None and delivery.timeout_ms is None:
+            delivery.timeout_ms = state.now() + allowed_ms
+            add_deadline(state, queue, delivery.timeout_ms, TIMEOUT, delivery)
+        mark(queue, record)
+    try:
+        record_start(state)
+    except BaseException:
+        requeue_unstarted(state, queue, [(job_id, token)])
+        raise
+    return True
+
+
+def mark_begun(state: State, job_id: str, token: str | None) -> None:
+    """Marks for the storage that the handler of this delivery has started, if it still runs."""
+    record = state.index.get(job_id)
+    if record is None or state.storage is None:
+        return
+    queue = record.queue
+    with queue.lock, changing(state, queue.shard):
+        delivery = record.delivery
+        if delivery is not None and delivery.token == token:
+            mark(queue, record)
