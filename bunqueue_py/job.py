@@ -277,7 +277,7 @@ class Job(JobSnapshot, Generic[R]):
     def deduplication_key(self) -> str | None:
         """The deduplication key that the job was added with. Another job may own the key now; see
         `queue.deduplication.owner(key)`."""
-        return None if self._terms is None else self._terms[0]
+        return None if self._deduplication is None else self._deduplication[0]
 
     @property
     def group(self) -> str | None:
@@ -712,7 +712,7 @@ class UncommittedJob(Job[R]):
         id that the job has in the queue, or `None` before it is enqueued."""
         job = cls.of(manager, row, JobState.WAITING)
         job._manager = _AfterCommit(job, manager, find_id)
-        if not in_flow and (job._custom_id is not None or job._terms is not None):
+        if not in_flow and (job._custom_id is not None or job._deduplication is not None):
             job._duplicate = None
         return job
 

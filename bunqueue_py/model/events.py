@@ -52,10 +52,10 @@ RawEvent = tuple[str, str, "str | None", int, int, "dict[str, Any] | None"]
 """type, queue, job id, timeline ms, sequence, and further fields by name (`result` is encoded)."""
 
 
-def _carried(name: str) -> Any:
+def _detail(name: str) -> Any:
     def read(self: JobEvent) -> Any:
-        carried = self._raw[5]
-        return None if carried is None else carried.get(name)
+        details = self._raw[5]
+        return None if details is None else details.get(name)
 
     return property(read)
 
@@ -118,8 +118,8 @@ class JobEvent:
     @property
     def result(self) -> Any:
         """What a completed job returned. Each listener gets its own copy."""
-        carried = self._raw[5]
-        data = None if carried is None else carried.get("result")
+        details = self._raw[5]
+        data = None if details is None else details.get("result")
         if data is None:
             return None
         try:
@@ -128,28 +128,28 @@ class JobEvent:
             self._result: Any = self._loads(data)
             return self._result
 
-    state: str | None = _carried("state")
-    error: str | None = _carried("error")
-    reason: str | None = _carried("reason")
-    attempt: int | None = _carried("attempt")
-    terminal: bool | None = _carried("terminal")
-    percent: float | None = _carried("percent")
-    message: str | None = _carried("message")
-    count: int | None = _carried("count")
-    subject: str | None = _carried("subject")
-    scheduler: str | None = _carried("scheduler")
+    state: str | None = _detail("state")
+    error: str | None = _detail("error")
+    reason: str | None = _detail("reason")
+    attempt: int | None = _detail("attempt")
+    terminal: bool | None = _detail("terminal")
+    percent: float | None = _detail("percent")
+    message: str | None = _detail("message")
+    count: int | None = _detail("count")
+    subject: str | None = _detail("subject")
+    scheduler: str | None = _detail("scheduler")
 
     @property
     def retry_at(self) -> datetime | None:
         """When a failed job runs again."""
-        carried = self._raw[5]
-        return None if carried is None else optional_datetime(carried.get("retry_at_ms"))
+        details = self._raw[5]
+        return None if details is None else optional_datetime(details.get("retry_at_ms"))
 
     @property
     def planned_at(self) -> datetime | None:
         """The scheduled time of a scheduler's run."""
-        carried = self._raw[5]
-        return None if carried is None else optional_datetime(carried.get("planned_at_ms"))
+        details = self._raw[5]
+        return None if details is None else optional_datetime(details.get("planned_at_ms"))
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, JobEvent) and self._raw == other._raw

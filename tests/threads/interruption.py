@@ -32,6 +32,7 @@ SWEPT = tuple(
         "engines/rules/",
         "engines/runtime/",
         "model/",
+        "_util/log_calls.py",
     )
 )
 ALL_STATES = (

@@ -356,21 +356,21 @@ class Checks(ABC):
 
     # -- events ------------------------------------------------------------------------------
 
-    def _begin(self, reason: str, subject: str, text: str, **carried: Any) -> None:
+    def _begin(self, reason: str, subject: str, text: str, **details: Any) -> None:
         if (reason, subject) not in self.open:
             self.open[reason, subject] = text
-            self._publish(reason, subject, message=text, **carried)
+            self._publish(reason, subject, message=text, **details)
 
-    def _end(self, reason: str, subject: str, **carried: Any) -> None:
+    def _end(self, reason: str, subject: str, **details: Any) -> None:
         self._since.pop((reason, subject), None)
         if self.open.pop((reason, subject), None) is not None:
-            self._publish(ENDS[reason], subject, **carried)
+            self._publish(ENDS[reason], subject, **details)
 
     def _end_all_but(self, reason: str, subjects: Container[str]) -> None:
         for its_reason, subject in list(self._since):
             if its_reason == reason and subject not in subjects:
                 self._end(reason, subject)
 
-    def _publish(self, reason: str, subject: str, **carried: Any) -> None:
-        carried.update(reason=reason, subject=subject or None)
-        self._context.events.publish_health(self._context.now(), carried)
+    def _publish(self, reason: str, subject: str, **details: Any) -> None:
+        details.update(reason=reason, subject=subject or None)
+        self._context.events.publish_health(self._context.now(), details)

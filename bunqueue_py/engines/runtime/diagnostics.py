@@ -132,9 +132,12 @@ class FailureLog:
 UNIT_NS = 6_250
 BUCKETS = 22
 """Number of buckets. Their bounds go from 6.25 microseconds to 13.1 s; one is 0.1 ms."""
-SAMPLED = 31
-"""One call in 32 is timed, beginning with the first: those at which a counter of the queue has none
-of these bits set. Reading the clock twice and noting the difference costs a tenth of the call."""
+
+
+def is_sampled(count: int) -> bool:
+    """Whether the call with this number is timed: one in 32, beginning with the first. Reading the
+    clock twice and noting the difference costs a tenth of the call."""
+    return count % 32 == 0
 
 
 class OperationTimes:

@@ -135,10 +135,10 @@ class Subscriptions:
 
     def _publish_to_all(self, kind: str, receivers: tuple[Receiver, ...]) -> Publisher:
         def publish(
-            source: EventSource, job_id: str | None, now: int, carried: dict[str, Any] | None
+            source: EventSource, job_id: str | None, now: int, details: dict[str, Any] | None
         ) -> None:
             source.event_seq = number = source.event_seq + 1
-            event: RawEvent = (kind, source.name, job_id, now, number, carried)
+            event: RawEvent = (kind, source.name, job_id, now, number, details)
             if self._touch_pending:
                 self._touch_watcher(now)
             for queue, offer in receivers:
@@ -166,9 +166,9 @@ class Subscriptions:
         if pending and self.watcher is not None:
             self.watcher.touch(at_ms)
 
-    def publish_health(self, at_ms: int, carried: dict[str, Any]) -> None:
+    def publish_health(self, at_ms: int, details: dict[str, Any]) -> None:
         """Publishes a `health` event. It belongs to no queue, and has a number of its own."""
-        self.pass_on(("health", "", None, at_ms, next(self._health_numbers), carried))
+        self.pass_on(("health", "", None, at_ms, next(self._health_numbers), details))
 
     def pass_on(self, event: RawEvent) -> None:
         """Publishes an event that has its number already."""
@@ -247,10 +247,10 @@ def _publish_unbounded(kind: str, keep: Callable[[RawEvent], object]) -> Publish
     """Publishes to a single listener that takes every event and never loses one."""
 
     def publish(
-        source: EventSource, job_id: str | None, now: int, carried: dict[str, Any] | None
+        source: EventSource, job_id: str | None, now: int, details: dict[str, Any] | None
     ) -> None:
         source.event_seq = number = source.event_seq + 1
-        keep((kind, source.name, job_id, now, number, carried))
+        keep((kind, source.name, job_id, now, number, details))
 
     return publish
 
@@ -265,18 +265,18 @@ def _publish_to_one(
     append = box.items.append
 
     def publish(
-        source: EventSource, job_id: str | None, now: int, carried: dict[str, Any] | None
+        source: EventSource, job_id: str | None, now: int, details: dict[str, Any] | None
     ) -> None:
         if len(items) < lock_free_below:
             name = source.name
             source.event_seq = number = source.event_seq + 1
             if queue is None or queue == name:
-                append((kind, name, job_id, now, number, carried))
+                append((kind, name, job_id, now, number, details))
                 # after the append, since a reader clears `awake` before its last look at `items`
                 if not box.awake:
                     box.ring()
         else:
-            publish_to_all(source, job_id, now, carried)
+            publish_to_all(source, job_id, now, details)
 
     return publish
 

@@ -630,7 +630,7 @@ MUTATIONS = (
     ),
     Mutation(
         "a payload that cannot be decoded is tried again",
-        "engines/memory/ops/ack.py",
+        "engines/memory/ops/fail.py",
         r"if undecodable_of\(error\) == job_id:",
         "if False:",
         ("tests/storage/test_file_faults.py",),

@@ -81,14 +81,12 @@ def fail(
             if record.state == FAILED and extras is not None and extras.step_state is not None:
                 extras.step_state = extras.step_state._replace(redo=tuple(steps_to_redo(error)))
                 mark(queue, record)
-            commit = -1
-            if shard.dirty is not None:
-                commit = commit_to_await(state, record) if decision.retry_at_ms is None else 0
+            # Only a permanent failure of a durable job waits for its commit.
+            commit = commit_to_await(state, record) if decision.retry_at_ms is None else 0
     if refused is not None:
         return FailResult(outcome_or_lock_error(record, refused), False)
     after_lock(state, shard)
-    if commit >= 0:
-        wait_for_commit(state, commit, job_id)
+    wait_for_commit(state, commit, job_id)
     return FailResult(APPLIED, decision.retry_at_ms is not None)
 
 
@@ -133,13 +131,13 @@ def fail_run(
 ) -> RetryDecision:
     """Ends the failed run of an active job: schedules a retry, or fails the job permanently. The
     shard's lock is held. `lost`: the run was declared lost."""
-    whole = failure
+    untrimmed = failure
     failure = failure._replace(stack=trimmed(failure.stack, record.options.stack_trace_limit))
     row = record.attempt_row(failure, now, error_type)
     decision = decide_retry(record, row, wait_ms, now, lost=lost)
     if decision.retry_at_ms is None:
-        whole = whole._replace(reason=decision.reason)
-        fail_permanently(state, queue, record, whole, now, attempt_row=row, lost=lost)
+        untrimmed = untrimmed._replace(reason=decision.reason)
+        fail_permanently(state, queue, record, untrimmed, now, attempt_row=row, lost=lost)
         return decision
     if queue.shard.times is not None:
         note_run(queue.shard.times, record, now)
@@ -148,14 +146,16 @@ def fail_run(
     record.requeue(decision.retry_at_ms, now, "retrying", attempt_row=row, lost=lost)
     ready = queue.place(record, now)
     mark(queue, record)
-    log_failure(state, queue, record, whole, attempt_row=row, wait_ms=decision.retry_at_ms - now)
+    log_failure(
+        state, queue, record, untrimmed, attempt_row=row, wait_ms=decision.retry_at_ms - now
+    )
     if state.events.any:
-        carried = {
+        details = {
             "error": failure.error,
             "attempt": row.attempt,
             "terminal": False,
             "retry_at_ms": decision.retry_at_ms,
         }
-        emit(state, queue, "failed", record.id, now, carried)
+        emit(state, queue, "failed", record.id, now, details)
     wake_for_job(state, queue, now, ready=ready)
     return decision

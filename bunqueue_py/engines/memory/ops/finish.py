@@ -146,13 +146,13 @@ def fail_permanently(
     attempt = record.attempts_made
     queue.failed_total += 1
     if state.events.any:
-        carried = {
+        details = {
             "error": failure.error,
             "reason": str(failure.reason),
             "attempt": attempt,
             "terminal": True,
         }
-        emit(state, queue, "failed", record.id, now, carried)
+        emit(state, queue, "failed", record.id, now, details)
     if record.extras is not None and ON_FAILURE_TAG in record.extras.tags:
         add_failure_call(state, record, record.extras, now)
     if state.dependencies.dependents or links_of(record) is not None:

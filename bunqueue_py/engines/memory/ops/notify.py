@@ -25,13 +25,13 @@ def emit(
     kind: str,
     job_id: str | None,
     now: int,
-    carried: dict[str, Any] | None = None,
+    details: dict[str, Any] | None = None,
 ) -> None:
     """Publishes an event to all listeners for its type, with the queue's next sequence number. Does
     nothing if there is none. Frequent callers test `state.events.any` first, to save the call."""
     publish = state.events.publishers.get(kind)
     if publish is not None:
-        publish(queue, job_id, now, carried)
+        publish(queue, job_id, now, details)
 
 
 def cancel_reason(failure: Failure) -> str:

@@ -43,7 +43,7 @@ from bunqueue_py.engines.memory.shard.dirty import GROUP_KIND, HELD_KEY_KIND, Di
 from bunqueue_py.engines.memory.shard.queue_state import QueueState, restore_group, restore_settings
 from bunqueue_py.engines.memory.shard.ready_queue import LIMIT, departed_key
 from bunqueue_py.engines.memory.shard.records import JobRecord
-from bunqueue_py.engines.memory.shard.shard import BROKEN, OPEN
+from bunqueue_py.engines.memory.shard.shard import CHANGING, OPEN
 from bunqueue_py.engines.memory.shard.unique_keys import policy_applies
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.rules.schedules import LATE_MS
@@ -107,7 +107,7 @@ def restore(
     _remember_starts(state, parts, now)
     for shard in state.shards.shards:
         with shard.lock:
-            shard.status = BROKEN
+            shard.status = CHANGING
             rebuild_indexes(state, shard, parts)
             shard.status = OPEN
     before_recovery(lost)
@@ -538,7 +538,7 @@ def _end_lost_runs(state: State, lost: list[JobRecord], *, clean: bool) -> None:
         wait_ms = 0 if clean else wait_before_retry(state, record, _WORKER_LOST.error)
         with queue.lock:
             now = state.now()
-            queue.shard.status = BROKEN
+            queue.shard.status = CHANGING
             if clean:
                 requeue_run(state, queue, record, now, 0, started=True)
             else:
@@ -563,7 +563,7 @@ def _keep_unreadable(state: State, broken: list[StorageError]) -> None:
         record = JobRecord(job_id, queue, "undecodable", state.options.default, 0, data)
         with queue.lock:
             now = state.now()
-            queue.shard.status = BROKEN
+            queue.shard.status = CHANGING
             admit_own_job(state, queue, record, now)
             failure = Failure(FailureReason.UNDECODABLE, bounded(str(error)))
             fail_permanently(state, queue, record, failure, now)

@@ -32,106 +32,6 @@ from bunqueue_py.model.rows import DATA, with_data
 from bunqueue_py.types import FailureReason, JobState
 
 _READ_AGAIN_MS = 5000
-
-
-def includes_lost_job(queue: QueueState, views: Sequence[Job]) -> bool:
-    """Whether the start of one of the jobs must be recorded before its handler runs."""
-    return queue.shard.has_lost_jobs and any(was_lost(view._extras) for view in views)
-
-
-def may_be_unsaved_child(queue: QueueState, views: Sequence[Job]) -> bool:
-    """Whether one of the jobs may be a child of `steps.start` that is not on disk yet. If it ran
-    now, a crash could lose it after it has acted, and its parent would start another one."""
-    return queue.shard.step_child_commit > 0 and any(view.parent_id for view in views)
-
-
-def hand_over(state: State, queue: QueueState, views: list[Job], prefetch: bool = False) -> None:
-    """Called without a lock before a pull returns jobs, if there is a storage. Waits until the
-    start of a job that was lost before would survive a kill, and until children of `steps.start`
-    are on disk. If the disk fails, requeues the jobs and raises `StorageError`.
-
-    Also reads the payloads that are only in the file, and removes from `views` the jobs that cannot
-    run for lack of theirs."""
-    shard = queue.shard
-    storage = state.storage
-    assert storage is not None
-    try:
-        for view in views:
-            if view._row[DATA] is None:
-                views[:] = _with_data_to_run(state, queue, views, prefetch=prefetch)
-                break
-        if shard.has_lost_jobs and includes_lost_job(queue, views):
-            record_start(state)
-        if shard.step_child_commit and may_be_unsaved_child(queue, views):
-            storage.wait_committed(shard.step_child_commit)
-    except BaseException:
-        requeue_unstarted(state, queue, [(view._id, view.token) for view in views])
-        raise
-    wait_for_writer(state)
-
-
-def _with_data_to_run(
-    state: State, queue: QueueState, views: list[Job], *, prefetch: bool
-) -> list[Job]:
-    lacking = [view for view in views if view._row[DATA] is None]
-    ahead: dict[str, bytes] = {}
-    for at, view in enumerate(lacking):
-        ahead = ahead or read_ahead(state, (later._id for later in lacking[at:]))
-        data = ahead.pop(view._id, None) or _payload_to_run(state, queue, view)
-        view._row = with_data(view._row, data)
-    runnable = [view for view in views if view._row[DATA] is not None]
-    if prefetch and views[0]._row[DATA] is None:
-        # The worker takes the first job of a claim for started, which none of the others is.
-        requeue_unstarted(state, queue, [(view._id, view.token) for view in runnable])
-        return []
-    return runnable
-
-
-def _payload_to_run(state: State, queue: QueueState, view: Job) -> bytes | None:
-    """Returns `None` if the run has ended. A damaged payload makes a dead letter. Any other error
-    is raised once, and then delays the job, so that the jobs behind it can run."""
-    has_failed_before = view._id in state.payloads.unreadable
-    failure = None
-    try:
-        return payload_of(state, view._id)
-    except StorageCorruptError as error:
-        if view._extras is not None and view._extras.failed_job is not None:
-            return b""  # The application must learn of the failure even without the job's data.
-        failure = Failure(FailureReason.UNDECODABLE, bounded(str(error)))
-    except StorageError:
-        if not has_failed_before:
-            raise
-    with queue.lock, changing(state, queue.shard):
-        record = state.index.get(view._id)
-        if record is not None and check_token(record, view.token, late_ack=False) is None:
-            if failure is None:
-                requeue_run(state, queue, record, state.now(), _READ_AGAIN_MS, started=False)
-            else:
-                fail_run(state, queue, record, failure, 0, state.now())
-    after_lock(state, queue.shard)
-    return None
-
-
-def record_start(state: State) -> None:
-    """Makes the start of a job survive a kill, or raises `StorageError`. Called without a lock."""
-    if state.storage is not None and not log_changes(state):
-        raise StorageError(
-            "a job that was recovered after a crash is not started until its start can be saved: "
-            f"{state.storage.writer.health().error}"
-        )
-
-
-def is_claimed_singly(record: JobRecord) -> bool:
-    """Whether the job must not be prefetched: its timeout or ttl would run before its handler
-    starts, or its start must be recorded first."""
-    options = record.options
-    return (
-        options.timeout_ms is not None
-        or (options.ttl_ms is not None and record.started_ms is None)
-        or was_lost(record.extras)
-    )
-
-
 _ACTIVE = JobState.ACTIVE
 
 
@@ -180,6 +80,106 @@ def start_run(state: State, queue: QueueState, delivery: Delivery, now: int) -> 
         if shard.dirty is not None:
             shard.dirty.mark(record)
     return state.snapshot(record, _ACTIVE, False)
+
+
+def includes_lost_job(queue: QueueState, jobs: Sequence[Job]) -> bool:
+    """Whether the start of one of the jobs must be recorded before its handler runs."""
+    return queue.shard.has_lost_jobs and any(was_lost(job._extras) for job in jobs)
+
+
+def may_be_unsaved_child(queue: QueueState, jobs: Sequence[Job]) -> bool:
+    """Whether one of the jobs may be a child of `steps.start` that is not on disk yet. If it ran
+    now, a crash could lose it after it has acted, and its parent would start another one."""
+    return queue.shard.step_child_commit > 0 and any(job.parent_id for job in jobs)
+
+
+def prepare_to_run(
+    state: State, queue: QueueState, jobs: list[Job], prefetch: bool = False
+) -> None:
+    """Called without a lock before a pull returns jobs, if there is a storage. Waits until the
+    start of a job that was lost before would survive a kill, and until children of `steps.start`
+    are on disk. If the disk fails, requeues the jobs and raises `StorageError`.
+
+    Also reads the payloads that are only in the file, and removes from `jobs` the jobs that cannot
+    run for lack of theirs."""
+    shard = queue.shard
+    storage = state.storage
+    assert storage is not None
+    try:
+        for job in jobs:
+            if job._row[DATA] is None:
+                jobs[:] = _with_data_to_run(state, queue, jobs, prefetch=prefetch)
+                break
+        if shard.has_lost_jobs and includes_lost_job(queue, jobs):
+            record_start(state)
+        if shard.step_child_commit and may_be_unsaved_child(queue, jobs):
+            storage.wait_committed(shard.step_child_commit)
+    except BaseException:
+        requeue_unstarted(state, queue, [(job._id, job.token) for job in jobs])
+        raise
+    wait_for_writer(state)
+
+
+def _with_data_to_run(
+    state: State, queue: QueueState, jobs: list[Job], *, prefetch: bool
+) -> list[Job]:
+    lacking = [job for job in jobs if job._row[DATA] is None]
+    ahead: dict[str, bytes] = {}
+    for at, job in enumerate(lacking):
+        ahead = ahead or read_ahead(state, (later._id for later in lacking[at:]))
+        data = ahead.pop(job._id, None) or _payload_to_run(state, queue, job)
+        job._row = with_data(job._row, data)
+    runnable = [job for job in jobs if job._row[DATA] is not None]
+    if prefetch and jobs[0]._row[DATA] is None:
+        # The worker takes the first job of a claim for started, which none of the others is.
+        requeue_unstarted(state, queue, [(job._id, job.token) for job in runnable])
+        return []
+    return runnable
+
+
+def _payload_to_run(state: State, queue: QueueState, job: Job) -> bytes | None:
+    """Returns `None` if the run has ended. A damaged payload makes a dead letter. Any other error
+    is raised once, and then delays the job, so that the jobs behind it can run."""
+    has_failed_before = job._id in state.payloads.unreadable
+    failure = None
+    try:
+        return payload_of(state, job._id)
+    except StorageCorruptError as error:
+        if job._extras is not None and job._extras.failed_job is not None:
+            return b""  # The application must learn of the failure even without the job's data.
+        failure = Failure(FailureReason.UNDECODABLE, bounded(str(error)))
+    except StorageError:
+        if not has_failed_before:
+            raise
+    with queue.lock, changing(state, queue.shard):
+        record = state.index.get(job._id)
+        if record is not None and check_token(record, job.token, late_ack=False) is None:
+            if failure is None:
+                requeue_run(state, queue, record, state.now(), _READ_AGAIN_MS, started=False)
+            else:
+                fail_run(state, queue, record, failure, 0, state.now())
+    after_lock(state, queue.shard)
+    return None
+
+
+def record_start(state: State) -> None:
+    """Makes the start of a job survive a kill, or raises `StorageError`. Called without a lock."""
+    if state.storage is not None and not log_changes(state):
+        raise StorageError(
+            "a job that was recovered after a crash is not started until its start can be saved: "
+            f"{state.storage.writer.health().error}"
+        )
+
+
+def is_claimed_singly(record: JobRecord) -> bool:
+    """Whether the job must not be prefetched: its timeout or ttl would run before its handler
+    starts, or its start must be recorded first."""
+    options = record.options
+    return (
+        options.timeout_ms is not None
+        or (options.ttl_ms is not None and record.started_ms is None)
+        or was_lost(record.extras)
+    )
 
 
 def begin_handler(state: State, job_id: str, token: str | None) -> bool:

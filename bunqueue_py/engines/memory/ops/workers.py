@@ -66,8 +66,8 @@ def worker_silent(state: State, entry: WorkerEntry, now: int) -> None:
     """The worker has sent no sign of life for too long."""
     entry.stale_ms = now
     if state.events.any:
-        carried = {"reason": WORKER_STALE, "subject": entry.id}
-        state.events.publish_health(now, carried)
+        details = {"reason": WORKER_STALE, "subject": entry.id}
+        state.events.publish_health(now, details)
 
 
 def worker_heard(state: State, entry: WorkerEntry, now: int) -> int:
@@ -205,8 +205,8 @@ def _set_progress(
     if last is None or now - last >= PROGRESS_EVENT_MS or finishing:
         extras.progress_event_ms = now
         if state.events.any:
-            carried = {"percent": percent, "message": message}
-            emit(state, record.queue, "progress", record.id, now, carried)
+            details = {"percent": percent, "message": message}
+            emit(state, record.queue, "progress", record.id, now, details)
         if on_progress is not None and token is not None:
             on_progress(record.id, token)
 
