@@ -7,7 +7,7 @@ from itertools import islice
 from math import inf
 from typing import NamedTuple
 
-from bunqueue_py._util import lazy_types
+from bunqueue_py import _lazy_types as lazy_types
 from bunqueue_py.engines.rules.stats import (
     COUNTED,
     summed,

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Generic, Literal, ParamSpec, Protocol, ov
 
 from typing_extensions import Self, TypeVar, Unpack
 
-from bunqueue_py._util import lazy_types
+from bunqueue_py import _lazy_types as lazy_types
 from bunqueue_py._util.callers import in_django_test
 from bunqueue_py._util.reprs import shown
 from bunqueue_py.errors import JobFailedError, UnrecoverableError, ValidationError

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, Literal
 
 from typing_extensions import Self, TypedDict
 
-from bunqueue_py._util import lazy_types
+from bunqueue_py import _lazy_types as lazy_types
 from bunqueue_py.model.handler_options import ErrorClasses, Hook
 from bunqueue_py.types import Duration, RateLimit, Recycle
 

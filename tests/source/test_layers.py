@@ -48,7 +48,7 @@ LAYERS = [
     "model",
     "_util.service_start  _util.signals  _util.thread_pool  _util.log_calls",
     "serializers  _util.sync  _util.threads",
-    "clock",
+    "clock  _lazy_types",
     "_util+errors",  # they import each other: errors check their arguments
     "types",
     "_moved",
@@ -184,7 +184,7 @@ def upward_imports(source: Source, modules: frozenset[str]) -> list[str]:
     for imported in source.imports():
         module = own_module(imported, modules)
         there = None if module is None else layer_of(module)
-        if source.name == "_util.lazy_types":
+        if source.name == "_lazy_types":
             continue
         if there is not None and there != here and DEPTH[there] <= DEPTH[here]:
             complaints.append(
