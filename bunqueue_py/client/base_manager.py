@@ -100,6 +100,8 @@ class BaseManager(QueueMirrors):
     """Decodes data. This is the serializer's own function, since every `job.data` calls it."""
 
     _tracing = Tracing()
+    # An annotation would make `get_type_hints` fail, since the class needs OpenTelemetry.
+    _add_tracer = cast("AddTracer | None", None)
 
     _in_memory: Engine | None = None
     """The engine, if it uses no file or connection. The most frequent calls look here first, since
@@ -184,6 +186,9 @@ class BaseManager(QueueMirrors):
             given["deduplication"] = deduplication
         if type(queue) is not str:  # The engine checks a plain name itself.
             queue = name_of_queue(queue)
+        if self._add_tracer is not None:
+            target = self._transaction() or self._engine
+            return self._add_tracer.push(target, queue, data, name, given)
         if BLOCKS.get() and (transaction := self._transaction()):
             return transaction.push(queue, data, name, given)
         engine = self._in_memory or self._engine
@@ -194,9 +199,10 @@ class BaseManager(QueueMirrors):
     ) -> list[Job]:
         """Adds up to 100,000 jobs at once and returns them in order. If one is invalid, none is
         added; the error names it as `jobs[i]`."""
-        if transaction := self._transaction():
-            return transaction.push_batch(name_of_queue(queue), specs)
-        return self._engine.push_batch(name_of_queue(queue), specs)
+        target = self._transaction() or self._engine
+        if self._add_tracer is not None:
+            return self._add_tracer.push_batch(target, name_of_queue(queue), specs)
+        return target.push_batch(name_of_queue(queue), specs)
 
     def pull(
         self,
@@ -685,9 +691,10 @@ class BaseManager(QueueMirrors):
         self._engine.check_open()
         if not len(plan):
             return []
-        if transaction := self._transaction():
-            return transaction.add_flows(plan, chain=chain)
-        return self._engine.add_flows(plan, chain=chain)
+        target = self._transaction() or self._engine
+        if self._add_tracer is not None:
+            return self._add_tracer.add_flows(target, plan, chain=chain)
+        return target.add_flows(plan, chain=chain)
 
     def recent_flows(self, limit: int = 20, look_at: int = 100_000) -> SearchResult:
         """See `FlowProducer.recent`."""
@@ -705,8 +712,10 @@ class BaseManager(QueueMirrors):
             )
         job_id, token = identify(job, None)
         parent = FlowParent(job_id, token, token is not None, _step)
-        jobs = self._engine.add_flows(plan_flow([node], "node"), parent=parent)
-        return jobs[-1]
+        plan = plan_flow([node], "node")
+        if self._add_tracer is not None:
+            return self._add_tracer.add_child(self._engine, plan, parent)
+        return self._engine.add_flows(plan, parent=parent)[-1]
 
     def children_values(
         self, job: Job | str, offset: int = 0, limit: int | None = None
@@ -820,6 +829,8 @@ class BaseManager(QueueMirrors):
 
 
 if TYPE_CHECKING:
+    from bunqueue_py.observe.tracing import AddTracer
+
     _implements: type[JobManager] = BaseManager  # makes mypy compare the two
 
 

@@ -14,6 +14,8 @@ from contextlib import contextmanager, suppress
 from copy import copy
 from typing import Any
 
+from bunqueue_py.engines.interface import Engine, Transaction
+from bunqueue_py.engines.values import FlowParent
 from bunqueue_py.errors import DelayJob, RateLimited, RunEnded, WaitForChildren
 from bunqueue_py.job import Job
 from bunqueue_py.model.checks import is_function
@@ -36,18 +38,15 @@ except ImportError as error:
     ) from error
 
 SYSTEM = "bunqueue_py"
-_AddsJobs = Callable[..., list[Job]]
 
 
-def instrument(manager: Any, provider: Any) -> None:
-    """Traces the manager's jobs. `provider`: a `TracerProvider`, or True for the global one."""
+def tracers_for(provider: Any) -> tuple[AddTracer, Tracing]:
+    """Returns what traces a manager's adds, and its handlers. `provider`: a `TracerProvider`, or
+    True for the global one."""
     tracer_provider = None if provider is True else provider
     tracer = trace.get_tracer(SYSTEM, tracer_provider=tracer_provider)
-    manager.push = _traced_push(tracer, manager.push, manager._transaction)
-    manager.push_batch = _traced_push_batch(tracer, manager.push_batch)
-    manager.add_flows = _traced_add_flows(tracer, manager.add_flows)
-    manager.add_child = _traced_add_child(tracer, manager.add_child)
-    manager._tracing = Tracing(_HandlerTracer(tracer), f"{__name__}:in_process", _current_context)
+    of_handlers = Tracing(_HandlerTracer(tracer), f"{__name__}:in_process", _current_context)
+    return AddTracer(tracer), of_handlers
 
 
 def _attributes(queue: object, operation: str, kind: str) -> dict[str, Any]:
@@ -91,36 +90,63 @@ def _error_type(error: BaseException) -> str:
     return module + kind.__qualname__
 
 
-def _traced_push(
-    tracer: Tracer, call: Callable[..., Job], in_transaction: Callable[[], object]
-) -> Callable[..., Job]:
-    def push(queue: object, data: Any = None, *, name: str = "default", **options: Any) -> Job:
-        with _add_span(tracer, queue) as span:
+class AddTracer:
+    """Each method adds jobs to `target` within a span, and gives the jobs that span's context."""
+
+    def __init__(self, tracer: Tracer) -> None:
+        self._tracer = tracer
+
+    def push(
+        self,
+        target: Engine | Transaction,
+        queue: str,
+        data: Any,
+        name: str,
+        options: dict[str, Any],
+    ) -> Job:
+        with _add_span(self._tracer, queue) as span:
             context = _current_context()
             if context is not None:
                 options[TRACE] = context
-            job = call(queue, data, name=name, **options)
+            job = target.push(queue, data, name, options)
             span.set_attribute("messaging.message.id", job._id)
             span.set_attribute("bunqueue.job.name", job.name)
-            # in a transaction, it is not known yet whether it is a duplicate
-            if not in_transaction() and job.duplicate:
+            # In a transaction, it is not known yet whether the job is a duplicate.
+            if isinstance(target, Engine) and job.duplicate:
                 span.set_attribute("bunqueue.job.duplicate", True)
             return job
 
-    return push
-
-
-def _traced_push_batch(tracer: Tracer, call: _AddsJobs) -> _AddsJobs:
-    def push_batch(queue: object, specs: Iterable[object]) -> list[Job]:
-        with _add_span(tracer, queue) as span:
+    def push_batch(
+        self, target: Engine | Transaction, queue: str, specs: Iterable[Any]
+    ) -> list[Job]:
+        with _add_span(self._tracer, queue) as span:
             context = _current_context()
             if context is not None and hasattr(specs, "__iter__") and not isinstance(specs, str):
                 specs = (_with_trace(spec, context) for spec in specs)
-            jobs = call(queue, specs)
+            jobs = target.push_batch(queue, specs)
             span.set_attribute("messaging.batch.message_count", len(jobs))
             return jobs
 
-    return push_batch
+    def add_flows(self, target: Engine | Transaction, plan: FlowPlan, *, chain: bool) -> list[Job]:
+        # The last node is the root of the last flow, or the end of the chain.
+        with _add_span(self._tracer, plan.nodes[-1].queue, "add flow") as span:
+            jobs = target.add_flows(_traced_plan(plan), chain=chain)
+            span.set_attribute("messaging.batch.message_count", len(jobs))
+            return jobs
+
+    def add_child(self, target: Engine, plan: FlowPlan, parent: FlowParent) -> Job:
+        with _add_span(self._tracer, plan.nodes[-1].queue) as span:
+            child = target.add_flows(_traced_plan(plan), parent=parent)[-1]
+            span.set_attribute("messaging.message.id", child.id)
+            return child
+
+
+def _traced_plan(plan: FlowPlan) -> FlowPlan:
+    context = _current_context()
+    if context is not None:
+        plan = copy(plan)
+        plan.nodes = [_traced_node(node, context) for node in plan.nodes]
+    return plan
 
 
 def _with_trace(spec: object, context: str) -> object:
@@ -137,55 +163,10 @@ def _with_trace(spec: object, context: str) -> object:
     return spec
 
 
-def _traced_add_flows(tracer: Tracer, call: _AddsJobs) -> _AddsJobs:
-    def add_flows(plan: FlowPlan, *, chain: bool = False) -> list[Job]:
-        if not len(plan):
-            return call(plan, chain=chain)
-        # the last node is the root of the last flow, or the end of the chain
-        with _add_span(tracer, plan.nodes[-1].queue, "add flow") as span:
-            context = _current_context()
-            if context is not None:
-                plan = copy(plan)
-                plan.nodes = [_traced_node(node, context) for node in plan.nodes]
-            jobs = call(plan, chain=chain)
-            span.set_attribute("messaging.batch.message_count", len(jobs))
-            return jobs
-
-    return add_flows
-
-
-def _traced_add_child(tracer: Tracer, call: Callable[..., Job]) -> Callable[..., Job]:
-    def add_child(job: Job | str, node: object, **options: Any) -> Job:
-        if not isinstance(node, FlowNode):
-            return call(job, node)  # it refuses the node
-        with _add_span(tracer, node.queue) as span:
-            context = _current_context()
-            child = call(job, node if context is None else _traced_tree(node, context), **options)
-            span.set_attribute("messaging.message.id", child.id)
-            return child
-
-    return add_child
-
-
 def _traced_node(node: FlowNode, context: str) -> FlowNode:
     traced = copy(node)
     traced.options = {**node.options, TRACE: context}
     return traced
-
-
-def _traced_tree(node: FlowNode, context: str) -> FlowNode:
-    """Copies of the node and all below it, each made once. Errors in the tree stay, for `add_child`
-    to find."""
-    copies: dict[int, FlowNode] = {}
-    todo = [node]
-    while todo:
-        each = todo.pop()
-        if isinstance(each, FlowNode) and id(each) not in copies:
-            copies[id(each)] = _traced_node(each, context)
-            todo += each.children
-    for each in copies.values():
-        each.children = [copies.get(id(child), child) for child in each.children]
-    return copies[id(node)]
 
 
 class _HandlerTracer:
