@@ -17,6 +17,7 @@ from bunqueue_py import (
     ValidationError,
 )
 from bunqueue_py.testing import VirtualClock
+from tests.support.internals import memory_engine
 
 MIB = 1024 * 1024
 BOUNDS = {
@@ -91,7 +92,7 @@ def test_a_manager_has_the_configured_number_of_shards(shards: int) -> None:
     assert ManagerConfig(shards=shards).shard_count() == shards
     config = ManagerConfig(shards=shards)
     with QueueManager(config=config, clock=VirtualClock(), background=False) as manager:
-        assert len(manager._state.shards.shards) == shards
+        assert len(memory_engine(manager).state.shards.shards) == shards
         for n in range(20):
             manager.push(f"queue{n}", n)
         assert [manager.pull(f"queue{n}").data for n in range(20)] == list(range(20))

@@ -27,6 +27,7 @@ from bunqueue_py import (
 from bunqueue_py.storage.sqlite.writer import Writer
 from bunqueue_py.testing.pytest_plugin import no_thread_left
 from tests.support.faulty_disk import Disk
+from tests.support.internals import memory_engine
 from tests.support.waiting import TIMEOUT, until
 from tests.threads.interruption import Trap
 
@@ -94,7 +95,7 @@ def test_an_interrupted_close_can_be_repeated_and_loses_nothing(
 ) -> None:
     with no_thread_left(TIMEOUT):
         manager = QueueManager(path)
-        storage: Any = manager._state.storage
+        storage: Any = memory_engine(manager).state.storage
         writer = storage._writer
         go, held = threading.Event(), threading.Event()
 
@@ -169,7 +170,7 @@ def test_an_interrupted_call_over_all_shards_releases_every_lock(
 ) -> None:
     for at in count(1):
         manager = QueueManager(background=False, config=ManagerConfig(shards=4))
-        state = manager._state
+        state = memory_engine(manager).state
         for n in range(8):
             manager.push(f"q{n}", n)
         trap = Everywhere(at, KeyboardInterrupt)

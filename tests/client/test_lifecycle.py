@@ -39,6 +39,7 @@ from bunqueue_py import (
 )
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import check
+from tests.support.internals import memory_engine
 from tests.support.processes import open_descriptors
 from tests.support.waiting import TIMEOUT
 
@@ -288,7 +289,7 @@ def race_pushes_against_close(push: Callable[[QueueManager, int], int]) -> None:
         assert manager.close()
 
     run_together([pusher(i) for i in range(8)] + [closer])
-    queues = manager._state.queues.values()
+    queues = memory_engine(manager).state.queues.values()
     assert sum(queue.admitted for queue in queues) == sum(accepted)
     assert refused == [1] * 8
 
@@ -355,7 +356,7 @@ def test_an_unreferenced_closed_manager_is_garbage_collected() -> None:
         with Worker(queue, lambda job: job.data):
             queue.add("n", 1).result(timeout=TIMEOUT)
     traces = [weakref.ref(manager), weakref.ref(queue)]
-    states = weakref.ref(manager._state)
+    states = weakref.ref(memory_engine(manager).state)
     del manager, queue
     gc.collect()
     assert [trace() for trace in traces] == [None, None]

@@ -19,6 +19,7 @@ from bunqueue_py import (
     Worker,
 )
 from bunqueue_py.testing import Harness, VirtualClock
+from tests.support.internals import memory_engine
 
 SECRET = "4929-1234-payload"
 
@@ -348,7 +349,7 @@ def test_no_payload_or_result_is_logged_above_debug(
         manager = QueueManager(path, clock=clock, background=False)
         manager.pull("q", lock_duration=1)
         manager.run_pending()
-        manager._state.storage._abandon()  # type: ignore[union-attr]
+        memory_engine(manager).state.storage._abandon()  # type: ignore[union-attr]
         QueueManager(path, clock=clock, background=False).close()
     assert caplog.records, "something is logged"
     assert {record.name.partition(".")[0] for record in caplog.records} == {"bunqueue_py"}

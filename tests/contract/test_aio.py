@@ -28,6 +28,7 @@ from bunqueue_py import (
 )
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import check
+from tests.support.internals import memory_engine
 from tests.support.waiting import TIMEOUT
 
 pytestmark = pytest.mark.threads
@@ -136,7 +137,7 @@ def test_a_pull_cancelled_while_its_job_is_written_releases_the_job(
         manager.push("parents")
         parent = manager.pull("parents")
         job = parent.add_child(FlowNode("q", "child"))
-        manager._state.index[job.id].queue.shard.step_child_commit = 1
+        memory_engine(manager).state.index[job.id].queue.shard.step_child_commit = 1
         assert run(lambda: main(manager)) == (1, 0, 1)
         assert manager.get_job(job.id).attempts_made == 0  # type: ignore[union-attr]
 
@@ -326,7 +327,7 @@ Call = Callable[[QueueManager], Coroutine[Any, Any, Any]]
 
 
 def shard_of(manager: QueueManager) -> Any:
-    return manager._state.queues["q"].shard
+    return memory_engine(manager).state.queues["q"].shard
 
 
 def collected(manager: QueueManager, call: Call) -> None:
@@ -353,7 +354,7 @@ def test_a_garbage_collected_coroutine_stops_waiting_in_a_pull(
     manager.pull("q")
     collected(manager, lambda manager: manager.aio.pull("q", timeout=60))
     manager.push("q", 1)
-    assert not manager._state.queues["q"].waiters.line
+    assert not memory_engine(manager).state.queues["q"].waiters.line
     job = manager.pull("q")
     assert job is not None
     assert job.data == 1

@@ -19,6 +19,7 @@ from bunqueue_py import (
     ValidationError,
 )
 from bunqueue_py.testing import VirtualClock
+from tests.support.internals import memory_engine
 
 START = datetime(2030, 1, 1, tzinfo=timezone.utc)
 
@@ -336,7 +337,10 @@ def test_a_hundred_thousand_changes_leave_no_memory_behind(
 ) -> None:
     jobs = queue.add_bulk([("job", n) for n in range(50)])
     late = Queue("mail", manager, defaults={"delay": 60}).add_bulk([("l", n) for n in range(50)])
-    ready, delayed = manager._state.queues["mail"].ready, manager._state.queues["mail"].delayed
+    ready, delayed = (
+        memory_engine(manager).state.queues["mail"].ready,
+        memory_engine(manager).state.queues["mail"].delayed,
+    )
     for n in range(1000):
         for i, job in enumerate(jobs):
             manager.change_priority(job.id, (n + i) % 7 - 3, lifo=None if n % 3 else bool(i % 2))
@@ -349,7 +353,7 @@ def test_a_hundred_thousand_changes_leave_no_memory_behind(
     assert len(ready.counts_by_priority()) <= 7
     assert len(delayed.members) == len(delayed.plain) + len(delayed.prioritized) == 50
     assert len(delayed.by_priority) <= 9
-    assert len(manager._state.options._made) < 10
+    assert len(memory_engine(manager).state.options._made) < 10
     assert queue.counts().total == len(queue.get_jobs(limit=1000)) == 100
 
 

@@ -20,6 +20,7 @@ from bunqueue_py import (
 )
 from bunqueue_py.testing import Harness, VirtualClock
 from tests.support.checks import between_bites_of_the_clean_up, check, next_wake, pass_time
+from tests.support.internals import memory_engine
 
 CONFIG = ManagerConfig(shards=1)
 
@@ -166,7 +167,7 @@ def test_an_expired_limit_is_deleted(
     queue.limits.set_rate_limit(5, per=1, ttl=30)
     queue.limits.cool_down(20)
     queue.groups["g"].cool_down(40)
-    state = manager._state.queues["q"]
+    state = memory_engine(manager).state.queues["q"]
     pass_time(manager, clock, 29)
     assert state.limits is not None
     pass_time(manager, clock, 2)
@@ -186,7 +187,7 @@ def test_stale_timers_of_groups_do_not_pile_up(
     queue.groups["g"].cool_down(3600)
     for _ in range(300):
         queue.add("n", group="g").remove()
-    groups = manager._state.queues["q"].groups
+    groups = memory_engine(manager).state.queues["q"].groups
     assert groups is not None
     assert len(groups.expiring) > 200
     pass_time(manager, clock, 10)
@@ -240,7 +241,7 @@ def test_index_entries_without_a_job_are_deleted(
 ) -> None:
     live = [queue.add("n") for _ in range(20)]
     strays = [queue.add("n") for _ in range(3)]
-    index = manager._state.index
+    index = memory_engine(manager).state.index
     records = [index[job.id] for job in strays]
     for job in strays:
         job.remove()

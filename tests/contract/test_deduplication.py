@@ -29,6 +29,7 @@ from bunqueue_py import (
 )
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import break_off, check
+from tests.support.internals import memory_engine
 
 SKIP = Deduplication("k")
 REPLACE = Deduplication("k", mode="replace")
@@ -398,7 +399,7 @@ def test_a_held_key_survives_a_rebuild(
 def test_expired_held_keys_leave_no_memory_behind(
     manager: QueueManager, queue: Queue, clock: VirtualClock, mode: Any
 ) -> None:
-    keys = manager._state.queues["q"].unique_keys
+    keys = memory_engine(manager).state.queues["q"].unique_keys
     for i in range(3_000):
         queue.add(
             "job", deduplication=Deduplication(f"k{i}", 1, mode, "ttl"), remove_on_complete=True
@@ -414,7 +415,7 @@ def test_expired_held_keys_leave_no_memory_behind(
 def test_repeatedly_taken_and_released_keys_leave_no_memory_behind(
     manager: QueueManager, queue: Queue
 ) -> None:
-    keys = manager._state.queues["q"].unique_keys
+    keys = memory_engine(manager).state.queues["q"].unique_keys
     for _ in range(1_000):
         queue.remove(queue.add("job", deduplication=held(86_400)))
         assert queue.deduplication.release("k")

@@ -26,6 +26,7 @@ from bunqueue_py import (
 )
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import check, next_wake
+from tests.support.internals import memory_engine
 
 START = datetime(2030, 1, 1, tzinfo=timezone.utc)
 
@@ -615,7 +616,7 @@ def test_events_show_that_a_job_waits_for_dependencies_and_becomes_ready(
 def test_dependents_missed_by_an_interrupted_call_are_released_within_half_a_minute(
     manager: QueueManager, queue: Queue, clock: VirtualClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    dependencies = manager._state.dependencies
+    dependencies = memory_engine(manager).state.dependencies
     first = queue.add("first")
     job = queue.add("job", depends_on=[first], on_dependency_failure="ignore")
     held = manager.pull(queue)
@@ -635,7 +636,7 @@ def test_dependents_missed_by_an_interrupted_call_are_released_within_half_a_min
 def test_dependents_are_released_even_if_the_releasing_thread_is_stuck(
     manager: QueueManager, queue: Queue, clock: VirtualClock
 ) -> None:
-    dependencies = manager._state.dependencies
+    dependencies = memory_engine(manager).state.dependencies
     first = queue.add("first")
     job = queue.add("job", depends_on=[first], on_dependency_failure="ignore")
     assert dependencies.begin()  # by a thread that never ends it
@@ -657,7 +658,7 @@ def test_applying_a_completion_twice_has_no_effect(
 ) -> None:
     first, second = queue.add("first"), queue.add("second")
     job = other.add("job", depends_on=[first, second])
-    dependencies = manager._state.dependencies
+    dependencies = memory_engine(manager).state.dependencies
     with monkeypatch.context() as patched:
         patched.setattr(dependencies, "apply_effects", lambda: None)
         run(queue)
@@ -693,8 +694,8 @@ def test_a_dependency_only_on_disk_is_found_and_leaves_a_tombstone_when_cleaned(
             run(queue)
             manager.flush()
         assert manager.stats().memory["jobs"] < 4
-        manager._state.tombstones._chunks.clear()
-        manager._state.tombstones._chunks.append({})
+        memory_engine(manager).state.tombstones._chunks.clear()
+        memory_engine(manager).state.tombstones._chunks.append({})
         blocker = other.add("blocker")
         job = other.add("job", depends_on=[first, blocker])
         assert job.children_values() == {first.id: "kept"}

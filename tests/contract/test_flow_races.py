@@ -18,6 +18,7 @@ from bunqueue_py import (
     Worker,
 )
 from tests.support.checks import check
+from tests.support.internals import memory_engine
 
 pytestmark = pytest.mark.usefixtures("busy_switching")
 
@@ -68,8 +69,8 @@ def race_of_adding(rounds: int) -> None:
             manager.ack(job)
         check(manager)
         if not manager.backend.is_remote:
-            assert not manager._state.dependencies.dependents
-            assert not manager._state.tombstones.pinned
+            assert not memory_engine(manager).state.dependencies.dependents
+            assert not memory_engine(manager).state.tombstones.pinned
 
 
 def race_of_ending(flows: int) -> None:

@@ -31,6 +31,7 @@ from bunqueue_py import (
 )
 from bunqueue_py.testing import Harness, VirtualClock
 from tests.support.checks import check
+from tests.support.internals import memory_engine
 from tests.threads.interruption import Trap
 
 POLICIES = [
@@ -821,7 +822,7 @@ def test_the_timeline_of_a_job_has_its_wait_for_children(tmp_path: Path) -> None
                 "unblocked": lambda: manager.ack(manager.pull("q")),  # type: ignore[arg-type]
                 "active": lambda: manager.pull("q"),
                 "completed": lambda job_id=last.id: manager.ack(
-                    job_id, token=manager._state.index[job_id].last_token
+                    job_id, token=memory_engine(manager).state.index[job_id].last_token
                 ),
                 "retried": last.retry,
             }.items():

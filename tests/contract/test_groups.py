@@ -14,6 +14,7 @@ import pytest
 from bunqueue_py import Backoff, GroupFullError, Job, JobSpec, Queue, QueueManager, ValidationError
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import check
+from tests.support.internals import memory_engine
 
 
 def take(manager: QueueManager, n: int = 100, **options: Any) -> list[Any]:
@@ -427,7 +428,7 @@ def test_group_limit_does_not_refuse_the_first_job_of_a_new_queue(manager: Queue
 
 
 def records(queue: Queue) -> Any:
-    groups = queue.manager._state.queues[queue.name].groups  # type: ignore[attr-defined]
+    groups = memory_engine(queue.manager).state.queues[queue.name].groups  # type: ignore[attr-defined]
     assert groups is not None
     return groups
 

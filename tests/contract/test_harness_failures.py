@@ -23,6 +23,7 @@ from bunqueue_py import (
 )
 from bunqueue_py.testing import CrashReport, Harness, hang
 from tests.support.checks import check
+from tests.support.internals import memory_engine
 from tests.support.storage_check import check_storage
 
 pytestmark = pytest.mark.not_on(
@@ -296,7 +297,7 @@ def test_after_a_crash_the_file_has_the_last_commit(tmp_path: Path) -> None:
     with Harness(path) as h:
         q = h.queue("q")
         kept = q.add("kept", durable=True)
-        record = h.manager._state.index[kept.id]
+        record = memory_engine(h.manager).state.index[kept.id]
         record.attempts_made = 2  # memory that was never marked
         closed: list[str] = []
         worker = h.worker(q, lambda job: None)

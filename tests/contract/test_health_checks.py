@@ -11,6 +11,7 @@ from bunqueue_py import JobEvent, ManagerConfig, Queue, QueueManager
 from bunqueue_py.testing import Harness, VirtualClock
 from tests.support.checks import late_pass, next_wake, pass_time
 from tests.support.fake_workers import FakeStatus, join
+from tests.support.internals import memory_engine
 
 CONFIG = ManagerConfig(
     queue_size_alarm=10, listener_backlog_alarm=20, worker_saturated_after=60, shards=1
@@ -147,9 +148,9 @@ def test_a_check_sees_an_event_that_is_being_sent_when_it_begins(
     manager.events.subscribe(lambda event: None)
     manager.push("q")
     queue, events, checks = (
-        manager._state.queues["q"],
-        manager._state.events,
-        manager._local.checks,
+        memory_engine(manager).state.queues["q"],
+        memory_engine(manager).state.events,
+        memory_engine(manager).checks,
     )
     tell, touch = events.pushed, events.touch_at_next_event
     assert tell is not None
@@ -203,7 +204,7 @@ def test_a_listener_that_falls_behind_is_reported(
     for _ in range(30):
         queue.add("n").remove()
     clock.advance(seconds=10)
-    manager._loop.run_pass()  # the listeners have no turn meanwhile
+    memory_engine(manager).loop.run_pass()  # the listeners have no turn meanwhile
     assert any("30 events behind" in problem for problem in manager.health().problems)
     pass_time(manager, clock, 30)
     assert [reason for reason, _ in reasons(received)] == ["listener_behind", "listener_caught_up"]
@@ -281,7 +282,7 @@ def test_checks_stop_with_the_last_listener_and_restart_with_the_next(
     for end in ends:
         end()
         end()
-    assert not manager._state.events.any
+    assert not memory_engine(manager).state.events.any
     pass_time(manager, clock, 86_400)
     assert next_wake(manager) is None
     third: list[JobEvent] = []

@@ -24,6 +24,7 @@ from bunqueue_py import (
     ValidationError,
 )
 from bunqueue_py.testing import VirtualClock
+from tests.support.internals import memory_engine
 
 START = datetime(2030, 1, 1, tzinfo=timezone.utc)
 PAGE = 500
@@ -145,7 +146,7 @@ def retry_and_finish(manager: QueueManager, queue: Queue, job: Job) -> None:
 
 
 def release_and_pull(manager: QueueManager, queue: Queue, job: Job) -> None:
-    delivery = manager._state.index[job.id].delivery
+    delivery = memory_engine(manager).state.index[job.id].delivery
     assert delivery is not None
     manager.release(job.id, token=delivery.token)
     if job._state == "active" and len(queue) % 2:
@@ -367,7 +368,7 @@ def long_queue(clock: VirtualClock, manager: QueueManager, kind: str, n: int) ->
     if kind != "delayed":
         for job in manager.pull_batch(queue, n // 4):
             manager.ack(job)
-        completed = manager._state.queues[queue.name].completed
+        completed = memory_engine(manager).state.queues[queue.name].completed
         for record in completed.first(n):
             completed.discard(record)
     return queue
@@ -488,7 +489,7 @@ def test_ten_thousand_deleted_groups_leave_no_memory_behind(
 ) -> None:
     for i in range(10_000):
         queue.remove(queue.add("job", group=f"g{i}"))
-    groups = manager._state.queues["mail"].groups
+    groups = memory_engine(manager).state.queues["mail"].groups
     assert groups is not None
     assert (len(groups.by_name), len(groups.by_number)) == (0, 0)
     assert len(groups.numbered) < 100

@@ -20,6 +20,7 @@ from bunqueue_py import (
     Worker,
 )
 from bunqueue_py.testing import VirtualClock
+from tests.support.internals import memory_engine
 from tests.support.waiting import TIMEOUT, until
 
 pytestmark = pytest.mark.threads
@@ -181,7 +182,7 @@ def test_abandoned_iterators_take_no_memory_and_their_lost_events_stay_counted(
     queue: Queue, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("bunqueue_py.client.queue_events.BUFFER_SIZE", 3)
-    subscriptions = queue.manager._state.events  # type: ignore[attr-defined]
+    subscriptions = memory_engine(queue.manager).state.events  # type: ignore[attr-defined]
 
     def half_read() -> None:
         reader = iter(QueueEvents(queue))
@@ -239,8 +240,8 @@ def test_invalid_arguments_are_refused_at_once(queue: Queue) -> None:
 @pytest.mark.not_on("postgres", reason="it looks into the memory engine")
 def test_without_a_listener_no_events_are_created(manager: QueueManager, queue: Queue) -> None:
     events = QueueEvents(queue)
-    assert not manager._state.events.any
+    assert not memory_engine(manager).state.events.any
     events.on("pushed", print)
-    assert manager._state.events.any
+    assert memory_engine(manager).state.events.any
     events.close()
-    assert not manager._state.events.any
+    assert not memory_engine(manager).state.events.any

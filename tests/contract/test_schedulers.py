@@ -31,6 +31,7 @@ from bunqueue_py import (
 )
 from bunqueue_py.testing import Harness, VirtualClock
 from tests.support.checks import break_off, check, late_pass
+from tests.support.internals import memory_engine
 
 START = datetime(2030, 1, 1, tzinfo=timezone.utc)
 
@@ -644,7 +645,7 @@ def test_a_broken_scheduler_does_not_stop_the_others(
 ) -> None:
     queue.schedulers.upsert("bad", every=10)
     queue.schedulers.upsert("good", every=10)
-    broken = manager._state.schedules.find("q", "bad")
+    broken = memory_engine(manager).state.schedules.find("q", "bad")
     assert broken is not None
     whole, broken.template = broken.template, None  # type: ignore[assignment]
     step_raw(manager, seconds=10)
@@ -662,9 +663,9 @@ def step_raw(manager: QueueManager, **parts: float) -> None:
 @pytest.mark.not_on("postgres", reason="it interrupts a change in memory")
 def test_schedulers_continue_after_an_interrupted_call(manager: QueueManager, queue: Queue) -> None:
     queue.schedulers.upsert("s", every=10)
-    schedule = manager._state.schedules.find("q", "s")
+    schedule = memory_engine(manager).state.schedules.find("q", "s")
     assert schedule is not None
-    manager._state.schedules.arm(schedule, None)
+    memory_engine(manager).state.schedules.arm(schedule, None)
     break_off(manager)
     step(queue, seconds=10)
     assert queue.counts().waiting == 1

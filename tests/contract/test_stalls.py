@@ -27,6 +27,7 @@ from bunqueue_py.engines.runtime.alarms import Alarm
 from bunqueue_py.engines.runtime.loop import MaintenanceTask, PassResult, TaskLoop
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import check
+from tests.support.internals import memory_engine
 
 NOW = Backoff.fixed(0)
 
@@ -421,7 +422,7 @@ def test_a_failing_heartbeat_does_not_affect_other_heartbeats_in_its_batch() -> 
 
 
 def late_tick(manager: QueueManager, late: LatePasses, seconds: float) -> PassResult:
-    return check_deadlines(manager._state, round(seconds * 1000), late)
+    return check_deadlines(memory_engine(manager).state, round(seconds * 1000), late)
 
 
 @pytest.mark.differs_on("postgres", "Frozen processes", reason="other processes carry on")
@@ -621,12 +622,12 @@ def test_a_frozen_scheduler_thread_loses_no_job(clock: VirtualClock) -> None:
         manager.push("q", 1)
         job = pulled(manager)
         clock.advance(seconds=90)
-        manager._loop.turn()
-        manager._loop.turn()
+        memory_engine(manager).loop.turn()
+        memory_engine(manager).loop.turn()
         assert job.refresh().state is JobState.ACTIVE
         assert manager.heartbeat(job)
         clock.advance(seconds=29)
-        manager._loop.turn()
+        memory_engine(manager).loop.turn()
         assert job.refresh().stall_count == 0
 
 
@@ -638,7 +639,7 @@ def test_a_timer_that_is_due_when_it_is_set_does_not_make_a_pass_late(clock: Vir
         # what a file has to write is due after a second: no pass is to be late for that
         for step in (1, seconds - 1):
             clock.advance(seconds=step)
-            manager._loop.turn()
+            memory_engine(manager).loop.turn()
 
     with QueueManager(clock=clock, background=False) as manager:
         letters = Queue("q", manager).dlq
@@ -649,8 +650,8 @@ def test_a_timer_that_is_due_when_it_is_set_does_not_make_a_pass_late(clock: Vir
         again = pulled(manager, lock_duration=3600)
         pass_by(60)
         manager.fail(again, "boom")
-        assert manager._state.alarm.due_ms == clock.timeline_ms()
-        manager._loop.turn()
+        assert memory_engine(manager).state.alarm.due_ms == clock.timeline_ms()
+        memory_engine(manager).loop.turn()
         assert len(letters) == 0
 
         job = manager.push("q", ttl=10)
@@ -660,8 +661,8 @@ def test_a_timer_that_is_due_when_it_is_set_does_not_make_a_pass_late(clock: Vir
         pass_by(10)
         pass_by(50)
         manager.backend.release_unstarted([(claimed[0].id, claimed[0].token)])
-        assert manager._state.alarm.due_ms == clock.timeline_ms()
-        manager._loop.turn()
+        assert memory_engine(manager).state.alarm.due_ms == clock.timeline_ms()
+        memory_engine(manager).loop.turn()
         assert job.refresh().failed_reason == "ttl_expired"
 
 
@@ -725,7 +726,7 @@ def test_late_heartbeats_extend_a_lock_even_in_a_punctual_pass(
     job = pulled(manager, lock_duration=0.6)
     clock.advance(seconds=0.6)
     for behind, stalls in ((0.3, 0), (0.1, 1)):
-        check_deadlines(manager._state, 0, LatePasses(), round(behind * 1000))
+        check_deadlines(memory_engine(manager).state, 0, LatePasses(), round(behind * 1000))
         assert job.refresh().stall_count == stalls
         clock.advance(seconds=0.599)
 
@@ -822,13 +823,13 @@ def test_a_manager_measures_how_late_its_heartbeats_are(clock: VirtualClock) -> 
     with QueueManager(clock=clock, background=False) as manager:
         manager.push("q", 1)
         job = pulled(manager, lock_duration=0.6)
-        manager._state.beat.set(clock.timeline_ms() + 200)
+        memory_engine(manager).state.beat.set(clock.timeline_ms() + 200)
         clock.advance(seconds=0.6)
-        manager._loop.turn()
+        memory_engine(manager).loop.turn()
         assert job.refresh().state is JobState.ACTIVE
-        manager._beat.turn()
+        memory_engine(manager).beats.turn()
         clock.advance(seconds=0.599)
-        manager._loop.turn()
+        memory_engine(manager).loop.turn()
         assert job.refresh().stall_count == 1
 
 

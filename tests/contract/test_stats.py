@@ -18,6 +18,7 @@ from bunqueue_py import (
 )
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import break_off, next_wake, pass_time, watch_lock
+from tests.support.internals import memory_engine
 
 
 def run(manager: QueueManager, queue: str = "q", n: int = 1, *, fail: bool = False) -> None:
@@ -111,7 +112,7 @@ def test_counts_survive_a_restart_and_continue(tmp_path: Path, clock: VirtualClo
 def killed(manager: QueueManager) -> None:
     """Ends it as a kill does, all that is marked being on disk."""
     manager.flush()
-    manager._state.storage._abandon()  # type: ignore[union-attr]
+    memory_engine(manager).state.storage._abandon()  # type: ignore[union-attr]
 
 
 def test_a_kill_loses_at_most_the_counts_of_the_current_second(

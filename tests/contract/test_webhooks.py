@@ -15,6 +15,7 @@ from bunqueue_py.engines.runtime.webhooks import signature
 from bunqueue_py.model.webhooks import Target, is_public
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import webhook_sender
+from tests.support.internals import memory_engine
 from tests.support.webhook_server import URL, to
 
 
@@ -175,22 +176,26 @@ def test_a_registered_webhook_does_not_show_its_secrets(manager: QueueManager) -
     assert (hook.id, hook.url, hook.queue, hook.enabled) == (hook_id, URL, "mail", True)
     assert hook.events == ("job.completed", "job.stalled")
     assert (hook.has_secret, hook.header_names) == (True, ("Authorization",))
-    shown = repr(hook) + repr(manager.webhooks) + repr(manager._state.webhooks.spec(hook_id))
+    shown = (
+        repr(hook)
+        + repr(manager.webhooks)
+        + repr(memory_engine(manager).state.webhooks.spec(hook_id))
+    )
     assert "hush" not in shown
 
 
 @pytest.mark.not_on("postgres", reason="it looks into the memory engine")
 def test_enabling_and_disabling_return_whether_they_changed_anything(manager: QueueManager) -> None:
     hook = manager.webhooks.add(URL, "job.completed")
-    assert manager._state.events.any
+    assert memory_engine(manager).state.events.any
     assert not manager.webhooks.enable(hook)
     assert manager.webhooks.disable(hook)
     assert not manager.webhooks.disable(hook)
-    assert not manager._state.events.any, "without a listener events cost nothing"
+    assert not memory_engine(manager).state.events.any, "without a listener events cost nothing"
     assert manager.webhooks.enable(manager.webhooks.list()[0])
     assert manager.webhooks.remove(hook)
     assert not manager.webhooks.remove(hook)
-    assert not manager._state.events.any
+    assert not memory_engine(manager).state.events.any
     for call in (manager.webhooks.enable, manager.webhooks.disable, manager.webhooks.test):
         with pytest.raises(ValidationError, match="there is no webhook"):
             call(hook)
@@ -206,11 +211,11 @@ def test_webhooks_survive_restarts_with_their_secrets(tmp_path: Path) -> None:
         manager.webhooks.disable(b)
         manager.webhooks.remove(gone)
         before = {hook.id: hook for hook in manager.webhooks.list()}
-        spec = manager._state.webhooks.spec(a)
+        spec = memory_engine(manager).state.webhooks.spec(a)
     with QueueManager(path, clock=clock, background=False) as manager:
         assert {hook.id: hook for hook in manager.webhooks.list()} == before
-        assert manager._state.webhooks.spec(a) == spec
-        assert set(manager._state.events.publishers) == {"failed"}
+        assert memory_engine(manager).state.webhooks.spec(a) == spec
+        assert set(memory_engine(manager).state.events.publishers) == {"failed"}
 
 
 def test_a_damaged_webhook_in_a_file_is_skipped(tmp_path: Path) -> None:

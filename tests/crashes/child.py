@@ -436,7 +436,7 @@ def main(plan: dict[str, Any]) -> None:
     end = time.monotonic() + plan["seconds"]
     while time.monotonic() < end:
         # the clean-up is at it all the time, and loses nothing
-        manager._state.cleanup_due.arm(manager._state.now())
+        manager.backend.state.cleanup_due.arm(manager.backend.state.now())
         time.sleep(0.002)
     journal.write("kill", point="in the end")
     os.kill(os.getpid(), SIGKILL)

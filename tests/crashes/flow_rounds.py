@@ -70,7 +70,7 @@ def play_big_flow(path: Path, seed: int, found: Found) -> None:
         assert there in (0, BIG), f"{there} of {BIG} jobs are there"
         assert there or '"flushed"' not in text, "a flow was on disk and is lost"
         found["whole" if there else "nothing"] += 1
-        edges = [links_of(record) for record in manager._state.index.values()]
+        edges = [links_of(record) for record in manager.backend.state.index.values()]
         assert sum(len(links.edges) for links in edges if links is not None) in (0, BIG - 1)
         check(manager)
         no_effect_is_half_applied(manager, Found())
@@ -110,7 +110,7 @@ def whole_or_not_at_all(path: Path, generation: int, journal: Journal, found: Fo
 
 def no_effect_is_half_applied(manager: QueueManager, found: Found) -> None:
     """No job waits for a finished one, and none continued or failed without a reason."""
-    state = manager._state
+    state = manager.backend.state
     assert not state.dependencies.pending
     for record in state.index.values():
         links = links_of(record)
@@ -156,7 +156,7 @@ def finish_all(manager: QueueManager) -> None:
                 ran += 1
         if not ran:
             break
-    state = manager._state
+    state = manager.backend.state
     for record in state.index.values():
         links = links_of(record)
         if record.state != BLOCKED or links is None:

@@ -8,6 +8,7 @@ import pytest
 
 from bunqueue_py import QueueManager
 from bunqueue_py.model import mailbox
+from tests.support.internals import memory_engine
 from tests.support.waiting import TIMEOUT, until
 
 
@@ -86,7 +87,7 @@ def test_a_reader_that_goes_to_sleep_while_an_event_is_added_is_woken(
         manager.events.subscribe(
             lambda event: None, types=("pushed", "active", "completed", "empty")
         )
-        (box,) = manager._state.events.mailboxes()
+        (box,) = memory_engine(manager).state.events.mailboxes()
         assert isinstance(box, mailbox.Mailbox)
 
         def rung(verb: Any) -> Any:

@@ -18,6 +18,7 @@ from bunqueue_py.testing import Harness
 from tests.stateful.base import STATISTICS
 from tests.stateful.model.flows import ACTIVE, BLOCKED, COMPLETED, FAILED, READY, FlowJob, FlowModel
 from tests.support.checks import check
+from tests.support.internals import memory_engine, postgres_engine
 
 QUEUES = ("a", "b", "c")
 MOST = 40
@@ -286,7 +287,10 @@ class FlowMachine(RuleBasedStateMachine):
             return
         STATISTICS["steps"] += 1
         check(self.manager)
-        assert self.manager._postgres or not self.manager._state.dependencies.pending
+        assert (
+            postgres_engine(self.manager)
+            or not memory_engine(self.manager).state.dependencies.pending
+        )
         assert self.manager.counts().total == len(self.model.jobs)
         for job in self.model.jobs.values():
             seen = self.manager.get_job(job.id)

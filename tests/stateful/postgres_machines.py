@@ -37,6 +37,7 @@ from tests.stateful.machines import MemoryMachine
 from tests.stateful.model import Dlq, Model, ModelJob, ModelQueue
 from tests.stateful.model.schedules import LATE
 from tests.stateful.schedule_machine import ScheduleMachine
+from tests.support.internals import postgres_engine
 
 
 class PostgresModel(Model):
@@ -84,7 +85,9 @@ class OnPostgres:
     @invariant()
     def no_task_has_failed(self) -> None:
         assert [
-            task.error for task in self.manager._postgres.context.tasks.all() if task.failures
+            task.error
+            for task in postgres_engine(self.manager).context.tasks.all()
+            if task.failures
         ] == []
 
 
@@ -104,7 +107,7 @@ class PostgresMachine(OnPostgres, MemoryMachine):
 
     def open(self) -> None:
         super().open()
-        db = self.manager._postgres.db
+        db = postgres_engine(self.manager).db
         take_notes = db.on_notes
 
         def note_failures(notes: Any) -> None:
@@ -123,7 +126,7 @@ class PostgresMachine(OnPostgres, MemoryMachine):
         return answer
 
     def sweep_both(self) -> None:
-        db = self.manager._postgres.db
+        db = postgres_engine(self.manager).db
         self.model.sweep_in_order(db.value("array(select id from $.job order by arrival)"))
         self.manager.run_pending()
         self.model.mind_groups()
@@ -155,7 +158,7 @@ class PostgresMachine(OnPostgres, MemoryMachine):
         """All of it, without the deadlines that `run_pending` would meet first."""
         self.tick()
         STATISTICS["clean-up"] += 1
-        self.manager._postgres.maintenance._clean_up()
+        postgres_engine(self.manager).maintenance._clean_up()
 
     @needs(1)
     @rule()

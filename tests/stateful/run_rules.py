@@ -25,6 +25,7 @@ from tests.stateful.choices import (
     options_of,
 )
 from tests.stateful.model.times import to_ms
+from tests.support.internals import memory_engine
 from tests.support.invariants import check_structure
 
 
@@ -401,7 +402,7 @@ class LogRules(Base):
     def logs_agree(self) -> None:
         if not hasattr(self, "manager"):
             return
-        logs = self.manager._state.logs
+        logs = memory_engine(self.manager).state.logs
         check_structure(logs)
         assert len(logs) == self.model.logged(), "logs of jobs that are gone"
         for job_id in list(logs.jobs):

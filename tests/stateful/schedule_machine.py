@@ -31,6 +31,7 @@ from tests.stateful.model.schedules import (
 )
 from tests.stateful.model.times import datetime_to_ms, ms_to_datetime, optional_datetime
 from tests.support.checks import check
+from tests.support.internals import memory_engine
 
 STARTS = [
     datetime(2030, 1, 1, tzinfo=timezone.utc),
@@ -345,7 +346,7 @@ class ScheduleMachine(RuleBasedStateMachine):
         if self.storage is not None:
             STATISTICS["kill"] += 1
             self.manager.flush()
-            for shard in self.manager._state.shards.shards:
+            for shard in memory_engine(self.manager).state.shards.shards:
                 shard.status = 2
             self.storage._abandon()
             self.manager.close()

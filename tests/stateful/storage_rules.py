@@ -12,6 +12,7 @@ from hypothesis.stateful import rule
 from bunqueue_py import QueueManager, SqliteStorage
 from tests.stateful.base import STATISTICS, Base, needs, seldom
 from tests.stateful.choices import DIE, QUEUES
+from tests.support.internals import memory_engine
 from tests.support.sqlite_files import crash_copy
 from tests.support.storage_check import check_storage
 
@@ -33,7 +34,7 @@ class StorageRules(Base):
 
     def open(self) -> None:
         super().open()
-        storage: Any = self.manager._state.storage
+        storage: Any = memory_engine(self.manager).state.storage
         # what a power cut would cost is not looked at here, and the disk would take all the time
         storage._session._committer.connection.execute("PRAGMA synchronous = OFF").fetchall()
 

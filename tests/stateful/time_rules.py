@@ -13,6 +13,7 @@ from tests.stateful.base import STATISTICS, Base, needs, seldom
 from tests.stateful.choices import DIE
 from tests.stateful.model.times import datetime_to_ms
 from tests.support.checks import sweep_deadlines
+from tests.support.internals import memory_engine
 
 MOMENTS = 60
 """The number of due times that are stepped through one by one; later ones are due at the end."""
@@ -105,9 +106,11 @@ class WatchRules(Base):
         """All of it, now; with `sweep` even where little is stale."""
         self.tick()
         STATISTICS["clean-up"] += 1
-        state = self.manager._state
+        state = memory_engine(self.manager).state
         before = sorted(state.index)
-        task = next(task for task in self.manager._loop.tasks if task.name == "clean-up")
+        task = next(
+            task for task in memory_engine(self.manager).loop.tasks if task.name == "clean-up"
+        )
         state.cleanup_due.arm(self.model.now)
         for _ in range(ROUNDS):
             task.run(self.clock, catch_all=False)

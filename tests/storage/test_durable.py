@@ -28,6 +28,7 @@ from bunqueue_py import (
 )
 from bunqueue_py.testing import VirtualClock
 from tests.support.faulty_disk import Disk, on_disk
+from tests.support.internals import memory_engine
 from tests.support.journal import copy_as_killed
 
 PENDING, COMPLETED, FAILED = 0, 3, 4  # in the file
@@ -52,8 +53,8 @@ def manager(disk: Disk, path: Path) -> Iterator[QueueManager]:
 
 
 def commits(manager: QueueManager) -> int:
-    assert manager._state.storage is not None
-    return manager._state.storage.health().commits
+    assert memory_engine(manager).state.storage is not None
+    return memory_engine(manager).state.storage.health().commits
 
 
 # -- pushes --------------------------------------------------------------------------------------
@@ -259,9 +260,9 @@ def test_durable_pushes_work_again_when_the_disk_does(
     manager.flush()
     job = manager.push("q", durable=True)
     assert {between.id, job.id} <= on_disk(path).keys()
-    assert manager._state.storage is not None
+    assert memory_engine(manager).state.storage is not None
     manager.push("q")
-    assert not manager._state.storage.troubled
+    assert not memory_engine(manager).state.storage.troubled
 
 
 def test_an_ack_whose_commit_fails_is_accepted_and_raises(

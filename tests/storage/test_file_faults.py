@@ -37,6 +37,7 @@ from bunqueue_py.testing import VirtualClock
 from bunqueue_py.testing.pytest_plugin import no_thread_left
 from tests.support.checks import check
 from tests.support.faulty_disk import Disk
+from tests.support.internals import memory_engine
 from tests.support.sqlite_files import crash_copy, neighbour
 from tests.support.waiting import TIMEOUT, until
 
@@ -288,7 +289,7 @@ def test_a_temporary_disk_failure_causes_one_event_and_few_log_lines(
             for i in range(200):
                 queue.add("n", i)
             queue.wait_until_empty(timeout=TIMEOUT)
-            storage = manager._state.storage
+            storage = memory_engine(manager).state.storage
             assert storage is not None
             until(lambda: storage.health().failing_since_ms is not None, "the writer has seen it")
             disk.mend()
@@ -374,7 +375,7 @@ def test_a_payload_that_cannot_be_decoded_fails_only_its_own_job(
         assert [manager.get_state(i) for i in ids] == ["completed", "failed", "completed"]
         (entry,) = queue.dlq.entries()
         assert (entry.job.id, entry.reason, len(entry.attempts)) == (ids[1], "undecodable", 1)
-        assert manager._state.index[ids[1]].data == b"[1\xff", "the bytes are kept"
+        assert memory_engine(manager).state.index[ids[1]].data == b"[1\xff", "the bytes are kept"
         check(manager)
         assert queue.remove(ids[1])
         assert manager.counts("q").failed == 0

@@ -34,6 +34,7 @@ from bunqueue_py.storage.sqlite import journal, unflushed, writer
 from bunqueue_py.storage.sqlite.journal_records import packed, records_in
 from tests.support.faulty_disk import Disk, on_disk
 from tests.support.forks import WITHOUT_HOOKS, run
+from tests.support.internals import memory_engine
 from tests.support.journal import copy_as_killed, journal_of, never_committing, rows_after_kill
 from tests.support.waiting import until
 from tests.threads.interruption import PACKAGE, Trap
@@ -166,10 +167,10 @@ def test_a_later_record_of_a_completed_job_keeps_its_result(path: Path, is_commi
         manager.ack(manager.pull("q"), "kept")
         if is_committed:
             manager.flush()
-        record = manager._state.index[job.id]
+        record = memory_engine(manager).state.index[job.id]
         with record.queue.lock:
             mark(record.queue, record)
-        assert log_changes(manager._state)
+        assert log_changes(memory_engine(manager).state)
         assert bodies_in(path)[-1].startswith(b"\0")
         copy = copy_as_killed(path, path.with_name("killed.db"))
     for file in (path, copy):
@@ -223,7 +224,7 @@ def test_a_record_includes_the_changes_of_a_commit_that_is_still_running(
         disk.gate.set()
         durable.join()
         # This commit has no rows. Later records must still fit the position in the database.
-        manager._state.storage.step()
+        memory_engine(manager).state.storage.step()
         manager.push("q", 2)
         assert len(rows_after_kill(path)["jobs"]) == 3
     assert data_in(copy) == [0, 1]
@@ -365,13 +366,13 @@ def test_health_says_when_the_disk_fails_and_the_journal_is_full(
         with pytest.raises(StorageError):
             manager.flush()
         manager.push("q")
-        assert log_changes(manager._state)
+        assert log_changes(memory_engine(manager).state)
         assert journal_problems(manager) == ""
         assert len(rows_after_kill(path)["jobs"]) == 2
 
         for _ in range(60):
             manager.push("q")
-        assert not log_changes(manager._state)
+        assert not log_changes(memory_engine(manager).state)
         assert "is full and writing fails" in journal_problems(manager)
 
         disk.mend()

@@ -10,6 +10,7 @@ import pytest
 from bunqueue_py import Deduplication, ManagerConfig, Queue, QueueManager
 from bunqueue_py.testing import Harness, VirtualClock
 from tests.support.checks import check
+from tests.support.internals import memory_engine
 from tests.support.storage_check import check_storage
 
 
@@ -31,7 +32,7 @@ def test_after_a_crash_expired_keys_are_free_and_other_keys_are_held(tmp_path: P
         assert queue.deduplication.owner("short") is None
         crash(h, path)
         assert not queue.add("n", deduplication=Deduplication("short")).duplicate
-        keys = h.manager._state.queues["q"].unique_keys
+        keys = memory_engine(h.manager).state.queues["q"].unique_keys
         assert sorted(keys.holders) == ["long", "short"]
         h.advance(seconds=3600)
         assert sorted(keys.holders) == ["short"], "its job lives"

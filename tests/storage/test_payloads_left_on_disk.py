@@ -25,6 +25,7 @@ from bunqueue_py.model.failure_calls import ON_FAILURE_TAG
 from bunqueue_py.storage.sqlite.commits import Committer
 from bunqueue_py.storage.sqlite.reader import OwnerReader
 from bunqueue_py.testing import Harness
+from tests.support.internals import memory_engine
 
 SIZE = 50_000
 A, B = "a" * SIZE, "b" * SIZE
@@ -162,7 +163,7 @@ def test_a_job_that_has_just_left_memory_has_its_data(path):
         manager.flush()
         manager.push("q")
         manager.ack(manager.pull("q"))
-        assert job.id not in manager._state.index
+        assert job.id not in memory_engine(manager).state.index
         assert manager.get_job(job.id).data == A
 
 

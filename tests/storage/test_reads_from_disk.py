@@ -27,6 +27,7 @@ from bunqueue_py import (
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import break_off, check
 from tests.support.faulty_disk import Disk
+from tests.support.internals import memory_engine
 
 LONG = "x" * 5_000
 
@@ -58,7 +59,7 @@ def archived(manager: QueueManager, data: Any = None, result: Any = None, **opti
     job = finish(manager, data, result, **options)
     manager.flush()
     finish(manager, "pushes it out")
-    assert job.id not in manager._state.index
+    assert job.id not in memory_engine(manager).state.index
     return job
 
 
@@ -83,7 +84,7 @@ def test_a_result_evicted_from_memory_is_read_from_the_file(
         job = finish(manager, result=result)
         if written:
             manager.flush()
-        assert len(manager._state.results) == 0
+        assert len(memory_engine(manager).state.results) == 0
         assert read(manager, job) == result
 
 
@@ -141,7 +142,9 @@ def test_a_failing_read_of_the_file_raises(path: str, monkeypatch: pytest.Monkey
             raise StorageError("the disk is gone")
 
         monkeypatch.setattr(
-            type(manager._state.storage), "read_result", lambda self, job_id: broken(job_id)
+            type(memory_engine(manager).state.storage),
+            "read_result",
+            lambda self, job_id: broken(job_id),
         )
         with pytest.raises(StorageError, match="the disk is gone"):
             manager.get_result(job.id)
@@ -169,8 +172,8 @@ def test_if_all_jobs_are_kept_an_evicted_job_is_found_in_the_file(path: str, siz
             assert manager.get_result(job.id) == result
             assert manager.wait_for(job.id, 0) == result
             assert job.refresh().return_value == result
-            manager._state.tombstones._chunks[0].clear()
-            manager._state.results.drop(job.id)
+            memory_engine(manager).state.tombstones._chunks[0].clear()
+            memory_engine(manager).state.results.drop(job.id)
 
 
 def test_a_job_that_is_only_in_the_file_survives_a_restart_and_is_evicted_again(
@@ -179,7 +182,7 @@ def test_a_job_that_is_only_in_the_file_survives_a_restart_and_is_evicted_again(
     with opened(path, **ALL) as manager:
         job = archived(manager, 1, 2)
     with opened(path, **ALL) as manager:
-        assert job.id not in manager._state.index
+        assert job.id not in memory_engine(manager).state.index
         assert manager.get_job(job.id).data == 1  # type: ignore[union-attr]
         assert manager.get_result(job.id) == 2
     assert job.id in on_disk(path)
@@ -190,7 +193,7 @@ def test_lowering_keep_completed_deletes_surplus_jobs_from_the_file(path: str) -
         for n in range(20):
             finish(manager, n)
             manager.flush()
-        assert len(manager._state.index) < 20
+        assert len(memory_engine(manager).state.index) < 20
     assert len(on_disk(path)) == 20
     with opened(path, keep_completed=5) as manager:
         manager.flush()
@@ -202,11 +205,11 @@ def test_a_job_is_not_evicted_before_it_is_written(path: str, disk: Disk) -> Non
         disk.fail()
         waiting = [finish(manager, n, n) for n in range(10)]
         finish(manager, "more")
-        assert all(job.id in manager._state.index for job in waiting)
+        assert all(job.id in memory_engine(manager).state.index for job in waiting)
         disk.mend()
         manager.flush()
         finish(manager, "more")
-        assert not any(job.id in manager._state.index for job in waiting)
+        assert not any(job.id in memory_engine(manager).state.index for job in waiting)
         assert [manager.get_result(job.id) for job in waiting] == list(range(10))
 
 
@@ -264,7 +267,7 @@ def test_remove_deletes_a_job_that_is_only_in_the_file(path: str) -> None:
                 manager.remove(job.id)
             if not written:
                 manager.flush()
-        manager._state.tombstones._chunks[0].clear()
+        memory_engine(manager).state.tombstones._chunks[0].clear()
         assert manager.get_result(job.id) is None
         check(manager)
     assert job.id not in on_disk(path)
@@ -298,7 +301,7 @@ def test_retry_is_refused_while_a_live_job_has_its_custom_id(path: str) -> None:
         manager.push("q", custom_id="c")
         with pytest.raises(JobStateError, match="custom id"):
             manager.retry(job.id)
-        assert job.id not in manager._state.index
+        assert job.id not in memory_engine(manager).state.index
         assert manager.get_state(job.id) is JobState.COMPLETED
         check(manager)
 
@@ -398,7 +401,7 @@ def test_obliterate_includes_jobs_that_are_only_in_the_file(
         manager.flush()
         clock.advance(seconds=1)
         finish(manager)
-        assert other.id not in manager._state.index
+        assert other.id not in memory_engine(manager).state.index
         manager.remove(jobs[0].id)
         assert manager.obliterate("q") == 10
         assert manager.obliterate("q") == 0
@@ -417,8 +420,8 @@ def test_clean_deletes_the_oldest_first_in_memory_and_file(path: str) -> None:
             jobs.append(finish(manager, n))
             manager.flush()
             clock.advance(seconds=1)
-        assert jobs[3].id not in manager._state.index
-        assert jobs[5].id in manager._state.index
+        assert jobs[3].id not in memory_engine(manager).state.index
+        assert jobs[5].id in memory_engine(manager).state.index
         assert manager.clean("q", 0, state="completed", limit=2) == [j.id for j in jobs[:2]]
         assert manager.clean("q", 3, state="completed") == [j.id for j in jobs[2:4]]
         assert manager.clean("q", 0, state="completed") == [j.id for j in jobs[4:]]

@@ -38,6 +38,7 @@ from bunqueue_py.model.cancel import DeliveryOwner
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import SystemClock, check
 from tests.support.faulty_disk import Disk
+from tests.support.internals import memory_engine
 from tests.support.sqlite_files import as_root, crash_copy, fork, mounted, neighbour, remount
 from tests.support.storage_check import check_storage
 from tests.support.webhook_server import URL, to
@@ -565,7 +566,7 @@ def test_an_undecodable_row_becomes_a_dead_letter_with_its_raw_bytes(
         manager = bench.open()
         (entry,) = manager.dlq_entries("q")
         assert (entry.job.id, entry.reason) == (bad.id, "undecodable")
-        assert json.loads(manager._state.index[bad.id].data) == {"kept": "raw"}
+        assert json.loads(memory_engine(manager).state.index[bad.id].data) == {"kept": "raw"}
         assert manager.counts("q").waiting == 1
         bench.kill(manager)
     assert pulled(manager).id == good.id
@@ -702,12 +703,12 @@ def test_changes_are_kept_in_memory_while_the_file_is_full(bench: Bench) -> None
         manager.push("big", "y" * 20_000)
     with pytest.raises(StorageFullError, match="free some space"):
         manager.flush()
-    assert manager._state.storage is not None
-    assert manager._state.storage.health().error is not None
+    assert memory_engine(manager).state.storage is not None
+    assert memory_engine(manager).state.storage.health().error is not None
     assert manager.push("q", 20).id
     make_room()
     manager.flush()
-    assert manager._state.storage.health().error is None
+    assert memory_engine(manager).state.storage.health().error is None
     manager = bench.reopen(manager)
     assert [pulled(manager).data for _ in range(21)] == list(range(21))
 
@@ -822,7 +823,7 @@ def opened(path: Path, clock: VirtualClock) -> QueueManager:
 
 def killed(manager: QueueManager) -> None:
     manager.flush()
-    storage = manager._state.storage
+    storage = memory_engine(manager).state.storage
     storage._abandon()  # type: ignore[union-attr]
 
 
@@ -839,7 +840,7 @@ def said_of(manager: QueueManager) -> dict[str, object]:
         ],
         "hooks": sorted((hook.id, hook.url, hook.enabled) for hook in manager.webhooks.list()),
         "key": mail.deduplication.owner("throttled"),
-        "proofs": dict(manager._state.tombstones.pinned),
+        "proofs": dict(memory_engine(manager).state.tombstones.pinned),
     }
 
 
@@ -887,7 +888,7 @@ def test_all_other_stored_state_survives_a_kill(tmp_path: Path) -> None:
         check_storage(manager, str(path))
         mail, other = Queue("mail", manager), Queue("other", manager)
         assert said_of(manager) == before
-        assert manager._state.webhooks.spec(hook).secret == "hush"
+        assert memory_engine(manager).state.webhooks.spec(hook).secret == "hush"
         assert manager.wait_for(left.id, timeout=0) == {"n": 1}
         assert [e.text for e in other.logs(done.id).entries] == ["half"]
         assert manager.get_state(waits.id) == "waiting-children"

@@ -13,6 +13,7 @@ import pytest
 from bunqueue_py import ManagerConfig, Queue, QueueManager
 from bunqueue_py.testing import SeededIds, VirtualClock
 from tests.support.checks import break_off, check
+from tests.support.internals import memory_engine
 from tests.support.storage_check import check_storage
 
 
@@ -62,7 +63,7 @@ def test_changing_a_setting_waits_for_a_writer_that_is_far_behind(
     queue.pause()
     queue.resume()
     queue.pause()
-    storage = manager._state.storage
+    storage = memory_engine(manager).state.storage
     assert storage is not None
     change(queue)
     # without a writer thread, the call itself has written it
@@ -143,7 +144,7 @@ def test_a_group_whose_change_was_interrupted_is_written_again(
 ) -> None:
     queue = Queue("q", manager)
     queue.groups["a"].set_concurrency(1)
-    groups = manager._state.queues["q"].groups
+    groups = memory_engine(manager).state.queues["q"].groups
     assert groups is not None
     # as an exception leaves it that lands between the change and its mark
     groups.by_name["a"].limits.concurrency = None

@@ -19,6 +19,7 @@ from bunqueue_py.storage.sqlite.database import VERSION as SCHEMA
 from bunqueue_py.storage.sqlite.writer import Writer
 from bunqueue_py.testing import Harness
 from tests.support.checks import check, is_open
+from tests.support.internals import memory_engine, postgres_engine
 from tests.support.storage_check import check_storage
 from tests.support.waiting import TIMEOUT
 
@@ -40,7 +41,7 @@ def use_files(patch, folder):
         engine = manager.backend
         # a process that has really connected has no state, and running workers keep changing it
         if type(engine) is not SharedEngine and not engine.attached():
-            storage = manager._state.storage
+            storage = memory_engine(manager).state.storage
             if storage in storages:
                 check_storage(manager, storage.real_path)
 
@@ -61,7 +62,7 @@ def use_shared_files(patch, folder):
     owns its file, and gives the test the manager of `Harness.join()`. Returns the managers that
     were connected."""
     storages, opened = use_files(patch, folder), []
-    make_engine, own_engine = QueueManager._make_engine, QueueManager._local.fget
+    make_engine = QueueManager._make_engine
     harness_manager = Harness.manager.fget
 
     def connect(manager, config, clock, ids, storage, **options):
@@ -80,16 +81,6 @@ def use_shared_files(patch, folder):
         return owner.connected
 
     patch.setattr(QueueManager, "_make_engine", connect)
-    # the checks of a test look into the owner
-    patch.setattr(
-        QueueManager,
-        "_local",
-        property(
-            lambda m: (
-                getattr(m._engine, "owner", None) or getattr(m, "_owner", None) or own_engine(m)
-            )
-        ),
-    )
     patch.setattr(Harness, "manager", property(connected_manager))
     return opened
 
@@ -166,9 +157,11 @@ def use_postgres(patch, address, schemas):
         opened[harness] = harness.manager
 
     def check_tables(manager):
-        if manager._postgres is not None:
+        if postgres_engine(manager) is not None:
             check(manager)
-            assert [t.error for t in manager._postgres.context.tasks.all() if t.failures] == []
+            assert [
+                t.error for t in postgres_engine(manager).context.tasks.all() if t.failures
+            ] == []
 
     patch.setattr(QueueManager, "__init__", open_manager)
     patch.setattr(Harness, "__init__", open_harness)

@@ -16,6 +16,7 @@ from bunqueue_py import (
     Queue,
 )
 from tests.support.checks import check
+from tests.support.internals import memory_engine
 from tests.threads.interrupted_jobs import one_owner
 from tests.threads.interruption import LEASE, SCENARIOS, Verb, World, scenario
 
@@ -406,7 +407,7 @@ def a_chain_that_is_worked_off(world: World) -> Verb:
     world.push("later", depends_on=[first], delay=5)
     world.push("third", depends_on=[second])
     idle = world.manager.backend.wait_handle()
-    queue = world.manager._state.queues["q"]
+    queue = memory_engine(world.manager).state.queues["q"]
     with queue.lock:
         queue.waiters.join(idle, first=False)  # type: ignore[arg-type]
 

@@ -17,6 +17,7 @@ from bunqueue_py import (
 )
 from bunqueue_py.engines.memory.maintenance import LatePasses, check_deadlines
 from tests.support.checks import check, sweep_deadlines
+from tests.support.internals import memory_engine
 from tests.threads.interruption import DAY, LEASE, Verb, World, scenario
 
 
@@ -898,7 +899,7 @@ def a_late_pass(world: World) -> Verb:
     world.clock.advance(seconds=LEASE + 10)
 
     def verb() -> None:
-        check_deadlines(world.manager._state, 10_000, LatePasses())
+        check_deadlines(memory_engine(world.manager).state, 10_000, LatePasses())
         world.manager.run_pending()
 
     return verb
@@ -911,15 +912,17 @@ def a_pass_with_heartbeats_behind(world: World) -> Verb:
     world.clock.advance(seconds=LEASE)
 
     def verb() -> None:
-        check_deadlines(world.manager._state, 0, LatePasses(), 6_000)
+        check_deadlines(memory_engine(world.manager).state, 0, LatePasses(), 6_000)
         world.manager.run_pending()
 
     return verb
 
 
 def cleaned_up(world: World) -> None:
-    state = world.manager._state
-    cleanup = next(task for task in world.manager._loop.tasks if task.name == "clean-up")
+    state = memory_engine(world.manager).state
+    cleanup = next(
+        task for task in memory_engine(world.manager).loop.tasks if task.name == "clean-up"
+    )
     state.cleanup_due.arm(world.clock.timeline_ms())
     while state.cleanup_due.due_ms <= world.clock.timeline_ms():
         cleanup.run(world.clock, catch_all=False)

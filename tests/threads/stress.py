@@ -7,6 +7,7 @@ from collections.abc import Callable
 from bunqueue_py import (
     QueueManager,
 )
+from tests.support.internals import memory_engine
 
 Rounds = Callable[[int, int], int]
 
@@ -15,7 +16,7 @@ PATIENCE = 120
 
 def step(manager: QueueManager) -> None:
     """Passes of the scheduler until nothing is due now."""
-    now = manager._state.now()
+    now = memory_engine(manager).state.now()
     manager.run_pending()
-    while manager._state.alarm.due_ms <= now:
+    while memory_engine(manager).state.alarm.due_ms <= now:
         manager.run_pending()

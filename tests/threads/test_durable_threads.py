@@ -23,6 +23,7 @@ from bunqueue_py import (
 )
 from bunqueue_py.engines.memory.ops import pull
 from tests.support.faulty_disk import Disk, on_disk
+from tests.support.internals import memory_engine
 from tests.threads.interruption import PACKAGE, Trap
 
 THREADS = 16
@@ -46,7 +47,7 @@ def joined(threads: list[threading.Thread]) -> None:
 
 def waiting(manager: QueueManager, number: int) -> None:
     """Waits until that number of calls waits for a commit."""
-    coordinator = manager._state.storage._writer._coordinator  # type: ignore[union-attr]
+    coordinator = memory_engine(manager).state.storage._writer._coordinator  # type: ignore[union-attr]
     pause = threading.Event()
     for _ in range(6000):
         if len(coordinator._waits) >= number:
@@ -65,7 +66,7 @@ def stall_writer(manager: QueueManager, disk: Disk) -> None:
 def test_concurrent_durable_pushes_share_a_commit(disk: Disk, tmp_path: Path) -> None:
     with QueueManager(SqliteStorage(tmp_path / "jobs.db")) as manager:
         manager.push("warm", durable=True)
-        before = manager._state.storage.health().commits  # type: ignore[union-attr]
+        before = memory_engine(manager).state.storage.health().commits  # type: ignore[union-attr]
         stall_writer(manager, disk)
         threads = together(lambda i: manager.push("q", i, durable=True))
         waiting(manager, THREADS)
@@ -73,7 +74,7 @@ def test_concurrent_durable_pushes_share_a_commit(disk: Disk, tmp_path: Path) ->
         disk.gate.set()
         joined(threads)
         # one that had started when most calls came, and one for all of them
-        assert manager._state.storage.health().commits <= before + 2  # type: ignore[union-attr]
+        assert memory_engine(manager).state.storage.health().commits <= before + 2  # type: ignore[union-attr]
         assert len(on_disk(tmp_path / "jobs.db")) == THREADS + 1
 
 
@@ -96,7 +97,7 @@ def test_continuous_durable_pushes_need_far_fewer_commits_than_pushes(
 
         joined(together(push))
         assert not missing
-        commits = manager._state.storage.health().commits  # type: ignore[union-attr]
+        commits = memory_engine(manager).state.storage.health().commits  # type: ignore[union-attr]
         assert commits <= THREADS * each / 3, commits
 
 
@@ -106,13 +107,13 @@ def test_concurrent_durable_acks_share_a_commit(disk: Disk, tmp_path: Path) -> N
         jobs = [manager.push("d", i, durable=True) for i in range(THREADS)]
         held = manager.pull_batch("d", THREADS)
         manager.flush()
-        before = manager._state.storage.health().commits  # type: ignore[union-attr]
+        before = memory_engine(manager).state.storage.health().commits  # type: ignore[union-attr]
         stall_writer(manager, disk)
         threads = together(lambda i: manager.ack(held[i], i))
         waiting(manager, THREADS)
         disk.gate.set()
         joined(threads)
-        assert manager._state.storage.health().commits <= before + 2  # type: ignore[union-attr]
+        assert memory_engine(manager).state.storage.health().commits <= before + 2  # type: ignore[union-attr]
         states = on_disk(tmp_path / "jobs.db")
         assert {states[job.id] for job in jobs} == {COMPLETED}
 
@@ -303,11 +304,11 @@ def test_a_commit_requeues_the_job_of_an_abandoned_coroutine_without_waiting_for
 
     with QueueManager(tmp_path / "jobs.db", background=False) as manager:
         manager.push("q")
-        state, jobs = manager._state, manager.pull_batch("q", 1)
+        state, jobs = memory_engine(manager).state, manager.pull_batch("q", 1)
         coroutine = pull._hand_over_async(state, state.queues["q"], jobs, never_ends)
         coroutine.send(None)
         coroutine.close()
-        manager._state.storage._writer.step()  # type: ignore[union-attr]
+        memory_engine(manager).state.storage._writer.step()  # type: ignore[union-attr]
         assert manager.health().ok
         assert manager.counts("q").waiting == 1
 

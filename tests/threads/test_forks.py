@@ -131,7 +131,7 @@ def test_adds_of_a_daemonic_child_survive_its_termination(
     import os
     if {parent_owns}:
         # The writer's first pass would commit the jobs, if it came late.
-        while not tasks.manager._state.storage.writer._guard_at:
+        while not tasks.manager.backend.state.storage.writer._guard_at:
             os.sched_yield()
     context = multiprocessing.get_context("fork")
     added = context.Semaphore(0)

@@ -26,6 +26,7 @@ from bunqueue_py import (
     Worker,
 )
 from bunqueue_py.testing import VirtualClock
+from tests.support.internals import memory_engine
 from tests.support.waiting import TIMEOUT, until
 
 pytestmark = pytest.mark.threads
@@ -78,7 +79,7 @@ def until_served(waiting: list[Waiting], n: int) -> None:
 
 
 def line(manager: QueueManager) -> Any:
-    state = manager._state.queues.get("q")
+    state = memory_engine(manager).state.queues.get("q")
     return () if state is None else state.waiters.line
 
 
@@ -386,7 +387,7 @@ def test_a_pull_of_ungrouped_jobs_does_not_spin_when_a_group_may_start(
     manager.push("q", "grouped", group="a")
     none = Waiting(manager, None)
     looks = 0
-    clock = manager._state.clock
+    clock = memory_engine(manager).state.clock
     wait = clock.wait
 
     def counted(lock: Any, timeout_ms: int | None) -> bool:
@@ -419,7 +420,7 @@ def test_a_pull_whose_job_was_taken_waits_for_the_next_due_time(
     manager: QueueManager, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Another thread takes the job for which it woke up, before it has the lock."""
-    clock = manager._state.clock
+    clock = memory_engine(manager).state.clock
     wait, stolen = clock.wait, []
 
     def robbed(lock: Any, timeout_ms: int | None) -> bool:
@@ -442,7 +443,7 @@ def test_a_pull_whose_job_was_taken_waits_for_the_next_due_time(
 def test_ctrl_c_in_the_first_waiting_pull_passes_its_timer_to_the_next(
     manager: QueueManager, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    clock = manager._state.clock
+    clock = memory_engine(manager).state.clock
     wait, strike = clock.wait, threading.Event()
 
     def interrupted(lock: Any, timeout_ms: int | None) -> bool:
@@ -647,7 +648,7 @@ def test_the_group_concurrency_of_a_worker_applies_until_it_closes(
         queue.wait_until_empty(timeout=TIMEOUT)
         assert worst["a"] == worst["b"] == 1
         assert worst["own"] <= 3
-    groups = manager._state.queues["q"].groups
+    groups = memory_engine(manager).state.queues["q"].groups
     assert groups is not None
     assert groups.defaults == {}
     assert list(queue.groups) == ["own"]

@@ -37,6 +37,7 @@ from bunqueue_py.engines.memory.ops import persist
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.testing import SeededIds, VirtualClock
 from tests.support.checks import check
+from tests.support.internals import memory_engine
 from tests.support.waiting import TIMEOUT, until
 from tests.threads.interrupted_groups import OF_FLOWS, groups_to_spare
 from tests.threads.interrupted_jobs import one_owner, some_neighbours
@@ -183,7 +184,7 @@ def line_between_a_newcomer_and_the_end_of_its_predecessor() -> int:
         push = keys_in_all_states(world)
         with pytest.raises(KeyboardInterrupt), Trap(at, KeyboardInterrupt):
             push()
-        state = world.manager._state
+        state = memory_engine(world.manager).state
         live = [r for r in state.index.values() if r.state < 2]  # neither active nor finished
         both = [record for record in live if record.unique_key == "k"]
         owner = state.queues["q"].unique_keys.holders["k"]

@@ -13,6 +13,7 @@ from time import perf_counter
 import pytest
 
 from bunqueue_py import QueueManager
+from tests.support.internals import memory_engine
 
 MIB = 1 << 20
 BATCH = 500
@@ -86,7 +87,7 @@ def test_with_the_defaults_memory_is_bounded_and_totals_count_all_jobs(
     jobs = slow_rounds(60_000, 1_000_000)
     sizes: list[int] = []
     with QueueManager() as manager:
-        state = manager._state
+        state = memory_engine(manager).state
 
         def look() -> None:
             sizes.append(len(state.index))

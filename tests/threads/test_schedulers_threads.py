@@ -16,6 +16,7 @@ import pytest
 from bunqueue_py import ForkedManagerError, JobSpec, Queue, QueueManager, StorageLockedError, Worker
 from tests.support import ROOT
 from tests.support.checks import check
+from tests.support.internals import memory_engine
 from tests.support.waiting import until
 
 
@@ -38,8 +39,8 @@ def test_an_idle_manager_sleeps_until_the_next_scheduled_run(tmp_path: Path) -> 
         queue = Queue("q", manager)
         queue.schedulers.upsert("s", cron="0 0 29 2 *")
         passes = []
-        whole = manager._loop.run_pass
-        manager._loop.run_pass = lambda: passes.append(1) or whole()  # type: ignore[method-assign,func-returns-value]
+        whole = memory_engine(manager).loop.run_pass
+        memory_engine(manager).loop.run_pass = lambda: passes.append(1) or whole()  # type: ignore[method-assign,func-returns-value]
         time.sleep(0.2)
         assert len(passes) <= 1
 

@@ -18,6 +18,7 @@ import pytest
 
 from bunqueue_py import Job, ManagerConfig, Queue, QueueManager
 from bunqueue_py.testing import VirtualClock
+from tests.support.internals import memory_engine
 from tests.threads.stress import PATIENCE, Rounds, step
 
 pytestmark = pytest.mark.slow
@@ -67,9 +68,9 @@ def most_steps(n: int, act: Act, advance: float) -> int:
         held = manager.pull_batch(queue, n, lock_duration=30)
         assert len(held) == n
         clock.advance(seconds=advance)
-        shard = manager._state.shards.shards[0]
+        shard = memory_engine(manager).state.shards.shards[0]
         lock: Any = CountingLock(shard.lock)
-        shard.lock = manager._state.queues["q"].lock = lock
+        shard.lock = memory_engine(manager).state.queues["q"].lock = lock
         before = sys.gettrace()
         sys.settrace(lock.trace)
         try:
@@ -80,13 +81,13 @@ def most_steps(n: int, act: Act, advance: float) -> int:
 
 
 def sweep_late(manager: QueueManager, held: list[Job]) -> None:
-    manager._loop.turn()
-    assert manager._state.queues["q"].active, "a late pass ends no run"
+    memory_engine(manager).loop.turn()
+    assert memory_engine(manager).state.queues["q"].active, "a late pass ends no run"
 
 
 def sweep_all(manager: QueueManager, held: list[Job]) -> None:
     step(manager)
-    assert not manager._state.queues["q"].active
+    assert not memory_engine(manager).state.queues["q"].active
 
 
 def requeue_run(manager: QueueManager, held: list[Job]) -> None:
@@ -95,7 +96,7 @@ def requeue_run(manager: QueueManager, held: list[Job]) -> None:
 
 def end_half(manager: QueueManager, held: list[Job]) -> None:
     """One after the other: half of the deadlines are stale then, and are swept."""
-    deadlines = manager._state.shards.shards[0].deadlines
+    deadlines = memory_engine(manager).state.shards.shards[0].deadlines
     for job in held[: len(held) // 2 + 100]:
         assert manager.ack(job).applied
     assert deadlines.old or len(deadlines) < len(held), "a sweep has begun"
@@ -106,7 +107,7 @@ def end_all_and_look(manager: QueueManager, held: list[Job]) -> None:
     sys.settrace(None)
     for job in held[: len(held) // 3]:
         manager.ack(job)
-    sys.settrace(manager._state.shards.shards[0].lock.trace)  # type: ignore[attr-defined]
+    sys.settrace(memory_engine(manager).state.shards.shards[0].lock.trace)  # type: ignore[attr-defined]
     manager.run_pending()
     assert manager.next_due() is not None
 
@@ -117,7 +118,7 @@ def clean(manager: QueueManager, held: list[Job]) -> None:
     ended = len(held) * 9 // 20
     for job in held[:ended]:
         manager.ack(job)
-    state = manager._state
+    state = memory_engine(manager).state
     sys.settrace(state.shards.shards[0].lock.trace)  # type: ignore[attr-defined]
     state.cleanup_due.arm(state.now())
     step(manager)

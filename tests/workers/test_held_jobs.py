@@ -19,6 +19,7 @@ from bunqueue_py import (
     QueueManager,
     Worker,
 )
+from tests.support.internals import memory_engine
 from tests.support.waiting import TIMEOUT, Gate, until
 
 pytestmark = pytest.mark.threads
@@ -92,7 +93,7 @@ def test_heartbeats_are_sent_before_half_of_the_lock_duration_has_passed(
     nothing. No public call tells how long a lock has left, so this looks at the records."""
     gate = Gate()
     lease = 1.0
-    state = manager._state
+    state = memory_engine(manager).state
     queue.add_bulk([("n", n) for n in range(concurrency)])
     with Worker(queue, gate, concurrency=concurrency, lock_duration=lease, prefetch=1):
         gate.await_begun(concurrency)

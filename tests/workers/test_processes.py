@@ -29,6 +29,7 @@ from bunqueue_py import (
 )
 from tests.support import ROOT
 from tests.support import process_handlers as handlers
+from tests.support.internals import memory_engine
 from tests.support.processes import exists
 from tests.support.waiting import TIMEOUT, until
 
@@ -76,7 +77,7 @@ def test_a_process_runs_several_jobs_one_after_the_other(queue: Queue) -> None:
         assert "only the parent process can access the queue" in said
         queue.pause()
         broken = queue.add("double", 21)
-        queue.manager._state.index[broken.id].data = b"{1"  # type: ignore[attr-defined]
+        memory_engine(queue.manager).state.index[broken.id].data = b"{1"  # type: ignore[attr-defined]
         queue.resume()
         with pytest.raises(JobFailedError) as caught:
             broken.result(timeout=TIMEOUT)

@@ -21,6 +21,7 @@ from bunqueue_py.engines.memory.ops.schedule import fire_due
 from bunqueue_py.engines.runtime.waiters import LoopWaiter
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import check, pass_time
+from tests.support.internals import memory_engine
 
 
 class Deleter:
@@ -28,7 +29,7 @@ class Deleter:
     only shard. `deleted` counts them."""
 
     def __init__(self, manager: QueueManager, monkeypatch: pytest.MonkeyPatch) -> None:
-        self.state = manager._state
+        self.state = memory_engine(manager).state
         self.shard = self.state.shards.shards[0]
         self.deleted = 0
         self.is_deleting = False
@@ -212,8 +213,8 @@ def test_the_staged_job_of_a_removed_scheduler_keeps_its_queue(
 ) -> None:
     queue.schedulers.upsert("s", every=60)
     clock.advance(seconds=60)
-    fire_due(manager._state, has_worker=lambda name: True, limit=1)
-    assert manager._state.schedules.staged
+    fire_due(memory_engine(manager).state, has_worker=lambda name: True, limit=1)
+    assert memory_engine(manager).state.schedules.staged
     queue.schedulers.remove("s")
     deleter.delete()
     manager.flush()
@@ -236,4 +237,4 @@ def test_a_queue_is_kept_until_its_counts_are_saved(
 
 def test_creating_a_queue_without_the_lock_is_an_error(manager: QueueManager) -> None:
     with pytest.raises(LockOrderError, match="must be held"):
-        ensure_queue(manager._state, manager._state.shards.of("q"), "q")
+        ensure_queue(memory_engine(manager).state, memory_engine(manager).state.shards.of("q"), "q")

@@ -20,10 +20,11 @@ from bunqueue_py import (
 )
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import next_wake
+from tests.support.internals import memory_engine
 
 
 def listened_types(manager: QueueManager) -> set[str]:
-    return set(manager._state.events.publishers)
+    return set(memory_engine(manager).state.events.publishers)
 
 
 def every_type() -> set[str]:
@@ -54,7 +55,7 @@ def test_only_event_types_with_a_callback_are_created() -> None:
         ends_badly(manager)
         manager.run_pending()
         assert got == ["failed"]
-        assert manager._state.queues["q"].event_seq == 1, (
+        assert memory_engine(manager).state.queues["q"].event_seq == 1, (
             "events without a listener are not counted"
         )
         events.on("completed")(note)
@@ -73,7 +74,7 @@ def test_only_event_types_with_a_callback_are_created() -> None:
         assert events.off("*", note)
         assert events.off("completed", note)
         assert listened_types(manager) == set()
-        assert not manager._state.events.any
+        assert not memory_engine(manager).state.events.any
         events.on("removed", note)
         manager.push("q").remove()
         manager.run_pending()
@@ -182,7 +183,7 @@ def test_queue_events_of_all_queues_get_health_events(begin: Begin) -> None:
         assert any("9 pending" in text for text in manager.health().problems)
         end()
         assert [(event.reason, event.subject) for event in got] == [("queue_large", "q")]
-        assert not manager._state.events.has_health_listener
+        assert not memory_engine(manager).state.events.has_health_listener
         assert not any("pending" in text for text in manager.health().problems)
         # later listeners get a new event
         again: list[JobEvent] = []
@@ -196,7 +197,7 @@ def test_queue_events_of_one_queue_do_not_start_health_checks() -> None:
     clock = VirtualClock()
     with QueueManager(clock=clock, background=False) as manager:
         QueueEvents("q", manager).on("*", lambda event: None)
-        assert not manager._state.events.has_health_listener
+        assert not memory_engine(manager).state.events.has_health_listener
         manager.push("q")
         manager.run_pending()
         assert next_wake(manager) is None

@@ -13,6 +13,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, 
 from bunqueue_py import ANY, Backoff, Job, QueueManager
 from bunqueue_py.testing import SeededIds, VirtualClock
 from tests.support.checks import check
+from tests.support.internals import memory_engine
 
 SHORT = os.environ.get("BUNQUEUE_SLOW") == "short"
 NAMES = ("a", "b", "c")
@@ -227,7 +228,9 @@ class GroupedQueue(RuleBasedStateMachine):
     @invariant()
     def the_line_holds_just_those_with_a_ready_job_that_may_start(self) -> None:
         check(self.manager)
-        groups = self.manager._state.queues["q"].groups if self.manager.queues() else None
+        groups = (
+            memory_engine(self.manager).state.queues["q"].groups if self.manager.queues() else None
+        )
         in_line = set(groups.line) if groups is not None else set()
         could = self.open_groups()
         assert in_line <= could

@@ -14,6 +14,7 @@ import pytest
 from bunqueue_py import Ack, Deduplication, Job, JobSpec, ManagerConfig, QueueManager
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import break_off, check
+from tests.support.internals import memory_engine
 
 Verb = Callable[[QueueManager, Job], Any]
 
@@ -114,7 +115,7 @@ def test_a_call_that_rebuilds_an_interrupted_shard_runs_the_deferred_calls(
     held = manager.pull("q")
     assert held is not None
     manager.push("q", "second", custom_id="taken")
-    shard = manager._state.queues["q"].shard
+    shard = memory_engine(manager).state.queues["q"].shard
     calls: list[str] = []
     shard.after.append(lambda: calls.append("deferred"))
     break_off(manager)

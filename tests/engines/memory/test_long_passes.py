@@ -13,6 +13,7 @@ from bunqueue_py.clock import SystemClock
 from bunqueue_py.engines.runtime.loop import LetOthersRun
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import between_bites, check, late_pass, pass_time
+from tests.support.internals import memory_engine
 
 MS = 1_000_000
 
@@ -94,7 +95,7 @@ def test_every_long_background_pass_pauses_for_other_threads(what: str) -> None:
     config = ManagerConfig(shards=1, keep_completed=50_000)
     with QueueManager(clock=clock, background=False, config=config) as manager:
         rests: list[bool] = []
-        lock = manager._state.shards.shards[0].lock
+        lock = memory_engine(manager).state.shards.shards[0].lock
         between_bites(manager, lambda: rests.append(lock.locked()))
         queue = Queue("q", manager)
         queue.add_bulk([("n", None)] * n)

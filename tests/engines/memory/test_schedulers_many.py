@@ -14,6 +14,7 @@ import pytest
 from bunqueue_py import JobSpec, Queue, QueueManager
 from bunqueue_py.testing import SeededIds, VirtualClock
 from tests.support.checks import check
+from tests.support.internals import memory_engine
 
 QUEUES = 10
 
@@ -30,7 +31,7 @@ BITE = 256
 def fires_each_once(n: int, path: Path | None, when: dict[str, Any]) -> None:
     clock = VirtualClock()
     with QueueManager(path, clock=clock, background=False, _ids=SeededIds()) as manager:
-        storage: Any = manager._state.storage
+        storage: Any = memory_engine(manager).state.storage
         if storage is not None:
             storage._skip_syncing()
         fill(manager, n, **when)

@@ -20,6 +20,7 @@ from bunqueue_py import (
     QueueManager,
 )
 from bunqueue_py.testing import VirtualClock
+from tests.support.internals import memory_engine
 
 
 def running(manager: QueueManager, **options: Any) -> Job:
@@ -215,7 +216,7 @@ def test_a_job_that_reads_as_completed_always_has_its_result(batch: bool) -> Non
         held = manager.pull("q")
         assert held is not None
         seen: list[tuple[JobState, Any]] = []
-        queue = manager._state.queues["q"]
+        queue = memory_engine(manager).state.queues["q"]
         lock = queue.lock
 
         def look() -> None:

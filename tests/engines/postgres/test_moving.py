@@ -32,6 +32,7 @@ from bunqueue_py.testing import Harness, VirtualClock
 from tests.engines.postgres import tools
 from tests.released.releases import FILES, STORIES, assert_same, copied, program_of
 from tests.support.commands import files
+from tests.support.internals import memory_engine
 from tests.support.sqlite_files import kill_with_a_journal
 from tests.support.waiting import until
 
@@ -133,7 +134,7 @@ def test_jobs_keep_their_steps_and_continue_after_a_move(path, storage):
             h.manager.signal(ids[name], "go", 1)
         h.manager.flush()
         h.advance(minutes=1)
-        assert ids["completes"] not in h.manager._state.index
+        assert ids["completes"] not in memory_engine(h.manager).state.index
         before, now = steps_by_job(h.manager), h.now
     move(path, storage, VirtualClock(now))
     ran.clear()

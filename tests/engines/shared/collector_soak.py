@@ -16,6 +16,7 @@ from bunqueue_py import BunqueueError, JobSpec, ManagerConfig, Queue, QueueManag
 from bunqueue_py.engines.memory.maintenance import Cleanup
 from bunqueue_py.engines.memory.ops import counters
 from bunqueue_py.engines.shared.keeper import collector
+from tests.support.internals import memory_engine
 
 
 def use_queue(manager, name, tick):
@@ -39,9 +40,9 @@ def use_queue(manager, name, tick):
 def delete_empty_queues(owner):
     """A shared file needs the real clock, so this backdates the queues instead of waiting."""
     owner.flush()
-    for queue in list(owner._state.queues.values()):
+    for queue in list(memory_engine(owner).state.queues.values()):
         queue.empty_since_ms = 1
-    Cleanup(owner._state).tick()
+    Cleanup(memory_engine(owner).state).tick()
 
 
 def soak(rounds):

@@ -38,6 +38,7 @@ from bunqueue_py.model.no_waiting import without_waiting
 from bunqueue_py.model.settings import DlqSettings, StallSettings
 from bunqueue_py.storage.sqlite.writer import Writer
 from bunqueue_py.testing import VirtualClock
+from tests.support.internals import memory_engine
 from tests.support.waiting import until
 
 
@@ -50,7 +51,7 @@ class Survivor(QueueManager):
 
     def _make_engine(self, config: Any, clock: Any, *args: Any, **options: Any) -> Any:
         engine = SharedEngine(self, config, clock, lambda _: None, threaded=False)
-        engine.calls.use(MemoryLink(self._owner._local, engine.take_notice))
+        engine.calls.use(MemoryLink(memory_engine(self._owner), engine.take_notice))
         return engine
 
 
@@ -318,7 +319,7 @@ def test_an_owner_that_dies_while_listeners_are_registered_is_abandoned(sharers:
     """The thread that looks for the next owner must not wait for what it has to find itself."""
     calls = sharers.joined._engine.calls
     sharers.joined.events.subscribe(lambda event: None)
-    link = MemoryLink(sharers.owner._local, sharers.joined._engine.take_notice)
+    link = MemoryLink(memory_engine(sharers.owner), sharers.joined._engine.take_notice)
     call = link.call
 
     def ends_at_listen(message: Any, *, waits: float) -> Any:
@@ -518,7 +519,7 @@ def test_iter_jobs_continues_after_a_takeover(sharers: Sharers) -> None:
 
 
 def test_a_newly_connected_process_does_not_count_as_having_reported(sharers: Sharers) -> None:
-    owner = sharers.owner._local
+    owner = memory_engine(sharers.owner)
     takeover = Takeover(owner.state, [], 1)
     new = SharedEngine(None, owner.context.config, owner.clock, lambda _: None, threaded=False)
     new.calls.use(MemoryLink(owner, new.take_notice, takeover))
@@ -526,7 +527,7 @@ def test_a_newly_connected_process_does_not_count_as_having_reported(sharers: Sh
 
 
 def test_a_call_waits_until_all_processes_have_reported(sharers: Sharers) -> None:
-    owner, joined = sharers.owner._local, sharers.joined._engine
+    owner, joined = memory_engine(sharers.owner), sharers.joined._engine
     takeover, found = Takeover(owner.state, [], 2), []
     joined.calls.use(MemoryLink(owner, joined.take_notice, takeover))
     asks = threading.Thread(target=lambda: found.append(sharers.joined.counts("q").waiting))

@@ -34,7 +34,7 @@ def piece(manager: QueueManager) -> float:
     """CPU seconds for one job, until the listener has heard of all of them."""
     start = process_time()
     plain(manager, PIECE)
-    while any(box.backlog for box in manager._state.events.mailboxes()):
+    while any(box.backlog for box in manager.backend.state.events.mailboxes()):
         sleep(0.0005)
     return (process_time() - start) / PIECE
 

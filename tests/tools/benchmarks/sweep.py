@@ -42,7 +42,7 @@ class Bench:
         self.busy.add_bulk([("n", None)] * active)
         self.held: list[Job] = self.manager.pull_batch(self.busy, active, lock_duration=LEASE)
         assert len(self.held) == active
-        self.state = self.manager._state
+        self.state = self.manager.backend.state
         self.expires_ms = self.state.shards.shards[0].deadlines.next_ms() or 0
 
     def jump(self, to_ms: int) -> None:

@@ -1,0 +1,16 @@
+"""The engine behind a manager, for tests that check a data structure or inject a fault."""
+
+from bunqueue_py.engines.memory.engine import MemoryEngine
+
+
+def memory_engine(manager):
+    """For a manager that is connected to an owner in this process, returns the owner's engine."""
+    engine = manager.backend
+    engine = getattr(engine, "owner", None) or getattr(manager, "_owner", None) or engine
+    assert isinstance(engine, MemoryEngine)
+    return engine
+
+
+def postgres_engine(manager):
+    """Returns `None` if the manager has another engine."""
+    return manager.backend if hasattr(manager.backend, "db") else None
