@@ -32,6 +32,7 @@ from bunqueue_py.model.import_path import Handler, import_path, is_out_of_reach
 from bunqueue_py.model.rows import CURRENT_JOB
 from bunqueue_py.model.steps import read_key
 from bunqueue_py.types import FailureReason, Recycle
+from bunqueue_py.workers.batches import ThreadBatchExecutor
 from bunqueue_py.workers.child import (
     NO_BLOB,
     Message,
@@ -52,7 +53,7 @@ from bunqueue_py.workers.django_tests import databases_of_test
 from bunqueue_py.workers.executor import ExecutorSetup, Shutdown, Slot
 from bunqueue_py.workers.outcomes import RunError, RunOutcome
 from bunqueue_py.workers.process_groups import kill_group
-from bunqueue_py.workers.threads import ThreadBatchExecutor, ThreadExecutor
+from bunqueue_py.workers.threads import ThreadExecutor
 
 _log = logging.getLogger("bunqueue_py.worker")
 

@@ -37,6 +37,7 @@ from bunqueue_py.model.limits import MAX_PER_WINDOW
 from bunqueue_py.model.mailbox import DirectMailbox
 from bunqueue_py.model.options import checked_int, checked_name
 from bunqueue_py.types import BatchOptions, Duration, RateLimit, Recycle
+from bunqueue_py.workers.batches import ThreadBatchExecutor
 from bunqueue_py.workers.django_support import closing_connections
 from bunqueue_py.workers.executor import ExecutorSetup, Shutdown
 from bunqueue_py.workers.hooks import with_hooks
@@ -56,7 +57,7 @@ from bunqueue_py.workers.options import (
     parse_paths,
 )
 from bunqueue_py.workers.running import LISTENERS_S, run_until_closed
-from bunqueue_py.workers.threads import ThreadBatchExecutor, ThreadExecutor
+from bunqueue_py.workers.threads import ThreadExecutor
 
 if TYPE_CHECKING:
     from bunqueue_py.workers.coroutines import AsyncExecutor

@@ -1,0 +1,219 @@
+"""Runs batch handlers on threads. Such a handler takes several jobs in one call."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from contextvars import Context
+
+from bunqueue_py.engines.rules.lost_jobs import ISOLATE_AFTER
+from bunqueue_py.errors import (
+    StorageError,
+)
+from bunqueue_py.job import Job
+from bunqueue_py.model.import_path import Handler
+from bunqueue_py.model.rows import CURRENT_JOB
+from bunqueue_py.model.steps import IN_BATCH
+from bunqueue_py.types import FailureReason
+from bunqueue_py.workers.executor import (
+    Executor,
+    ExecutorSetup,
+    Finished,
+    Slot,
+)
+from bunqueue_py.workers.options import BatchSettings
+from bunqueue_py.workers.outcomes import (
+    RunError,
+    RunOutcome,
+    outcomes_of_batch,
+    with_interruptions,
+)
+from bunqueue_py.workers.threads import ThreadExecutor
+
+_set_current_job = CURRENT_JOB.set
+
+
+class ThreadBatchExecutor(ThreadExecutor):
+    """An executor whose slots run one batch at a time. All jobs of a batch are marked as started
+    when they are claimed. Heartbeats renew their leases while the batch fills and runs."""
+
+    def __init__(self, setup: ExecutorSetup, call: Handler) -> None:
+        super().__init__(setup, call)
+        assert setup.options.batch is not None
+        self._batch: BatchSettings = setup.options.batch
+        # A bulk cancellation can end all jobs of all batches at once.
+        self._max_end_reasons += self._batch.size * len(self.slots)
+        #: by slot and token: the jobs whose runs have not ended. The thread that removes a job from
+        #: here reports its outcome
+        self._unfinished: dict[Slot, dict[str, Job]] = {slot: {} for slot in self.slots}
+        self.status.count_active = lambda: sum(map(len, self._unfinished.values()))
+
+    def _round(self, slot: Slot) -> None:
+        self._flush(slot)  # Send again the acks that have failed in an earlier round.
+        paused = self._paused
+        if paused is not None:
+            self._release_claim_lock(slot)
+            self._requeue_isolated()
+            paused.wait()
+            return
+        if self._isolation.tokens:
+            self._claim_lock.acquire(slot)
+            try:
+                if self._serve_isolation(slot):
+                    return
+            finally:
+                self._release_claim_lock(slot)
+        if self._window is not None and not self._await_window(self._window):
+            return
+        jobs = self._gather(slot)
+        if not jobs:
+            return
+        if not self._isolation.enter(slot):
+            self._requeue_unstarted(list(self._take_unfinished(slot)))
+            return
+        try:
+            for batch in _split_off_suspects(jobs):
+                if remaining := self._without_ended_runs(slot, batch):
+                    self._run_batch(slot, remaining)
+        finally:
+            self._isolation.leave(slot)
+
+    def _without_ended_runs(self, slot: Slot, jobs: list[Job]) -> list[Job]:
+        """Drops the jobs that were cancelled, timed out or requeued while their batch filled."""
+        unfinished = self._unfinished[slot]
+        for job in jobs:
+            if job.token in self._end_reasons:
+                unfinished.pop(str(job.token), None)
+        return [job for job in jobs if job.token in unfinished]
+
+    def _run_isolated(self, slot: Slot, job: Job) -> None:
+        self._unfinished[slot][str(job.token)] = job
+        self._schedule_beat(self._engine.clock.timeline_ms())
+        self._run_batch(slot, [job])
+
+    def _gather(self, slot: Slot) -> list[Job]:
+        """Claims the next batch, waiting up to `max_wait` until it is full. Only one slot does this
+        at a time, so that two slots do not get half a batch each."""
+        batch = self._batch
+        self._claim_lock.acquire(slot)
+        try:
+            jobs = [] if self.stopping or self._isolated else self._claim(slot, batch.size, None)
+            if not jobs:
+                return []
+            now = self._engine.clock.timeline_ms
+            until = now() + batch.max_wait_ms
+            while (
+                len(jobs) < batch.size and now() < until and not (self.stopping or self._isolated)
+            ):
+                if self._window is not None and self._window.room(now()) <= 0:
+                    break
+                try:
+                    jobs += self._claim(slot, batch.size - len(jobs), until - now())
+                except StorageError as error:  # the jobs claimed so far must still run
+                    self._report(error)
+                    break
+                if self._paused is not None:
+                    break
+        finally:
+            self._claim_lock.release(slot)
+        return jobs
+
+    def _claim(self, slot: Slot, limit: int, timeout_ms: int | None) -> list[Job]:
+        window = self._window
+        now = self._engine.clock.timeline_ms
+        if window is not None:
+            limit = min(limit, window.room(now()))
+            if limit <= 0:
+                return []
+        engine, handle = slot.source
+        jobs = engine.claim(
+            self._queue,
+            limit,
+            self._options.lease_ms,
+            self._holder,
+            handle,
+            timeout_ms=timeout_ms,
+            begun=True,
+        )
+        jobs = self._set_aside_isolated(jobs)
+        self._count_starts(jobs)
+        self._unfinished[slot].update({str(job.token): job for job in jobs})
+        if jobs:
+            self._schedule_beat(now())
+        return jobs
+
+    def _run_batch(self, slot: Slot, jobs: Sequence[Job]) -> None:
+        slot.current = jobs[0]
+        jobs[0]._steps = IN_BATCH
+        self._emit_active(jobs)
+        outcomes: list[RunOutcome]
+        context = Context()
+        context.run(_set_current_job, jobs[0])
+        try:
+            results = context.run(self._handler, list(jobs))
+        except BaseException as error:  # also SystemExit: it fails the jobs, not the worker
+            outcomes = [RunError(error)] * len(jobs)
+        else:
+            outcomes = outcomes_of_batch(results, len(jobs), self._engine.encode)
+        finally:
+            slot.current = None
+        self._finish_batch(slot, jobs, outcomes)
+
+    def _finish_batch(self, slot: Slot, jobs: Sequence[Job], outcomes: list[RunOutcome]) -> None:
+        """Reports the outcomes, except for runs that have ended already, as by a timeout."""
+        unfinished = self._unfinished[slot]
+        completed: list[Finished] = []
+        for job, outcome in zip(jobs, with_interruptions(jobs, outcomes), strict=True):
+            if unfinished.pop(str(job.token), None) is None:
+                continue
+            if isinstance(outcome, RunError):
+                self._handler_failed(job, outcome.error, work_done=outcome.work_done)
+            else:
+                completed.append((job, outcome))
+        slot.unacked.extend(completed)
+        self._flush(slot)
+
+    def _job_of(self, token: str) -> Job | None:
+        for unfinished in self._unfinished.values():
+            job = unfinished.get(token)
+            if job is not None:
+                return job
+        return None
+
+    def _started_jobs(self) -> list[Job]:
+        return [
+            job for unfinished in self._unfinished.values() for job in unfinished.copy().values()
+        ]
+
+    def abandon(self, slot: Slot) -> list[str]:
+        """Requeues the jobs of a handler that did not return in time, and returns their ids."""
+        self._leave_isolation(slot)
+        self._resend_at_close()
+        self._flush(slot)
+        jobs = self._take_unfinished(slot)
+        return [job.id for job in jobs if self._engine.release(job.id, job.token, 0)]
+
+    def _take_unfinished(self, slot: Slot) -> Iterator[Job]:
+        jobs = self._unfinished[slot]
+        return (job for token, job in jobs.copy().items() if jobs.pop(token, None) is not None)
+
+    def beat(self) -> tuple[int, int | None]:
+        """See `Executor.beat`. Batches do not need the additional work of `ThreadExecutor.beat`."""
+        return Executor.beat(self)
+
+
+def _split_off_suspects(jobs: list[Job]) -> list[list[Job]]:
+    """Gives each job a batch of its own if two worker processes have died while they ran it. Such a
+    death fails only the jobs of one batch, so the job need not wait for other handlers."""
+    batches: list[list[Job]] = [[]]
+    for job in jobs:
+        if job._attempts_made and _count_process_deaths(job) >= ISOLATE_AFTER:
+            batches.append([job])
+        else:
+            batches[0].append(job)
+    return [batch for batch in batches if batch]
+
+
+def _count_process_deaths(job: Job) -> int:
+    # The history also has the attempts from before the job was last retried as a dead letter.
+    attempts = () if job._extras is None else job._extras.attempts[-job._attempts_made :]
+    return sum(row.failure.reason is FailureReason.WORKER_LOST for row in attempts)
