@@ -33,24 +33,23 @@ from bunqueue_py.model.rows import CURRENT_JOB
 from bunqueue_py.model.steps import read_key
 from bunqueue_py.types import FailureReason, Recycle
 from bunqueue_py.workers.batches import ThreadBatchExecutor
-from bunqueue_py.workers.child import (
+from bunqueue_py.workers.child import ProcessSettings, run_process
+from bunqueue_py.workers.django_tests import databases_of_test
+from bunqueue_py.workers.executor import ExecutorSetup, Shutdown, Slot
+from bunqueue_py.workers.messages import (
     NO_BLOB,
     Message,
     Notification,
-    ProcessSettings,
     Request,
     is_writable,
     pack_jobs,
     pack_serializer,
     pack_value,
     receive,
-    run_process,
     send,
     unpack_outcomes,
     unpack_value,
 )
-from bunqueue_py.workers.django_tests import databases_of_test
-from bunqueue_py.workers.executor import ExecutorSetup, Shutdown, Slot
 from bunqueue_py.workers.outcomes import RunError, RunOutcome
 from bunqueue_py.workers.process_groups import kill_group
 from bunqueue_py.workers.threads import ThreadExecutor

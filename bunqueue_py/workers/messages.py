@@ -1,0 +1,206 @@
+"""The messages between a worker process (`child.py`) and its parent (`processes.py`).
+
+A message has a kind, some values as JSON, and a blob of bytes, such as the data of a job. Nothing
+but the serializer decodes the blob.
+"""
+
+from __future__ import annotations
+
+import json
+import select
+import sys
+from collections.abc import Sequence
+from itertools import accumulate, pairwise
+from typing import Any, Literal, NamedTuple
+
+from bunqueue_py.engines.shared.codec import Codec
+from bunqueue_py.errors import (
+    ValidationError,
+)
+from bunqueue_py.job import Job, RunManager
+from bunqueue_py.model.codec import row_from_parts, row_parts
+from bunqueue_py.model.import_path import import_object, import_path, is_out_of_reach
+from bunqueue_py.model.job import ExtrasRow
+from bunqueue_py.model.rows import DATA, EXTRAS
+from bunqueue_py.serializers import (
+    JsonSerializer,
+    PickleSerializer,
+    Serializer,
+)
+from bunqueue_py.types import JobState
+from bunqueue_py.workers.outcomes import (
+    RunError,
+    RunOutcome,
+)
+from bunqueue_py.workers.remote_errors import pack_error, unpack_error
+
+if sys.platform == "win32":
+    from multiprocessing.connection import PipeConnection as Connection
+else:
+    from multiprocessing.connection import Connection
+
+NO_BLOB = b""
+
+Notification = Literal["update_progress", "add_log"]
+"""The calls of `RunManager` that a worker process sends to its parent without awaiting a reply."""
+Request = Literal[
+    "extend_lock",
+    "update_data",
+    "children_values",
+    "failed_children",
+    "ignored_failures",
+    "unprocessed_children",
+    "begin_steps",
+    "save_step",
+    "start_step",
+    "step_database",
+    "settled_steps",
+]
+"""The calls of `RunManager` that the parent replies to."""
+
+
+class Message(NamedTuple):
+    kind: str
+    values: list[Any]
+    blob: bytes
+
+
+def send(pipe: Connection, kind: str, values: list[Any], blob: bytes = NO_BLOB) -> None:
+    """Raises `OSError` if the other process has ended."""
+    pipe.send_bytes(json.dumps([kind, *values]).encode() + b"\n" + blob)
+
+
+def receive(pipe: Connection) -> Message:
+    """Waits for the next message. Raises `EOFError` or `OSError` if the other process has ended."""
+    data = pipe.recv_bytes()
+    end = data.index(b"\n")
+    kind, *values = json.loads(data[:end])
+    return Message(kind, values, data[end + 1 :])
+
+
+def is_writable(pipe: Connection) -> bool:
+    """Whether a short message can be sent without waiting for the other process to read."""
+    if sys.platform == "win32" or not hasattr(select, "poll"):
+        return True
+    poll = select.poll()
+    poll.register(pipe.fileno(), select.POLLOUT)
+    return bool(poll.poll(0))
+
+
+# -- jobs ------------------------------------------------------------------------------------------
+
+
+def pack_jobs(jobs: Sequence[Job], trace: str | None) -> tuple[list[Any], bytes]:
+    """Packs jobs into the values and the blob of a message. `trace`: the trace context in which
+    they run."""
+    payloads = [job._row[DATA] or NO_BLOB for job in jobs]
+    values = []
+    for job, data in zip(jobs, payloads, strict=True):
+        values.append([len(data), job.token, trace, row_parts(job._row)])
+    return values, NO_BLOB.join(payloads)
+
+
+def unpack_jobs(manager: RunManager, message: Message) -> list[Job]:
+    """Unpacks the jobs of `pack_jobs`. The methods of the jobs will call `manager`."""
+    jobs = []
+    offset = 0
+    for size, token, trace, parts in message.values:
+        row = row_from_parts(parts, message.blob[offset : offset + size])
+        extras = row[EXTRAS]
+        if extras is not None or trace is not None:
+            extras = (extras or ExtrasRow())._replace(trace=trace)
+        jobs.append(Job.of(manager, (*row[:EXTRAS], extras, *row[DATA:]), JobState.ACTIVE, token))
+        offset += size
+    return jobs
+
+
+# -- steps -----------------------------------------------------------------------------------------
+
+
+def pack_value(value: Any, serializer: Serializer) -> tuple[list[Any], bytes]:
+    """Packs one of the library's own values, such as steps or a `FlowNode`."""
+    values, blobs = Codec(None, serializer.dumps).pack([value])
+    return [values, list(map(len, blobs))], NO_BLOB.join(blobs)
+
+
+def unpack_value(packed: Sequence[Any], blob: bytes, serializer: Serializer) -> Any:
+    values, sizes = packed
+    blobs = [blob[start:end] for start, end in pairwise([0, *accumulate(sizes)])]
+    return Codec(None, None, serializer.loads).unpack(values, blobs)[0]
+
+
+# -- outcomes --------------------------------------------------------------------------------------
+
+
+def pack_outcomes(
+    outcomes: Sequence[RunOutcome], serializer: Serializer
+) -> tuple[list[Any], bytes]:
+    values: list[Any] = []
+    blobs = []
+    for outcome in outcomes:
+        if isinstance(outcome, RunError):
+            packed, blob = pack_error(outcome.error, serializer)
+            values.append([outcome.work_done, len(blob), packed])
+        else:
+            blob = outcome or NO_BLOB
+            values.append([outcome is not None, len(blob)])
+        blobs.append(blob)
+    return values, NO_BLOB.join(blobs)
+
+
+def unpack_outcomes(values: Sequence[Any], blob: bytes, serializer: Serializer) -> list[RunOutcome]:
+    outcomes: list[RunOutcome] = []
+    offset = 0
+    for flag, size, *error in values:
+        part = blob[offset : offset + size]
+        offset += size
+        if error:
+            outcomes.append(RunError(unpack_error(error[0], part, serializer), work_done=flag))
+        else:
+            outcomes.append(part if flag else None)
+    return outcomes
+
+
+# -- serializers -----------------------------------------------------------------------------------
+
+
+def pack_serializer(serializer: Serializer) -> list[Any]:
+    """Describes a serializer, so that a worker process can create the same one. Raises
+    `ValidationError` if that is impossible."""
+    if type(serializer) is JsonSerializer:
+        paths = serializer.registered()
+        unreachable = [path.partition(":")[2] for path in paths if is_out_of_reach(path)]
+        if unreachable:
+            raise ValidationError(
+                'executor="process": a worker process imports the classes that are registered '
+                f"with the serializer, and cannot do so with {', '.join(unreachable)}: put it "
+                "into a module"
+            )
+        return ["json", paths]
+    if type(serializer) is PickleSerializer:
+        return ["pickle", None]
+    cls = type(serializer)
+    path = import_path(cls)
+    try:
+        name = None if path is None else cls().name
+    except Exception:  # the application's own class may raise anything
+        name = None
+    if path is None or is_out_of_reach(path) or name != serializer.name:
+        raise ValidationError(
+            'executor="process" needs a serializer that a worker process can create: '
+            f"{cls.__name__} must be a class at module level that takes no arguments"
+        )
+    return ["class", path]
+
+
+def unpack_serializer(packed: list[Any]) -> Serializer:
+    kind, details = packed
+    if kind == "pickle":
+        return PickleSerializer(allow_unsafe=True)
+    if kind == "class":
+        instance: Serializer = import_object(details)()
+        return instance
+    serializer = JsonSerializer()
+    for path in details:
+        serializer.register(import_object(path))
+    return serializer
