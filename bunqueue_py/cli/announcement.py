@@ -13,6 +13,7 @@ from bunqueue_py.cli.schedules import describe_timing
 from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.errors import StorageError
 from bunqueue_py.storage.choice import checked_storage
+from bunqueue_py.workers.extensions import Extensions
 from bunqueue_py.workers.worker import Worker
 
 _MAX_NAMES = 100
@@ -37,7 +38,7 @@ class Announcement:
                 level=logging.WARNING,
             )
         for worker in self._workers:
-            worker._logs_start = False
+            worker._extend(Extensions(is_announced=True))
         self._workers[-1].on("ready", self._print_queues)
 
     def _print_queues(self) -> None:
@@ -45,7 +46,8 @@ class Announcement:
         for worker in self._workers:
             queue = f"queue {worker._queue!r}"
             concurrency = f"concurrency {worker._options.concurrency} {_where(worker)}"
-            self._print(f"{queue}, {concurrency}: {_listed(worker._handler_names)}")
+            names = worker._extensions.announced_names or worker._handler_names
+            self._print(f"{queue}, {concurrency}: {_listed(names)}")
             if worker._queue in schedules:
                 self._print(f"{queue}, schedules: {_listed(schedules[worker._queue])}")
         self._say(runs_until_line())

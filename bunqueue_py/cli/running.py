@@ -20,6 +20,7 @@ from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.tasks import Tasks, TaskWorkers
 from bunqueue_py.workers.django_support import set_up_django
+from bunqueue_py.workers.extensions import Extensions
 from bunqueue_py.workers.worker import Worker
 
 _LOG_LEVELS = ("DEBUG", "INFO", "WARNING", "ERROR", "CRITICAL")
@@ -146,7 +147,7 @@ def _workers_of_backend(backend: Any, queues: list[str], options: dict[str, Any]
     except TypeError as error:  # The settings name an unknown worker option.
         raise ValidationError(str(error)) from error
     for worker in workers:
-        worker._handler_names = ["any Django task"]
+        worker._extend(Extensions(announced_names=["any Django task"]))
     return workers
 
 

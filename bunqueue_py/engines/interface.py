@@ -377,8 +377,9 @@ class EngineUser(Protocol):
 class ManagedWorker(Protocol):
     """What a manager needs of a worker to list, pause and close it."""
 
-    _id_suffix: str
-    """Ends the worker's id, and tells other workers which schedules it declares."""
+    @property
+    def _id_suffix(self) -> str:
+        """Ends the worker's id, and tells other workers which schedules it declares."""
 
     @property
     def is_paused(self) -> bool: ...

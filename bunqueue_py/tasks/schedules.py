@@ -25,6 +25,7 @@ from bunqueue_py.errors import ManagerClosedError
 from bunqueue_py.model.fail_fast import fail_fast
 from bunqueue_py.model.options import JobSpec
 from bunqueue_py.model.schedule import Scheduler, option_parts
+from bunqueue_py.workers.extensions import Extensions
 
 if TYPE_CHECKING:
     from bunqueue_py.job import Job
@@ -62,18 +63,21 @@ class Declarations(NamedTuple):
 def keep_schedules(declared: Declarations, workers: Sequence[Worker], *, all_queues: bool) -> None:
     """Stores the schedules of the workers' queues, and keeps them stored while the workers run.
     Called before the workers start. `all_queues`: the application has no other queues."""
-    if workers[0]._engine.is_inert or workers[0]._upkeep is not None:
+    if workers[0]._engine.is_inert or workers[0]._extensions.upkeep is not None:
         return
     upkeep = ScheduleUpkeep(declared, workers, all_queues)
     upkeep.update(at_start=True)
     for worker in workers:
-        worker._upkeep = upkeep
-        worker._id_suffix = upkeep.suffixes[worker._queue]
-        worker._executor.delay_of_unknown = upkeep.delay_of_unknown
+        extensions = Extensions(
+            upkeep=upkeep,
+            id_suffix=upkeep.suffixes[worker._queue],
+            delay_of_unknown=upkeep.delay_of_unknown,
+        )
+        worker._extend(extensions)
 
 
 class ScheduleUpkeep:
-    """Updates the schedulers for some workers of one manager; see `workers.options.Upkeep`."""
+    """Updates the schedulers for some workers of one manager; see `workers.extensions.Upkeep`."""
 
     interval_ms = CHECK_MS
 
@@ -235,7 +239,7 @@ class ScheduleUpkeep:
         return JobSpec(job.name, job.data, **options)
 
     def delay_of_unknown(self, job: Job) -> int | None:
-        """See `Executor.delay_of_unknown`."""
+        """See `Extensions.delay_of_unknown`."""
         if self._declared.has_task(job.queue, job.name):
             return None
         age_ms = round((job.now - job.created_at).total_seconds() * 1000)

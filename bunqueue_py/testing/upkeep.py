@@ -22,13 +22,13 @@ class SteppedUpkeep:
 
     def workers_changed(self, workers: Iterable[Worker], now: int) -> None:
         for worker in workers:
-            if worker._upkeep is not None:
-                self._interval_ms = worker._upkeep.interval_ms
+            if worker._extensions.upkeep is not None:
+                self._interval_ms = worker._extensions.upkeep.interval_ms
                 self.due_ms = min(self.due_ms, now + self._interval_ms)
                 self._until_ms = now + ACTIVE_MS
 
     def run(self, workers: Iterable[Worker], now: int) -> None:
         self.due_ms = now + self._interval_ms if now < self._until_ms else NEVER
-        for upkeep in dict.fromkeys(worker._upkeep for worker in workers):
+        for upkeep in dict.fromkeys(worker._extensions.upkeep for worker in workers):
             if upkeep is not None:
                 upkeep.update()

@@ -42,12 +42,13 @@ from bunqueue_py.model.failure import (
     type_of_error,
     undecodable_of,
 )
-from bunqueue_py.model.handler_options import Errors, RetryRules
+from bunqueue_py.model.handler_options import Errors
 from bunqueue_py.model.import_path import Tracing
 from bunqueue_py.model.limits import RateWindow
 from bunqueue_py.model.rows import with_start
 from bunqueue_py.model.steps import Suspension
 from bunqueue_py.types import FailureReason, Outcome
+from bunqueue_py.workers.extensions import Extensions
 from bunqueue_py.workers.isolation import process_isolation
 from bunqueue_py.workers.options import WorkerOptions
 
@@ -203,13 +204,14 @@ class ExecutorSetup:
 
     `emit` calls the listeners of an event. `report` logs an error of the worker itself. `ended` is
     called when the executor has ended. `close_for_error` closes the worker because of an error that
-    it cannot recover from.
+    it cannot recover from. `extensions` is a function because they are added to the worker later.
     """
 
     engine: Engine
     queue: str
     name: str
     options: WorkerOptions
+    extensions: Callable[[], Extensions]
     tracing: Tracing
     emit: Callable[..., None]
     report: Callable[[BaseException], None]
@@ -225,11 +227,7 @@ class Executor:
         self._queue = setup.queue
         self._name = setup.name
         self._options = setup.options
-        #: returns the retry rules for a job name, or `None` if the worker's own rules apply
-        self.retry_rules_of: Callable[[str], RetryRules | None] = lambda name: None
-        #: for a job that has failed only because its task belongs to another release, returns how
-        #: many ms the job waits for another worker; otherwise `None`
-        self.delay_of_unknown: Callable[[Job], int | None] = lambda job: None
+        self._extensions = setup.extensions
         self._window = None if setup.options.rate is None else RateWindow(*setup.options.rate)
         self._emit = setup.emit
         self._report = setup.report
@@ -476,7 +474,8 @@ class Executor:
         if job._was_interrupted:
             self._release_run(job)
             return
-        if (delay_ms := self.delay_of_unknown(job)) is not None:
+        delay_of_unknown = self._extensions().delay_of_unknown
+        if delay_of_unknown is not None and (delay_ms := delay_of_unknown(job)) is not None:
             self._release_run(job, delay_ms)
             return
         unrecoverable = work_done or not self._is_retryable(job, error)
@@ -532,7 +531,9 @@ class Executor:
         return True
 
     def _is_retryable(self, job: Job, error: BaseException) -> bool:
-        rules = self.retry_rules_of(job.name) or self._options.retry_rules
+        rules_of = self._extensions().retry_rules_of
+        task_rules = None if rules_of is None else rules_of(job.name)
+        rules = task_rules or self._options.retry_rules
 
         def allows(part: BaseException) -> bool:
             # A rule may name the class of an exception group, or the class of one of its members.

@@ -17,7 +17,7 @@ from inspect import (
     signature,
 )
 from types import FunctionType, MethodType
-from typing import Any, NamedTuple, Protocol
+from typing import Any, NamedTuple
 
 from bunqueue_py._util.durations import to_ms
 from bunqueue_py._util.reprs import shown
@@ -236,19 +236,6 @@ class WorkerOptions:
     recycle: Recycle | None
     close_timeout_ms: int | None
     hooks: tuple[Hook, ...]
-
-
-class Upkeep(Protocol):
-    """Work that is repeated while some workers run, apart from their jobs and heartbeats."""
-
-    interval_ms: int
-
-    def start(self) -> None:
-        """Called when one of the workers has started. Begins to call `update` on a thread, if the
-        engine runs threads."""
-
-    def update(self) -> None:
-        """Does the work once."""
 
 
 def checked_prefetch(prefetch: Any) -> int | None:

@@ -40,13 +40,13 @@ from bunqueue_py.types import BatchOptions, Duration, RateLimit, Recycle
 from bunqueue_py.workers.batches import ThreadBatchExecutor
 from bunqueue_py.workers.django_support import closing_connections
 from bunqueue_py.workers.executor import ExecutorSetup, Shutdown
+from bunqueue_py.workers.extensions import Extensions
 from bunqueue_py.workers.hooks import with_hooks
 from bunqueue_py.workers.lifespan import Lifespan
 from bunqueue_py.workers.options import (
     MAX_CONCURRENCY,
     CheckedHandler,
     HandlersByName,
-    Upkeep,
     WorkerOptions,
     check_no_generator,
     checked_batch,
@@ -185,8 +185,7 @@ class Worker(Emitter[WorkerEvent]):
             )
         self.name = name or engine.new_worker_name()
         self._queue = queue.name
-        self._id_suffix = ""
-        self._upkeep: Upkeep | None = None
+        self._extensions = Extensions()
         self._lock = make_lock(f"worker {self.name}", WORKER)
         self._listeners = Listeners(
             self.name,
@@ -210,15 +209,14 @@ class Worker(Emitter[WorkerEvent]):
         self._close_deadline: int | None = None
         self._has_coroutines = checked.is_async and self._options.executor != "process"
         self._lifespan: Lifespan | None = None
-        #: The commands print these names at the start, in place of the worker's own log line.
         self._handler_names = _names_of(handler)
-        self._logs_start = True
         self._executor = _make_executor(
             ExecutorSetup(
                 engine=engine,
                 queue=self._queue,
                 name=self.name,
                 options=self._options,
+                extensions=lambda: self._extensions,
                 tracing=queue.manager._tracing,
                 emit=self._emit,
                 report=self._report,
@@ -230,6 +228,23 @@ class Worker(Emitter[WorkerEvent]):
         )
         engine.worker_created(self, self._queue)
         queue.manager._add_engine_user(self, engine)
+
+    def _extend(self, added: Extensions) -> None:
+        """Adds settings before the start. Only this method and `_join_lifespan` configure a worker
+        after its constructor. The constructor cannot take these settings: schedules are read at the
+        start, and a command may run a worker that the application has created."""
+        self._extensions = self._extensions.merged_with(added)
+
+    def _join_lifespan(self, lifespan: Lifespan, loop: SharedLoop | None) -> None:
+        """Called before the start, if the worker belongs to a `TaskWorkers`."""
+        self._lifespan = lifespan
+        if self._has_coroutines:
+            cast("AsyncExecutor", self._executor).shared_loop = loop
+
+    @property
+    def _id_suffix(self) -> str:
+        """See `ManagedWorker`."""
+        return self._extensions.id_suffix
 
     def _switch_engine(self, engine: Engine) -> None:
         old, self._engine = self._engine, engine
@@ -281,23 +296,17 @@ class Worker(Emitter[WorkerEvent]):
         try:
             self._attach_to(self._engine)
             start()
-            if self._upkeep is not None:
-                self._upkeep.start()
+            if self._extensions.upkeep is not None:
+                self._extensions.upkeep.start()
         except BaseException:
             # Stop the threads that have started, because a caller whose `start` fails will not.
             self.close(force=True)
             raise
-        if self._logs_start:
+        if not self._extensions.is_announced:
             jobs = counted(self._options.concurrency, "job")
             log(_log, logging.INFO, "%r has started and runs up to %s at once", self, jobs)
         self._emit("ready")
         return self
-
-    def _join_lifespan(self, lifespan: Lifespan, loop: SharedLoop | None) -> None:
-        """Called before the start, if the worker belongs to a `TaskWorkers`."""
-        self._lifespan = lifespan
-        if self._has_coroutines:
-            cast("AsyncExecutor", self._executor).shared_loop = loop
 
     def __enter__(self) -> Self:
         return self.start()

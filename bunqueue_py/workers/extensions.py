@@ -1,0 +1,44 @@
+"""What `Tasks`, the Django backend and the commands add to a `Worker`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import NamedTuple, Protocol
+
+from bunqueue_py.job import Job
+from bunqueue_py.model.handler_options import RetryRules
+
+
+class Upkeep(Protocol):
+    """Work that is repeated while some workers run, apart from their jobs and heartbeats."""
+
+    interval_ms: int
+
+    def start(self) -> None:
+        """Called when one of the workers has started. Begins to call `update` on a thread, if the
+        engine runs threads."""
+
+    def update(self) -> None:
+        """Does the work once."""
+
+
+class Extensions(NamedTuple):
+    """The settings of a worker that are not arguments of `Worker`; see `Worker._extend`."""
+
+    #: returns the retry rules for a job name, or `None` if the worker's own rules apply
+    retry_rules_of: Callable[[str], RetryRules | None] | None = None
+    #: keeps the declared schedules stored while the worker runs
+    upkeep: Upkeep | None = None
+    #: ends the worker's id, and tells other workers which schedules it declares
+    id_suffix: str = ""
+    #: for a job that has failed only because its task belongs to another release, returns how
+    #: many ms the job waits for another worker; otherwise `None`
+    delay_of_unknown: Callable[[Job], int | None] | None = None
+    #: whether a command prints what runs, in which case the worker does not log its start
+    is_announced: bool = False
+    #: what the command prints in place of the names of the handlers
+    announced_names: Sequence[str] = ()
+
+    def merged_with(self, added: Extensions) -> Extensions:
+        """Returns a copy in which the fields that `added` sets are replaced."""
+        return self._replace(**{name: value for name, value in added._asdict().items() if value})
