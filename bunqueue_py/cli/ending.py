@@ -18,7 +18,7 @@ from bunqueue_py.cli.output import EXIT_NEGATIVE, EXIT_OK, EXIT_UNAVAILABLE, say
 from bunqueue_py.client.at_exit import EXIT_TIMEOUT, find_activity
 from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.errors import ManagerClosedError, StorageError, WaitTimeoutError
-from bunqueue_py.workers.worker import Worker
+from bunqueue_py.workers.worker import Ending, Worker
 
 _log = logging.getLogger("bunqueue_py.worker")
 
@@ -50,7 +50,7 @@ def end_abandoned_work(workers: Sequence[Worker], error: Exception | None) -> No
     """Keeps the pools of handlers that were given up from delaying the exit. They would repeat the
     work of the job's next run. Returns unless only a hard exit can end them. `error` is what the
     command is about to raise."""
-    seconds = _seconds_for_abandoned_work(workers)
+    seconds = _seconds_for_abandoned_work([worker._ending() for worker in workers])
     if seconds is None:
         return
     for worker in workers:
@@ -61,15 +61,15 @@ def end_abandoned_work(workers: Sequence[Worker], error: Exception | None) -> No
     _limit_exit_of_multiprocessing(seconds)
 
 
-def _seconds_for_abandoned_work(workers: Sequence[Worker]) -> float | None:
+def _seconds_for_abandoned_work(endings: Sequence[Ending]) -> float | None:
     """How much longer such work may run. `None`: there is none, or the close has no timeout."""
-    if any(worker._has_waited_in_vain for worker in workers):
+    if any(each.has_waited_in_vain for each in endings):
         return _LAST_WAIT_S
-    deadline = workers[0]._close_deadline
-    if deadline is None or not any(each._executor.has_interrupted_handler for each in workers):
+    seconds_left = endings[0].seconds_left
+    if seconds_left is None or not any(each.has_interrupted_handler for each in endings):
         return None
     # The remaining work may also be the application's own, so it gets the whole close timeout.
-    return max(_LAST_WAIT_S, (deadline - workers[0]._engine.clock.timeline_ms()) / 1000)
+    return max(_LAST_WAIT_S, seconds_left)
 
 
 def _pools_stay_busy(seconds: float) -> bool:

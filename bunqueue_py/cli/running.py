@@ -102,8 +102,8 @@ class Service(NamedTuple):
             finally:
                 save(cast(QueueManager, self.workers[0]._manager))
         for worker in self.workers:
-            if worker._executor.unsaved_error is not None:
-                raise worker._executor.unsaved_error
+            if (error := worker._ending().unsaved_error) is not None:
+                raise error
 
 
 def load_service(path: str | None, arguments: Mapping[str, Any]) -> Service:

@@ -6,7 +6,7 @@ import contextlib
 import logging
 import threading
 from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Literal, cast, get_args
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple, cast, get_args
 
 from typing_extensions import Self
 
@@ -20,7 +20,7 @@ from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.client.listeners import Emitter, Listeners, check_process
 from bunqueue_py.client.queue import Queue
 from bunqueue_py.engines.interface import Engine
-from bunqueue_py.errors import BunqueueError, ManagerClosedError, ValidationError
+from bunqueue_py.errors import BunqueueError, ManagerClosedError, StorageError, ValidationError
 from bunqueue_py.job import Job
 from bunqueue_py.model.fail_fast import fail_fast
 from bunqueue_py.model.handler_options import (
@@ -79,6 +79,19 @@ WorkerEvent = Literal[
     "closed",
 ]
 EVENTS: tuple[str, ...] = get_args(WorkerEvent)
+
+
+class Ending(NamedTuple):
+    """How a worker has ended. A command decides from this how its process exits."""
+
+    #: whether a close has stopped waiting for a handler, or for the event loop's threads
+    has_waited_in_vain: bool
+    #: whether a run has ended before its handler, as at a timeout or a cancellation
+    has_interrupted_handler: bool
+    #: what remains of the timeout of the last close; `None` if it had no timeout
+    seconds_left: float | None
+    #: set if the worker has closed before it could save all outcomes
+    unsaved_error: StorageError | None
 
 
 class Worker(Emitter[WorkerEvent]):
@@ -500,12 +513,18 @@ class Worker(Emitter[WorkerEvent]):
             self._call_at_end()
         return returned
 
-    @property
-    def _has_waited_in_vain(self) -> bool:
-        """Whether a close has stopped waiting for a handler, or for the event loop's threads."""
-        if self._unfinished or self._executor.status.busy:
-            return True
-        return self._lifespan is not None and not self._lifespan.ended.done()
+    def _ending(self) -> Ending:
+        """Called after the worker was closed."""
+        executor = self._executor
+        deadline = self._close_deadline
+        now = self._engine.clock.timeline_ms
+        lifespan_runs = self._lifespan is not None and not self._lifespan.ended.done()
+        return Ending(
+            has_waited_in_vain=bool(self._unfinished or executor.status.busy or lifespan_runs),
+            has_interrupted_handler=executor.has_interrupted_handler,
+            seconds_left=None if deadline is None else max(0, deadline - now()) / 1000,
+            unsaved_error=executor.unsaved_error,
+        )
 
     def _close_with_manager(self, timeout: float | None) -> bool:
         """See `ManagedWorker`."""
