@@ -10,11 +10,12 @@ import threading
 
 from bunqueue_py import ManagerConfig, PostgresStorage, QueueManager, SqliteStorage
 from bunqueue_py.client import manager as manager_module
-from bunqueue_py.engines.shared.engine import SharedEngine, _Watch
+from bunqueue_py.engines.shared.engine import SharedEngine
 from bunqueue_py.engines.shared.links import SocketLink
 from bunqueue_py.engines.shared.protocol import PROTOCOL, Greeting
 from bunqueue_py.engines.shared.server import Server
 from bunqueue_py.engines.shared.takeover import Takeover
+from bunqueue_py.engines.shared.waits import _Watch
 from bunqueue_py.storage.sqlite.database import VERSION as SCHEMA
 from bunqueue_py.storage.sqlite.writer import Writer
 from bunqueue_py.testing import Harness
@@ -116,7 +117,7 @@ class _ConnectedEngine(SharedEngine):
     def _receive_notices(self):
         if not self.runs_threads and not self.calls.closed and self.peer.notices.drain():
             received = threading.Event()
-            self._watches[0] = _Watch(None, lambda *_: received.set())
+            self._waits._watches[0] = _Watch(None, lambda *_: received.set())
             self.peer.readers.echo(0)
             self.peer.notices.drain()
             assert received.wait(TIMEOUT)

@@ -1,0 +1,166 @@
+"""`Workers`: the running workers of a connected process."""
+
+from __future__ import annotations
+
+import os
+import socket
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+
+from bunqueue_py.engines.base import EngineThreads
+from bunqueue_py.engines.interface import (
+    ManagedWorker,
+)
+from bunqueue_py.engines.runtime.alarms import TaskRegistry
+from bunqueue_py.engines.runtime.loop import MaintenanceTask, PassResult
+from bunqueue_py.engines.runtime.worker_registry import WorkerStatus
+from bunqueue_py.engines.shared.calls import Link, OwnerCalls
+from bunqueue_py.engines.shared.handlers import PeerWorkers
+from bunqueue_py.engines.shared.protocol import (
+    Request,
+    WorkerReport,
+)
+
+
+@dataclass(eq=False, slots=True)
+class _AttachedWorker:
+    worker: ManagedWorker
+    number: int
+    queue: str
+    status: WorkerStatus
+    beat: MaintenanceTask
+    last_report: WorkerReport | None = None
+
+    def new_report(self, now: int) -> WorkerReport:
+        status = self.status
+        self.last_report = report = WorkerReport(
+            number=self.number,
+            concurrency=status.concurrency,
+            active=status.active,
+            busy=status.busy,
+            processed=status.processed,
+            failed=status.failed,
+            paused=status.paused,
+            alive=status.alive,
+            opens_ms=status.opens_ms(now),
+            running=list(status.running()),
+        )
+        return report
+
+    @property
+    def id(self) -> str:
+        return f"{socket.gethostname()}:{os.getpid()}:{self.number}{self.worker._id_suffix}"
+
+    def request(self, now: int) -> Request[None]:
+        report = self.new_report(now)
+        return Request(PeerWorkers.attach, self.id, self.queue, self.status.name, report)
+
+
+class Workers:
+    """Registers workers with the owner, and reports their status to its `PeerWorkers`."""
+
+    def __init__(self, engine: EngineThreads, calls: OwnerCalls, numbers: Iterator[int]) -> None:
+        self._engine = engine
+        self._calls = calls
+        self._numbers = numbers
+        self._tasks = TaskRegistry(5)
+        #: by the `id` of the worker
+        self._attached: dict[int, _AttachedWorker] = {}
+        #: when the workers were last checked for changes to report
+        self._reported_ms = 0
+        #: by the `id` of the worker, the request that limits its groups
+        self._group_limits: dict[int, Request[None]] = {}
+
+    def introduce(self, link: Link) -> None:
+        """Registers the workers and their group limits with a new owner."""
+        for request in list(self._group_limits.values()):
+            self._calls.ask(link, request)
+        for attached in list(self._attached.values()):
+            self._calls.ask(link, attached.request(self._engine.clock.timeline_ms()))
+
+    def attach(
+        self,
+        worker: ManagedWorker,
+        tick: Callable[[], tuple[int, int | None]],
+        queue: str,
+        status: WorkerStatus,
+    ) -> None:
+        def beat() -> PassResult:
+            renewed, due = tick()
+            if renewed:
+                self.report_workers()
+            return PassResult(renewed, due)
+
+        task = MaintenanceTask(f"beat of {status.name}", beat, registry=self._tasks)
+        attached = _AttachedWorker(worker, next(self._numbers), queue, status, task)
+        self._calls.repeatable(attached.request(self._engine.clock.timeline_ms()))
+        self._attached[id(worker)] = attached
+        self._engine.beats.add(task)
+        self._engine.beats.start()
+
+    def detach(self, worker: ManagedWorker) -> None:
+        attached = self._attached.pop(id(worker), None)
+        if attached is not None:
+            self._engine.beats.remove(attached.beat)
+            self._calls.best_effort(Request(PeerWorkers.detach, attached.number, died=False))
+
+    def died(self, status: WorkerStatus) -> None:
+        for attached in list(self._attached.values()):
+            if attached.status is status:
+                self._calls.best_effort(Request(PeerWorkers.detach, attached.number, died=True))
+
+    def attached(self) -> list[ManagedWorker]:
+        return [attached.worker for attached in list(self._attached.values())]
+
+    def set_worker_group_concurrency(self, queue: str, worker: object, bound: int | None) -> None:
+        self._engine.check_open()
+        request = Request(PeerWorkers.limit_groups, queue, id(worker), bound)
+        if bound is None:
+            self._group_limits.pop(id(worker), None)
+        else:
+            self._group_limits[id(worker)] = request
+        self._calls.best_effort(request)
+
+    def report_workers(self) -> None:
+        if reports := self.due_reports():
+            self._calls.best_effort(Request(PeerWorkers.update_workers, reports))
+
+    def report_problem(self, status: WorkerStatus, problem: str | None) -> None:
+        for attached in list(self._attached.values()):
+            if attached.status is status:
+                request = Request(PeerWorkers.set_worker_problem, attached.number, problem)
+                self._calls.best_effort(request)
+
+    def due_reports(self) -> list[WorkerReport]:
+        """Returns a report for each worker whose status has changed or that holds jobs. If a worker
+        with jobs stopped reporting, the owner would consider it stale."""
+        now = self._reported_ms = self._engine.clock.timeline_ms()
+        due = []
+        for attached in list(self._attached.values()):
+            previous = attached.last_report
+            report = attached.new_report(now)
+            if report.active or report != previous:
+                due.append(report)
+        return due
+
+    def reports_with_acks(self) -> list[WorkerReport]:
+        # A report costs about as much as the claim, so short jobs do not send one each.
+        is_report_due = (
+            self._engine.clock.timeline_ms() >= self._reported_ms + self._engine.batch_ms
+        )
+        return self.due_reports() if is_report_due else []
+
+    def loops(self) -> dict[str, object]:
+        """Returns the event loop of each worker, by the worker's id."""
+        return {each.id: each.status.loop for each in list(self._attached.values())}
+
+    def heartbeat_problems(self) -> list[str]:
+        return [
+            f"maintenance task {task.name!r} fails: {task.error}"
+            for task in self._tasks.all()
+            if task.in_a_row
+        ]
+
+    def problems(self) -> list[str]:
+        problems = (each.status.problem for each in list(self._attached.values()))
+        return [problem for problem in problems if problem]
