@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from bunqueue_py import JobSpec, Queue, QueueManager
-from bunqueue_py.engines.shared.keeper import child, collector
+from bunqueue_py.engines.shared.keeper import collector, to_keeper
 from bunqueue_py.model.job import JobRecord
 from tests.engines.shared.keepers import APP, service, write_app
 from tests.support.commands import COMMAND
@@ -102,10 +102,10 @@ def check_that_new_jobs_are_frozen(manager):
 
 def test_a_keeper_freezes_its_jobs_and_its_parent_freezes_nothing(monkeypatch):
     program = Path("program.py").resolve()
-    run = f"import runpy; runpy.run_path({child._PROGRAM!r}, run_name='__main__')"
+    run = f"import runpy; runpy.run_path({to_keeper._PROGRAM!r}, run_name='__main__')"
     program.write_text(REPORT_FREEZES + run, encoding="utf-8")
-    monkeypatch.syspath_prepend(child._package_folder())
-    monkeypatch.setattr(child, "_PROGRAM", str(program))
+    monkeypatch.syspath_prepend(to_keeper._package_folder())
+    monkeypatch.setattr(to_keeper, "_PROGRAM", str(program))
     monkeypatch.setenv("BUNQUEUE_KEEPER", "1")
     before = gc.get_freeze_count()
     with QueueManager("jobs.db", share=True) as manager:

@@ -9,7 +9,7 @@ from bunqueue_py._util.reprs import shown
 from bunqueue_py._util.service_start import is_starting_service
 from bunqueue_py.clock import Clock, SystemClock, elapsed
 from bunqueue_py.config import ManagerConfig
-from bunqueue_py.engines.shared.keeper.child import Keeper, warn_of_no_keeper
+from bunqueue_py.engines.shared.keeper.to_keeper import Keeper, warn_of_no_keeper
 from bunqueue_py.errors import StorageError, ValidationError
 from bunqueue_py.storage.sqlite.ownership import SideLock, is_locked, read_owner
 from bunqueue_py.storage.sqlite.storage import SqliteStorage

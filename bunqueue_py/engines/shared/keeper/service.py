@@ -14,7 +14,7 @@ from bunqueue_py.engines.memory.engine import MemoryEngine
 from bunqueue_py.engines.memory.ops.unlogged import save_unlogged
 from bunqueue_py.engines.shared.keeper import messages
 from bunqueue_py.engines.shared.keeper.collector import Collector
-from bunqueue_py.engines.shared.keeper.parent import Parent, ParentsLog, ParentsSerializer
+from bunqueue_py.engines.shared.keeper.to_parent import Parent, ParentsLog, ParentsSerializer
 from bunqueue_py.engines.shared.sharing import BeforeRecovery, Sharing, SharingManager
 from bunqueue_py.model.import_path import ByPath
 from bunqueue_py.storage.sqlite import ownership
