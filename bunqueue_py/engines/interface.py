@@ -193,7 +193,7 @@ class Engine(Operations):
         queue: str,
         limit: int,
         lease_ms: int,
-        owner: str,
+        holder: str,
         handle: WaitHandle,
         *,
         timeout_ms: int | None = None,
@@ -201,7 +201,10 @@ class Engine(Operations):
     ) -> list[Job]:
         """Returns up to `limit` jobs. Only the first of them is marked as started, unless `begun`
         is set. Blocks until there is a job, the timeout has passed (`None`: no timeout) or the
-        handle is cancelled; then the list may be empty."""
+        handle is cancelled; then the list may be empty.
+
+        `holder` is the name under which the jobs are locked. The public API and stored data call it
+        `owner`; here that word is kept for the process that owns a shared file."""
 
     claims_with_acks = False
     """Whether `ack_and_claim` saves a round trip. Workers call it only then."""
@@ -212,7 +215,7 @@ class Engine(Operations):
         queue: str,
         limit: int,
         lease_ms: int,
-        owner: str,
+        holder: str,
         *,
         begun: bool,
     ) -> tuple[list[Outcome], StorageError | None, list[Job]]:
@@ -226,11 +229,11 @@ class Engine(Operations):
         queue: str,
         limit: int,
         lease_ms: int,
-        owner: str,
+        holder: str,
     ) -> tuple[bool, FinishAckAndClaim]:
         """`ack_and_claim` for an event loop, which starts all the jobs. Returns whether the reply
         has arrived, and a function that the caller must call. Without a reply, it may block."""
-        return False, lambda: self.ack_and_claim(items, queue, limit, lease_ms, owner, begun=True)
+        return False, lambda: self.ack_and_claim(items, queue, limit, lease_ms, holder, begun=True)
 
     @abstractmethod
     def async_handle(self, group: GroupChoice = ANY) -> WaitHandle:
@@ -242,7 +245,7 @@ class Engine(Operations):
         queue: str,
         limit: int,
         lease_ms: int | None,
-        owner: str | None,
+        holder: str | None,
         handle: WaitHandle,
         timeout_ms: int | None = None,
     ) -> list[Job]:

@@ -382,7 +382,7 @@ class ThreadExecutor(Executor):
             self._flush_shared(slot)
             if self._window is None:
                 claim = partial(
-                    engine.claim, self._queue, lease_ms=lease_ms, owner=self._holder, handle=handle
+                    engine.claim, self._queue, lease_ms=lease_ms, holder=self._holder, handle=handle
                 )
                 return self._shared.claim(claim, wanted)
         return engine.claim(self._queue, wanted, lease_ms, self._holder, handle)

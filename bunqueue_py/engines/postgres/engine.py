@@ -303,14 +303,14 @@ class PostgresEngine(EngineBase, PostgresOperations):
         queue: str,
         limit: int,
         lease_ms: int,
-        owner: str,
+        holder: str,
         handle: WaitHandle,
         *,
         timeout_ms: int | None = None,
         begun: bool = False,
     ) -> list[Job]:
         assert isinstance(handle, Waiter)
-        claim = Claim(queue, limit, lease_ms, owner, ANY, not begun)
+        claim = Claim(queue, limit, lease_ms, holder, ANY, not begun)
         return wait.take(self, claim, handle, timeout_ms)
 
     async def claim_async(
@@ -318,12 +318,12 @@ class PostgresEngine(EngineBase, PostgresOperations):
         queue: str,
         limit: int,
         lease_ms: int | None,
-        owner: str | None,
+        holder: str | None,
         handle: WaitHandle,
         timeout_ms: int | None = None,
     ) -> list[Job]:
         assert isinstance(handle, LoopWaiter)
-        claim = Claim(queue, limit, lease_ms, owner, handle.wanted_group, False)
+        claim = Claim(queue, limit, lease_ms, holder, handle.wanted_group, False)
         return await wait.take_async(self, claim, handle, timeout_ms)
 
     def cancel_wait(self, queue: str, handle: WaitHandle) -> None:

@@ -60,7 +60,7 @@ class Claim(NamedTuple):
     queue: str
     limit: int
     lease_ms: int | None
-    owner: str | None
+    holder: str | None
     group: GroupChoice
     prefetch: bool
 
@@ -68,7 +68,7 @@ class Claim(NamedTuple):
 @dataclass(slots=True)
 class _Run:
     job_id: str
-    owner: str | None = None
+    holder: str | None = None
     job: Job | None = None
     cancellation: Cancellation | None = None
 
@@ -111,7 +111,7 @@ class Runs:
         engine = self._engine
         now = self._engine.context.now()
         engine.check_open()
-        queue, limit, lease_ms, owner, group, prefetch = claim
+        queue, limit, lease_ms, holder, group, prefetch = claim
         with self._lock:
             cursor, until = self._cursors.get(queue, (0, 0))
         if now >= until:
@@ -119,9 +119,9 @@ class Runs:
             until = now + RESCAN_MS
         only_group = None if group is ANY else group or ""
         tokens = f"{engine.context.new_token()}."
-        if isinstance(owner, DeliveryOwner):
+        if isinstance(holder, DeliveryOwner):
             tokens += WORKER_MARK
-        values = queue, limit, only_group, tokens, lease_ms, owner, prefetch, cursor
+        values = queue, limit, only_group, tokens, lease_ms, holder, prefetch, cursor
         with engine.timed("pull"):
             *rows, last = engine.db.rows("claim", *values, False, if_resent=(*values, True))
         cursor, wait_ms, notes = json.loads(last[3])
@@ -129,8 +129,8 @@ class Runs:
             self._cursors[queue] = cursor, until
         jobs = jobs_from(engine.context, self._with_long_jobs(rows), claimed=True)
         if jobs:
-            if isinstance(owner, DeliveryOwner) or engine.context.timings is not None:
-                self._runs.update({job.token: _Run(job._id, owner, job) for job in jobs})
+            if isinstance(holder, DeliveryOwner) or engine.context.timings is not None:
+                self._runs.update({job.token: _Run(job._id, holder, job) for job in jobs})
             if timeouts := [ms for job in jobs if (ms := job._row[OPTIONS].timeout_ms)]:
                 engine.maintenance.deadlines_due.arm(jobs[0]._entered_ms + min(timeouts))
         if notes:
@@ -273,8 +273,8 @@ class Runs:
             cancellation = run.cancellation
         if cancellation is not None:
             cancellation.set(LOCK_LOST if reason == STALLED else reason)
-        if isinstance(run.owner, DeliveryOwner):
-            after = run.owner.on_end(run.job_id, token, reason)
+        if isinstance(run.holder, DeliveryOwner):
+            after = run.holder.on_end(run.job_id, token, reason)
             if after is not None:
                 after()
         return True
@@ -311,14 +311,14 @@ class Runs:
 
     def progressed(self, token: str | None) -> None:
         run = self._runs.get(token)
-        if run and isinstance(run.owner, DeliveryOwner) and run.owner.on_progress is not None:
-            run.owner.on_progress(run.job_id, str(token))
+        if run and isinstance(run.holder, DeliveryOwner) and run.holder.on_progress is not None:
+            run.holder.on_progress(run.job_id, str(token))
 
     def release_all_of(self, worker: str) -> None:
         """Requeues the jobs that a worker still holds. It goes by token, since workers in other
         processes may have the same name."""
         held = {
-            run.job_id: token for token, run in self._runs.copy().items() if run.owner == worker
+            run.job_id: token for token, run in self._runs.copy().items() if run.holder == worker
         }
         if held:
             with suppress(BunqueueError), fail_fast():  # then their leases run out

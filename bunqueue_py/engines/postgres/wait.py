@@ -120,10 +120,10 @@ def pull(
     limit: int,
     timeout_ms: int | None,
     lease_ms: int | None,
-    owner: str | None,
+    holder: str | None,
     group: GroupChoice,
 ) -> list[Job]:
-    claim = Claim(checked_queue_name(queue), limit, lease_ms, owner, group, False)
+    claim = Claim(checked_queue_name(queue), limit, lease_ms, holder, group, False)
     return take(engine, claim, Waiter(), timeout_ms)
 
 

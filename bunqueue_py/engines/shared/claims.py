@@ -81,7 +81,7 @@ class Claims:
         queue: str,
         limit: int,
         lease_ms: int | None,
-        owner: str | None,
+        holder: str | None,
         handle: Handle,
         *,
         timeout_ms: int | None,
@@ -92,10 +92,10 @@ class Claims:
         while True:
             self._engine.check_open()
             slice_ms = int(max(0, min(SLICE_MS, deadline - now())))
-            claim = self._new_claim(queue, limit, lease_ms, owner, handle, slice_ms, begun=begun)
+            claim = self._new_claim(queue, limit, lease_ms, holder, handle, slice_ms, begun=begun)
             jobs = self._calls.claim(
                 claim,
-                reports=list if claim.holder is None else self._workers.due_reports,
+                reports=list if claim.holder_number is None else self._workers.due_reports,
                 waits=inf if timeout_ms is None else slice_ms / 1000,
                 cancelled=lambda: handle.cancelled,
             )
@@ -107,25 +107,25 @@ class Claims:
         queue: str,
         limit: int,
         lease_ms: int | None,
-        owner: str | None,
+        holder: str | None,
         handle: Handle,
         timeout_ms: int,
         *,
         begun: bool,
     ) -> Claim:
-        holder = None
+        holder_number = None
         wants_progress = False
-        if isinstance(owner, DeliveryOwner):
-            holder = id(owner)
-            wants_progress = owner.on_progress is not None
-            self._holders[holder] = owner
+        if isinstance(holder, DeliveryOwner):
+            holder_number = id(holder)
+            wants_progress = holder.on_progress is not None
+            self._holders[holder_number] = holder
         return Claim(
             queue=queue,
             limit=limit,
             timeout_ms=timeout_ms,
             lease_ms=lease_ms,
-            owner=None if owner is None else str(owner),
-            holder=holder,
+            holder=None if holder is None else str(holder),
+            holder_number=holder_number,
             wants_progress=wants_progress,
             group=handle.group,
             wait_number=handle.number,
@@ -138,13 +138,13 @@ class Claims:
         queue: str,
         limit: int,
         lease_ms: int,
-        owner: str,
+        holder: str,
         *,
         begun: bool,
         on_loop: bool,
     ) -> tuple[bool, FinishAckAndClaim]:
         self._engine.check_open()
-        claim = self._new_claim(queue, limit, lease_ms, owner, _NO_HANDLE, 0, begun=begun)
+        claim = self._new_claim(queue, limit, lease_ms, holder, _NO_HANDLE, 0, begun=begun)
         reports = self._workers.reports_with_acks()
         return self._calls.start_ack_and_claim(list(items), claim, reports, on_loop=on_loop)
 
@@ -153,7 +153,7 @@ class Claims:
         queue: str,
         limit: int,
         lease_ms: int | None,
-        owner: str | None,
+        holder: str | None,
         handle: WaitHandle,
         timeout_ms: int | None = None,
     ) -> list[Job]:
@@ -161,7 +161,7 @@ class Claims:
         claimed: list[Job] = []
 
         def claim_in_thread() -> None:
-            jobs = self.claim(queue, limit, lease_ms, owner, handle, timeout_ms=timeout_ms)
+            jobs = self.claim(queue, limit, lease_ms, holder, handle, timeout_ms=timeout_ms)
             with self._lock:
                 if not handle.cancelled:
                     claimed.extend(jobs)
@@ -199,7 +199,7 @@ class Claims:
 
     def run_revoked(self, notice: RunRevoked) -> None:
         self._calls.run_ended(notice.token)
-        holder = self._holders.get(notice.holder)
+        holder = self._holders.get(notice.holder_number)
         if holder is not None:
             after = holder.on_end(notice.job_id, notice.token, notice.reason)
             if after is not None:
@@ -208,7 +208,7 @@ class Claims:
         self._workers.report_workers()
 
     def run_progressed(self, notice: RunProgressed) -> None:
-        holder = self._holders.get(notice.holder)
+        holder = self._holders.get(notice.holder_number)
         if holder is not None and (on_progress := holder.on_progress) is not None:
             on_progress(notice.job_id, notice.token)
 
