@@ -121,7 +121,7 @@ class AsyncCalls:
     ) -> list[Job]:
         """See `QueueManager.pull_batch`."""
         manager = self._manager
-        at_once = timeout_to_ms(timeout) == 0 and not manager.backend.is_remote
+        at_once = timeout_to_ms(timeout) == 0 and not manager.backend.uses_network
         if at_once or not manager.backend.runs_threads:
             # without background threads, nothing would ever end the wait
             return manager.pull_batch(

@@ -136,7 +136,7 @@ class Engine(Operations):
     is_in_memory: bool
     """Whether the engine uses no file and no connection."""
 
-    is_remote: bool
+    uses_network: bool
     """Whether every call goes over a network. Then no event loop may make one, and a thread claims
     for all idle threads of its worker."""
 

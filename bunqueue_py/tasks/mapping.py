@@ -53,7 +53,7 @@ class _KeptResults:
     def adding(self, engine: Engine, queue: str) -> Iterator[list[Job]]:
         """The block appends the jobs that it adds to the list."""
         # PostgreSQL evicts no results for their size, so only the other engines need a listener.
-        if engine is not self._engine and not engine.is_remote:
+        if engine is not self._engine and not engine.uses_network:
             self.unsubscribe()
             self._engine = engine
             mailbox = DirectMailbox(self._note_result)

@@ -396,7 +396,7 @@ class Simulation:
         ]
         for worker in tuple(self.workers):
             executor = _executor(worker)
-            if executor._engine.is_remote and executor._engine is not self.engine:
+            if executor._engine.uses_network and executor._engine is not self.engine:
                 continue  # another process, which needs only the database
             executor.lose()
             worker._stopping = True

@@ -150,8 +150,8 @@ def _health(manager: QueueManager | None) -> Values:
     if manager is None:
         return {"in_postgres": None, "storage": None, "problems": ()}
     health = manager.health()
-    is_remote = manager.backend.is_remote
-    return {"in_postgres": is_remote, "storage": health.storage, "problems": health.problems[:3]}
+    in_postgres = manager.backend.uses_network
+    return {"in_postgres": in_postgres, "storage": health.storage, "problems": health.problems[:3]}
 
 
 def _sum_minutes(hours: Iterable[tuple[int, ...]]) -> list[int]:

@@ -655,7 +655,7 @@ class AsyncExecutor(Executor):
 
     def _end_may_block(self, job: Job) -> bool:
         waits_for_disk = job._options.durable or job._steps is not None
-        return self._engine.may_block and (waits_for_disk or self._engine.is_remote)
+        return self._engine.may_block and (waits_for_disk or self._engine.uses_network)
 
     def _take_unfinished(self, call: HandlerCall, token: str) -> bool:
         """Returns whether the caller must report the outcome of the run with that token: True

@@ -378,7 +378,7 @@ class ThreadExecutor(Executor):
         if self._contended():
             self._let_others_run()
         engine, handle = slot.source
-        if engine.is_remote:
+        if engine.uses_network:
             self._flush_shared(slot)
             if self._window is None:
                 claim = partial(

@@ -68,7 +68,7 @@ def race_of_adding(rounds: int) -> None:
             assert job.children_values() == {first.id: n}
             manager.ack(job)
         check(manager)
-        if not manager.backend.is_remote:
+        if not manager.backend.uses_network:
             assert not memory_engine(manager).state.dependencies.dependents
             assert not memory_engine(manager).state.tombstones.pinned
 

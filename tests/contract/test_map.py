@@ -268,7 +268,7 @@ def test_large_results_wait_for_a_slow_first_job_and_narrow_the_window(tasks, me
         else:
             results = collect(render.amap(pages(), window=40))
     assert list(map(int, results)) == list(range(40))
-    if method == "map" and not tasks.manager.backend.is_remote:
+    if method == "map" and not tasks.manager.backend.uses_network:
         assert max(read[20:]) <= 2
 
 

@@ -58,7 +58,7 @@ class PostgresEngine(EngineBase, PostgresOperations):
     webhooks: StoredWebhooks
     is_inert = False
     is_in_memory = False
-    is_remote = True
+    uses_network = True
     #: every accepted change is on the server already
     storage_is_open = False
 
