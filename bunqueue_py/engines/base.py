@@ -71,7 +71,7 @@ class EngineBase(EngineThreads):
     retry: RetryPolicy
 
     def __init__(self, context: Context, *, threaded: bool) -> None:
-        super().__init__(context.clock, context.beat, threaded=threaded)
+        super().__init__(context.clock, context.beat_alarm, threaded=threaded)
         self.context = context
         self.loop = TaskLoop("scheduler", context.clock, context.alarm, threaded=threaded)
         self._attached: dict[int, tuple[ManagedWorker, MaintenanceTask, WorkerEntry]] = {}
@@ -143,7 +143,7 @@ class EngineBase(EngineThreads):
     def attach(
         self,
         worker: ManagedWorker,
-        tick: Callable[[], tuple[int, int | None]],
+        beat: Callable[[], tuple[int, int | None]],
         queue: str,
         status: WorkerStatus,
     ) -> None:
@@ -152,7 +152,7 @@ class EngineBase(EngineThreads):
         entry = WorkerEntry(worker_id, queue, status, HOST, os.getpid(), context.now())
         task = MaintenanceTask(
             f"beat of {entry.id}",
-            lambda: PassResult(*tick()),
+            lambda: PassResult(*beat()),
             registry=context.tasks,
             retry=self.retry,
         )

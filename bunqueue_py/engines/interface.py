@@ -309,11 +309,11 @@ class Engine(Operations):
     def attach(
         self,
         worker: ManagedWorker,
-        tick: Callable[[], tuple[int, int | None]],
+        beat: Callable[[], tuple[int, int | None]],
         queue: str,
         status: WorkerStatus,
     ) -> None:
-        """Adds a worker that starts: the manager lists it, calls `tick` when that is due, and
+        """Adds a worker that starts: the manager lists it, calls `beat` when that is due, and
         closes the worker before itself."""
 
     @abstractmethod
@@ -340,7 +340,7 @@ class Engine(Operations):
 
     @abstractmethod
     def beat_at(self, due_ms: int) -> None:
-        """Makes the heartbeat thread call the workers' ticks no later than that time."""
+        """Makes the heartbeat thread call each worker's `beat` no later than that time."""
 
     @abstractmethod
     def cancellation(self, job_id: str, token: str | None) -> Cancellation:

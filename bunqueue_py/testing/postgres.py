@@ -218,7 +218,7 @@ class SteppedPostgresEngine(SteppedEngine, PostgresEngine):
             if beating:
                 candidates.append(engine.beats.look_ahead())
             else:
-                engine.context.beat.move(NEVER)
+                engine.context.beat_alarm.move(NEVER)
             candidates += [
                 entry.lost_ms + after
                 for entry in engine.context.workers.entries()
@@ -240,7 +240,7 @@ class SteppedPostgresEngine(SteppedEngine, PostgresEngine):
         now = self.context.now()
         engines = self._processes.engines
         # before the maintenance tasks: a lease that is renewed now does not expire now
-        beating = [engine for engine in engines if engine.context.beat.due_ms <= now]
+        beating = [engine for engine in engines if engine.context.beat_alarm.due_ms <= now]
         for engine in beating:
             engine.beats.run_pass()
         self.time_passed()

@@ -823,7 +823,7 @@ def test_a_manager_measures_how_late_its_heartbeats_are(clock: VirtualClock) -> 
     with QueueManager(clock=clock, background=False) as manager:
         manager.push("q", 1)
         job = pulled(manager, lock_duration=0.6)
-        memory_engine(manager).state.beat.set(clock.timeline_ms() + 200)
+        memory_engine(manager).state.beat_alarm.set(clock.timeline_ms() + 200)
         clock.advance(seconds=0.6)
         memory_engine(manager).loop.turn()
         assert job.refresh().state is JobState.ACTIVE

@@ -54,7 +54,7 @@ class Context(_WeaklyReferable):
     tasks: TaskRegistry
     alarm: Alarm
     """Wakes the thread of the maintenance tasks."""
-    beat: Alarm
+    beat_alarm: Alarm
     """Wakes the thread of the heartbeats."""
     timings: Timings | None
     """How long calls take; `None` if that is not measured."""
@@ -98,7 +98,7 @@ def build_context(
         workers=WorkerRegistry(),
         tasks=TaskRegistry(config.circuit_failures),
         alarm=alarm,
-        beat=Alarm(),
+        beat_alarm=Alarm(),
         timings=Timings(clock.elapsed_ns) if config.measure_times else None,
         failures=FailureLog(DueTime(alarm), clock.timeline_ms),
         faults=Faults(),

@@ -28,7 +28,7 @@ class _AttachedWorker:
     number: int
     queue: str
     status: WorkerStatus
-    beat: MaintenanceTask
+    beat_task: MaintenanceTask
     last_report: WorkerReport | None = None
 
     def new_report(self, now: int) -> WorkerReport:
@@ -81,17 +81,17 @@ class Workers:
     def attach(
         self,
         worker: ManagedWorker,
-        tick: Callable[[], tuple[int, int | None]],
+        beat: Callable[[], tuple[int, int | None]],
         queue: str,
         status: WorkerStatus,
     ) -> None:
-        def beat() -> PassResult:
-            renewed, due = tick()
+        def beat_and_report() -> PassResult:
+            renewed, due = beat()
             if renewed:
                 self.report_workers()
             return PassResult(renewed, due)
 
-        task = MaintenanceTask(f"beat of {status.name}", beat, registry=self._tasks)
+        task = MaintenanceTask(f"beat of {status.name}", beat_and_report, registry=self._tasks)
         attached = _AttachedWorker(worker, next(self._numbers), queue, status, task)
         self._calls.repeatable(attached.request(self._engine.clock.timeline_ms()))
         self._attached[id(worker)] = attached
@@ -101,7 +101,7 @@ class Workers:
     def detach(self, worker: ManagedWorker) -> None:
         attached = self._attached.pop(id(worker), None)
         if attached is not None:
-            self._engine.beats.remove(attached.beat)
+            self._engine.beats.remove(attached.beat_task)
             self._calls.best_effort(Request(PeerWorkers.detach, attached.number, died=False))
 
     def died(self, status: WorkerStatus) -> None:

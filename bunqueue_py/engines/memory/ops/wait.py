@@ -212,8 +212,8 @@ def _request_flush(state: State) -> None:
     """Makes workers report the outcomes that they hold back for a batch. If the heartbeat thread
     has no pass scheduled, there are no such outcomes. Scheduling one then would be wrong: no thread
     would run the pass, which would look like a frozen process."""
-    if state.beat.due_ms < NEVER:
-        state.beat.set(state.now())
+    if state.beat_alarm.due_ms < NEVER:
+        state.beat_alarm.set(state.now())
 
 
 def _unwatch(queue: QueueState, job_id: str, watcher: Watcher) -> None:
