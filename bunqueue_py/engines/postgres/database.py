@@ -26,12 +26,11 @@ from bunqueue_py.engines.postgres.connection import (
     ServerError,
     psycopg,
 )
-from bunqueue_py.engines.rules.errors import OR_UNCOMMITTED
+from bunqueue_py.engines.rules.errors import OR_UNCOMMITTED, closed_error
 from bunqueue_py.engines.runtime.faults import Faults
 from bunqueue_py.errors import (
     BunqueueError,
     ForkedManagerError,
-    ManagerClosedError,
     StorageError,
     StorageFullError,
 )
@@ -474,7 +473,7 @@ class Database:
     def _give_up(self, call: _Call) -> BunqueueError:
         may_be_done = call.is_in_doubt and call.receipt is not None
         if self._closed.is_set() and not may_be_done:
-            return ManagerClosedError("this manager is closed; open a new QueueManager")
+            return closed_error()
         if call.is_locked:
             text = f"{self.address}: another transaction still holds a lock that the call needs"
         else:

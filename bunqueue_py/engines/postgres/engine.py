@@ -27,12 +27,12 @@ from bunqueue_py.engines.postgres.session import EventFeed, Session
 from bunqueue_py.engines.postgres.signals import Signal, Signals
 from bunqueue_py.engines.postgres.steps import read_steps
 from bunqueue_py.engines.postgres.webhooks import StoredWebhooks
-from bunqueue_py.engines.rules.errors import trimmed_text
+from bunqueue_py.engines.rules.errors import closed_error, trimmed_text
 from bunqueue_py.engines.runtime.context import build_context
 from bunqueue_py.engines.runtime.loop import RetryPolicy
 from bunqueue_py.engines.runtime.waiters import LoopWaiter, Waiter
 from bunqueue_py.engines.runtime.worker_registry import WorkerEntry
-from bunqueue_py.errors import ManagerClosedError, SchemaVersionError, StorageError, ValidationError
+from bunqueue_py.errors import SchemaVersionError, StorageError, ValidationError
 from bunqueue_py.job import Job
 from bunqueue_py.model.cancel import Cancellation
 from bunqueue_py.model.figures import HealthReport
@@ -141,7 +141,7 @@ class PostgresEngine(EngineBase, PostgresOperations):
     def check_open(self) -> None:
         self.db.check_not_inherited()
         if self.is_closed:
-            raise ManagerClosedError("this manager is closed; open a new QueueManager")
+            raise closed_error()
         self.check_version()
         if not self._has_started:
             self.open()

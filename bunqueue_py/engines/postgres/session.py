@@ -11,12 +11,13 @@ from typing import TYPE_CHECKING, Any
 
 from bunqueue_py.clock import new_secret
 from bunqueue_py.engines.postgres.database import call_timeout
+from bunqueue_py.engines.rules.errors import closed_error
 from bunqueue_py.engines.rules.health import overdue_of
 from bunqueue_py.engines.runtime.alarms import Alarm
 from bunqueue_py.engines.runtime.loop import MaintenanceTask, PassResult, TaskLoop
 from bunqueue_py.engines.runtime.subscriptions import Subscription
 from bunqueue_py.engines.runtime.worker_registry import WorkerEntry
-from bunqueue_py.errors import BunqueueError, ManagerClosedError
+from bunqueue_py.errors import BunqueueError
 from bunqueue_py.model.events import EVENT_TYPES
 from bunqueue_py.model.fail_fast import fail_fast
 from bunqueue_py.model.mailbox import Inbox
@@ -184,7 +185,7 @@ class EventFeed:
                 )
             local = engine.context.events.add(inbox, queue, types)
         if local is None:
-            raise ManagerClosedError("this manager is closed; open a new QueueManager")
+            raise closed_error()
         try:
             engine.session.report()
         except BaseException:

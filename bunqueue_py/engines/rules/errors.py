@@ -10,6 +10,7 @@ from bunqueue_py.errors import (
     JobNotFoundError,
     JobStateError,
     LockError,
+    ManagerClosedError,
     ResultExpiredError,
     SerializationError,
     StorageError,
@@ -73,6 +74,10 @@ def active_jobs_error(queue_name: str, active: int) -> JobStateError:
         f"queue {queue_name!r} has {active} active jobs; wait for them, "
         "close its workers, or obliterate(force=True)"
     )
+
+
+def closed_error() -> ManagerClosedError:
+    return ManagerClosedError("this manager is closed; open a new QueueManager")
 
 
 def looked_up_error(job_id: str) -> LockError:

@@ -15,6 +15,7 @@ from bunqueue_py.engines.interface import (
     Engine,
 )
 from bunqueue_py.engines.operations import Operations
+from bunqueue_py.engines.rules.errors import closed_error
 from bunqueue_py.engines.rules.explain import Caller
 from bunqueue_py.engines.shared.calls import Link, OwnerCalls
 from bunqueue_py.engines.shared.endless_waits import (
@@ -30,7 +31,6 @@ from bunqueue_py.engines.shared.protocol import (
 )
 from bunqueue_py.engines.shared.workers import Workers
 from bunqueue_py.errors import (
-    ManagerClosedError,
     WaitTimeoutError,
 )
 from bunqueue_py.job import Job, JobManager
@@ -199,4 +199,4 @@ class Waits:
 
     def close(self) -> None:
         for watch in list(self._watches.values()):
-            watch.done(None, ManagerClosedError("this manager is closed; open a new QueueManager"))
+            watch.done(None, closed_error())
