@@ -23,6 +23,11 @@ STALLED = "stalled"
 """The reason that a worker gets when a lock has expired. Its handler gets `LOCK_LOST`."""
 
 
+def reason_for_handler(reason: str) -> str:
+    """Returns the `Cancellation.reason` of a run whose worker gets `reason`."""
+    return LOCK_LOST if reason == STALLED else reason
+
+
 class Cancellation:
     """The type of `job.cancelled`: an event that is set when the handler should stop.
 

@@ -27,7 +27,13 @@ from bunqueue_py.engines.runtime.diagnostics import RunTimes, note_run
 from bunqueue_py.engines.values import APPLIED, NOT_ISSUED, FailResult
 from bunqueue_py.errors import BunqueueError, StorageError
 from bunqueue_py.job import Job
-from bunqueue_py.model.cancel import CLOSING, LOCK_LOST, STALLED, Cancellation, DeliveryOwner
+from bunqueue_py.model.cancel import (
+    CLOSING,
+    LOCK_LOST,
+    Cancellation,
+    DeliveryOwner,
+    reason_for_handler,
+)
 from bunqueue_py.model.codec import cached_options
 from bunqueue_py.model.fail_fast import fail_fast
 from bunqueue_py.model.failure import Failure, undecodable_of
@@ -272,7 +278,7 @@ class Runs:
         with self._lock:
             cancellation = run.cancellation
         if cancellation is not None:
-            cancellation.set(LOCK_LOST if reason == STALLED else reason)
+            cancellation.set(reason_for_handler(reason))
         if isinstance(run.holder, DeliveryOwner):
             after = run.holder.on_end(run.job_id, token, reason)
             if after is not None:

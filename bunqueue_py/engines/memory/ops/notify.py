@@ -8,7 +8,14 @@ from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.records import Delivery
 from bunqueue_py.engines.memory.shard.shard import Shard
 from bunqueue_py.engines.memory.state import State
-from bunqueue_py.model.cancel import CANCELLED, LOCK_LOST, STALLED, TIMEOUT, DeliveryOwner
+from bunqueue_py.model.cancel import (
+    CANCELLED,
+    LOCK_LOST,
+    STALLED,
+    TIMEOUT,
+    DeliveryOwner,
+    reason_for_handler,
+)
 from bunqueue_py.model.failure import Failure
 from bunqueue_py.types import FailureReason
 
@@ -46,7 +53,7 @@ def interrupt(shard: Shard, delivery: Delivery | None, reason: str) -> None:
         return
     cancellation = getattr(delivery, "cancellation", None)
     if cancellation is not None:
-        cancellation.set(LOCK_LOST if reason == STALLED else reason)
+        cancellation.set(reason_for_handler(reason))
     owner = delivery.owner
     if owner.__class__ is DeliveryOwner:
         after = owner.on_end(delivery.record.id, delivery.token, reason)

@@ -33,7 +33,13 @@ from bunqueue_py.engines.rules.errors import cancel_text, looked_up_error
 from bunqueue_py.engines.runtime.worker_registry import WorkerEntry
 from bunqueue_py.engines.values import ALL_STATES, NOT_ISSUED
 from bunqueue_py.errors import JobNotFoundError, LockError, ManagerClosedError
-from bunqueue_py.model.cancel import CLOSING, LOCK_LOST, STALLED, Cancellation, DeliveryOwner
+from bunqueue_py.model.cancel import (
+    CLOSING,
+    LOCK_LOST,
+    Cancellation,
+    DeliveryOwner,
+    reason_for_handler,
+)
 from bunqueue_py.model.failure import Failure
 from bunqueue_py.model.job import ACTIVE, COMPLETED, FAILED, REMOVED
 from bunqueue_py.model.logs import LogLine
@@ -367,7 +373,7 @@ def _reason_of_past_run(record: JobRecord, token: str) -> str:
     ):
         return LOCK_LOST
     reason = cancel_reason(extras.attempts[-1].failure)
-    return LOCK_LOST if reason == STALLED else reason
+    return reason_for_handler(reason)
 
 
 # -- log lines -------------------------------------------------------------------------------------
