@@ -22,6 +22,7 @@ from bunqueue_py.engines.rules.errors import (
     not_issued_error,
 )
 from bunqueue_py.engines.rules.repeats import next_run
+from bunqueue_py.engines.rules.retries import retry_wait_ms
 from bunqueue_py.engines.rules.stats import time_distributions
 from bunqueue_py.engines.runtime.diagnostics import RunTimes, note_run
 from bunqueue_py.engines.values import APPLIED, NOT_ISSUED, FailResult
@@ -407,10 +408,7 @@ def back_off(
     """The back-off after the current run of a job with those stored options. `attempts_made`
     is without the forgiven ones."""
     options = cached_options(stored, 1)
-    attempt = attempts_made + 1
-    if attempt >= options.attempts:
-        return 0
-    return options.backoff.wait_ms(attempt, error, engine.context.ids.random)
+    return retry_wait_ms(options, attempts_made, error, engine.context.ids) or 0
 
 
 def renew_batch(engine: PostgresEngine, items: Held) -> list[bool]:

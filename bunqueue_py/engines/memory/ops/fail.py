@@ -19,6 +19,7 @@ from bunqueue_py.engines.memory.ops.requeue import wake_for_job
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.records import JobRecord
 from bunqueue_py.engines.memory.state import State
+from bunqueue_py.engines.rules.retries import retry_wait_ms
 from bunqueue_py.engines.runtime.diagnostics import note_run
 from bunqueue_py.engines.values import APPLIED, FailResult
 from bunqueue_py.model.failure import Failure, undecodable_of
@@ -93,10 +94,8 @@ def fail(
 def wait_before_retry(state: State, record: JobRecord, error: BaseException | str) -> int:
     """The back-off after the current run, in milliseconds. It may call application code, so no lock
     may be held. The number of the attempt cannot change while the delivery lasts."""
-    attempt = record.attempts_made + 1 - forgiven_attempts(record.extras)
-    if attempt >= record.options.attempts:
-        return 0
-    return record.options.backoff.wait_ms(attempt, error, state.ids.random)
+    failures = record.attempts_made - forgiven_attempts(record.extras)
+    return retry_wait_ms(record.options, failures, error, state.ids) or 0
 
 
 def decide_retry(
