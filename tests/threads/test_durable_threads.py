@@ -305,7 +305,7 @@ def test_a_commit_requeues_the_job_of_an_abandoned_coroutine_without_waiting_for
     with QueueManager(tmp_path / "jobs.db", background=False) as manager:
         manager.push("q")
         state, jobs = memory_engine(manager).state, manager.pull_batch("q", 1)
-        coroutine = pull._hand_over_async(state, state.queues["q"], jobs, never_ends)
+        coroutine = pull._prepare_to_run_async(state, state.queues["q"], jobs, never_ends)
         coroutine.send(None)
         coroutine.close()
         memory_engine(manager).state.storage._writer.step()  # type: ignore[union-attr]
