@@ -109,8 +109,8 @@ class PrefetchTuner:
             self._handlers_wait = cpu_ms * 3 < took_ms
 
 
-class SharedClaims:
-    """Lets the slots of a worker share their round trips to a remote engine.
+class JointClaims:
+    """Lets the slots of a worker share their round trips to PostgreSQL.
 
     A timeout or a limit can forbid prefetching, and each slot would then need a round trip for
     each job. Instead, the slot with the claim lock claims one job for itself and one for each idle
@@ -128,7 +128,7 @@ class SharedClaims:
         self.acks: deque[Finished] = deque()
         self.acks_lock = threading.Lock()
         self._last_size = 0
-        #: how many more claims are shared before prefetching is tried again
+        #: how many more joint claims are made before prefetching is tried again
         self._claims_left = 0
 
     def claim(self, claim_jobs: Callable[..., list[Job]], prefetch: int) -> list[Job]:
@@ -136,8 +136,8 @@ class SharedClaims:
         if prefetch > 1 and self._claims_left <= 0:
             jobs = claim_jobs(prefetch)
             if len(jobs) == 1 and self._slots > 1:
-                # Only one job came back, so prefetching may be forbidden. A shared claim would have
-                # got about `_last_size` jobs. Make that many shared claims before trying again.
+                # Only one job came back, so prefetching may be forbidden. A joint claim would have
+                # got about `_last_size` jobs. Make that many joint claims before trying again.
                 self._claims_left = max(1, self._last_size)
             return jobs
         if len(self._idle_slots) + 1 < self._last_size:

@@ -55,18 +55,18 @@ class HandlerCall:
     """One call of the handler, for one job or a batch.
 
     `unfinished`: the jobs whose runs have not ended, by token. `reason`: why the task was
-    cancelled. `begun`: whether the task has started to run. `returned`: whether the handler
+    cancelled. `has_started`: whether the task has started to run. `returned`: whether the handler
     has ended, though its outcome may not be reported yet.
     """
 
-    __slots__ = ("begun", "jobs", "reason", "returned", "task", "unfinished")
+    __slots__ = ("has_started", "jobs", "reason", "returned", "task", "unfinished")
 
     def __init__(self, jobs: Sequence[Job]) -> None:
         self.jobs = jobs
         self.unfinished: dict[str, Job] = {str(job.token): job for job in jobs}
         self.reason: str | None = None
         self.task: asyncio.Task[None] | None = None
-        self.begun = self.returned = False
+        self.has_started = self.returned = False
 
 
 class AsyncExecutorStatus(ExecutorStatus):
@@ -538,7 +538,7 @@ class AsyncExecutor(Executor):
 
     async def _run(self, call: HandlerCall) -> None:
         assert self._loop is not None
-        call.begun = True
+        call.has_started = True
         collected = False
         # `_launch` sets `call.task` too, but an eager task runs before `create_task` returns.
         call.task = asyncio.current_task()
@@ -583,7 +583,7 @@ class AsyncExecutor(Executor):
         """Requeues the jobs of tasks that were cancelled before they started. No line of `_run` has
         run in such a task, so nothing else would clean up after it."""
         for call in calls:
-            if not call.begun:
+            if not call.has_started:
                 self._send_soon(partial(self._release_all, call))
                 self._end_call(call)
 

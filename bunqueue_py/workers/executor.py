@@ -103,11 +103,11 @@ class Slot:
     #: the jobs that were claimed together with the last ack, and that the slot runs next
     next_jobs: list[Job] = field(default_factory=list)
     #: the prefetched job that started last; set only by the slot's thread
-    begun: Job | None = None
-    #: the value of `begun` that the heartbeat thread has last reported to the engine
-    reported: Job | None = None
+    last_started: Job | None = None
+    #: the value of `last_started` that the heartbeat thread has last reported to the engine
+    last_reported: Job | None = None
     #: when the slot claimed its jobs
-    began_ms: int = 0
+    claimed_ms: int = 0
     has_claim_lock: bool = False
     thread: threading.Thread | None = None
 
@@ -118,7 +118,7 @@ class Slot:
     @property
     def has_deferred_work(self) -> bool:
         """Whether the heartbeat thread may soon have to ack, requeue or report a job."""
-        return bool(self.unacked or self.prefetched or self.begun is not self.reported)
+        return bool(self.unacked or self.prefetched or self.last_started is not self.last_reported)
 
 
 MAX_SILENCE_MS = 10_000
@@ -184,7 +184,7 @@ class ExecutorStatus:
             job = slot.current
             if job is not None:
                 # only the first of several claimed jobs has a start time
-                handlers.append(self._handler_of(job, job._started_ms or slot.began_ms))
+                handlers.append(self._handler_of(job, job._started_ms or slot.claimed_ms))
         return handlers
 
     def _handler_of(self, job: Job, started_ms: int | None) -> RunningHandler:

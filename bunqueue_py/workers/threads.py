@@ -25,7 +25,7 @@ from bunqueue_py.model.fail_fast import fail_fast
 from bunqueue_py.model.import_path import Handler
 from bunqueue_py.model.limits import RateWindow
 from bunqueue_py.model.rows import CURRENT_JOB, OPTIONS
-from bunqueue_py.workers.claims import KEEP_CLAIM_LOCK_AT, ClaimLock, PrefetchTuner, SharedClaims
+from bunqueue_py.workers.claims import KEEP_CLAIM_LOCK_AT, ClaimLock, JointClaims, PrefetchTuner
 from bunqueue_py.workers.executor import (
     FIRST_PAUSE_MS,
     Executor,
@@ -66,7 +66,7 @@ class ThreadExecutor(Executor):
         self._tuner = PrefetchTuner(prefetch, engine.batch_ms)
         self._claim_lock = ClaimLock()
         idle_slots = self._claim_lock.idle_slots
-        self._shared = SharedClaims(options.concurrency, idle_slots, self._let_others_run)
+        self._joint_claims = JointClaims(options.concurrency, idle_slots, self._let_others_run)
         #: the lists of acks that are being sent, by `id()`, so that heartbeats still cover them
         self._acking: dict[int, list[Finished]] = {}
         #: the ids of jobs whose outcome a caller waits for. Their acks are not held back
@@ -294,11 +294,11 @@ class ThreadExecutor(Executor):
             return
         if not slot.has_claim_lock:
             self._claim_lock.acquire(slot)
-            if self.stopping and not self._shared.jobs:
+            if self.stopping and not self._joint_claims.jobs:
                 return
         # A job that was lost repeatedly may be what kills the process, so it runs in isolation: no
         # other handler runs meanwhile. `tokens` is empty unless this process holds such a job.
-        if self._isolation.tokens and not self._shared.jobs and self._serve_isolation(slot):
+        if self._isolation.tokens and not self._joint_claims.jobs and self._serve_isolation(slot):
             return
         if self._window is not None and not self._await_window(self._window):
             return
@@ -371,8 +371,8 @@ class ThreadExecutor(Executor):
             slot.has_claim_lock = self._claim_lock.stop_keeping(slot)
 
     def _claim_jobs(self, slot: Slot) -> list[Job]:
-        if self._shared.jobs:
-            return [self._shared.jobs.popleft()]
+        if self._joint_claims.jobs:
+            return [self._joint_claims.jobs.popleft()]
         wanted = self._tuner.jobs_at_once
         lease_ms = self._options.lease_ms
         if self._contended():
@@ -384,7 +384,7 @@ class ThreadExecutor(Executor):
                 claim = partial(
                     engine.claim, self._queue, lease_ms=lease_ms, holder=self._holder, handle=handle
                 )
-                return self._shared.claim(claim, wanted)
+                return self._joint_claims.claim(claim, wanted)
         return engine.claim(self._queue, wanted, lease_ms, self._holder, handle)
 
     def _let_others_run(self) -> None:
@@ -404,7 +404,7 @@ class ThreadExecutor(Executor):
 
     def _run_all(self, slot: Slot, jobs: list[Job]) -> None:
         engine = self._engine
-        began = slot.began_ms = engine.clock.timeline_ms()
+        began = slot.claimed_ms = engine.clock.timeline_ms()
         self._schedule_beat(began)
         if len(jobs) == 1:
             self._run(slot, jobs[0])
@@ -423,7 +423,7 @@ class ThreadExecutor(Executor):
                 if first:
                     first = False
                 elif engine.begin(job._id, job.token):
-                    slot.begun = job
+                    slot.last_started = job
                 else:
                     continue
                 self._run(slot, job)
@@ -456,7 +456,7 @@ class ThreadExecutor(Executor):
             elif job._row[OPTIONS].durable:
                 # Ack it here, because the heartbeat thread must never wait for a durable ack.
                 self._flush(slot, (job, data))
-            elif self._shared.jobs or self._shared.acks:
+            elif self._joint_claims.jobs or self._joint_claims.acks:
                 self._share_ack(slot, (job, data))
             else:
                 slot.unacked.append((job, data))
@@ -481,10 +481,10 @@ class ThreadExecutor(Executor):
                 self._requeue_prefetched(slot)
 
     def _share_ack(self, slot: Slot, finished: Finished) -> None:
-        """Holds an ack back while jobs of the same shared claim have not started, so that short
+        """Holds an ack back while jobs of the same joint claim have not started, so that short
         jobs are acked in one call. If all slots then stay busy, `beat` sends the acks."""
-        self._shared.acks.append(finished)
-        if self._shared.jobs:
+        self._joint_claims.acks.append(finished)
+        if self._joint_claims.jobs:
             self._engine.beat_at(self._engine.clock.timeline_ms() + self._engine.batch_ms)
         else:
             self._flush_shared(slot)
@@ -493,9 +493,9 @@ class ThreadExecutor(Executor):
         """Like `_flush`, but also sends the acks of `_share_ack`. A slot calls this before it
         claims, pauses or ends. The lock makes the slot wait for acks that another thread is
         sending; otherwise the engine could see more active jobs than the worker has slots."""
-        with self._shared.acks_lock:
-            for _ in range(len(self._shared.acks)):
-                slot.unacked.append(self._shared.acks.popleft())
+        with self._joint_claims.acks_lock:
+            for _ in range(len(self._joint_claims.acks)):
+                slot.unacked.append(self._joint_claims.acks.popleft())
             self._flush(slot)
 
     def _flush(self, slot: Slot, last: Finished | None = None, *, claim: bool = False) -> None:
@@ -546,7 +546,7 @@ class ThreadExecutor(Executor):
         held = list(self._isolated.copy())
         held += [job for slot in self.slots for job in tuple(slot.prefetched)]
         held += self._started_jobs()
-        unacked = self._shared.acks, *(slot.unacked for slot in self.slots)
+        unacked = self._joint_claims.acks, *(slot.unacked for slot in self.slots)
         for finished in (*unacked, *self._acking.copy().values()):
             held += [job for job, _ in tuple(finished)]
         return held
@@ -557,15 +557,15 @@ class ThreadExecutor(Executor):
         self._report_isolation()
         now = self._engine.clock.timeline_ms()
         busy = [slot for slot in self.slots if slot.has_jobs]
-        if not (busy or self._shared.acks or self._acking or self._unsent or self._isolated):
+        if not (busy or self._joint_claims.acks or self._acking or self._unsent or self._isolated):
             return 0, None
-        begun = []
+        started_runs = []
         try:
             for slot in busy:
-                begun += self._check_slot(slot, now)
-            if begun:
-                self._engine.mark_begun(begun)
-            if self._shared.acks:
+                started_runs += self._check_slot(slot, now)
+            if started_runs:
+                self._engine.mark_begun(started_runs)
+            if self._joint_claims.acks:
                 self._flush_shared(self.slots[0])
         finally:  # Renew the leases even if an ack keeps failing, or the running jobs lose them.
             renewed, due = self._renew(self._held_jobs())
@@ -576,17 +576,17 @@ class ThreadExecutor(Executor):
     def _check_slot(self, slot: Slot, now: int) -> list[tuple[str, str | None]]:
         """Does the additional work of `beat` for one slot. Returns a list with the id and token of
         the running job if `Engine.mark_begun` must be called for it, otherwise an empty list."""
-        elapsed = now - slot.began_ms
+        elapsed = now - slot.claimed_ms
         started = []
         if slot.unacked and (elapsed >= self._engine.batch_ms or self._has_awaited_outcome(slot)):
             self._flush(slot)
         if elapsed >= self._engine.batch_ms:
             self._claim_lock.revoke(slot)
-            begun = slot.begun
-            if begun is not slot.reported:
-                if begun is not None and begun is slot.current:
-                    started.append((begun.id, begun.token))
-                slot.reported = begun
+            job = slot.last_started
+            if job is not slot.last_reported:
+                if job is not None and job is slot.current:
+                    started.append((job.id, job.token))
+                slot.last_reported = job
         if elapsed >= self._engine.return_after_ms:
             # Requeue these jobs, because no other thread can run them while they are prefetched,
             # and neither priorities nor a pause of the queue apply to them.

@@ -152,7 +152,7 @@ def test_a_shared_ack_is_sent_while_all_threads_run_long_jobs(queue):
     def handler(job):
         if job == first:
             # as if this claim had also brought a job for a thread that is slow to take it
-            worker._executor._shared.jobs.append(queue._manager.pull(queue.name))
+            worker._executor._joint_claims.jobs.append(queue._manager.pull(queue.name))
         else:
             may_end.wait(TIMEOUT)
 
