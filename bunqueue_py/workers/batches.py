@@ -48,7 +48,7 @@ class ThreadBatchExecutor(ThreadExecutor):
         self.status.count_active = lambda: sum(map(len, self._unfinished.values()))
 
     def _round(self, slot: Slot) -> None:
-        self._flush(slot)  # Send again the acks that have failed in an earlier round.
+        self._acks.send(slot)  # Send again the acks that have failed in an earlier round.
         paused = self._paused
         if paused is not None:
             self._release_claim_lock(slot)
@@ -169,8 +169,9 @@ class ThreadBatchExecutor(ThreadExecutor):
                 self._handler_failed(job, outcome.error, work_done=outcome.work_done)
             else:
                 completed.append((job, outcome))
-        slot.unacked.extend(completed)
-        self._flush(slot)
+        for finished in completed:
+            self._acks.hold(slot, finished)
+        self._acks.send(slot)
 
     def _job_of(self, token: str) -> Job | None:
         for unfinished in self._unfinished.values():
@@ -188,7 +189,7 @@ class ThreadBatchExecutor(ThreadExecutor):
         """Requeues the jobs of a handler that did not return in time, and returns their ids."""
         self._leave_isolation(slot)
         self._resend_at_close()
-        self._flush(slot)
+        self._acks.send(slot)
         jobs = self._take_unfinished(slot)
         return [job.id for job in jobs if self._engine.release(job.id, job.token, 0)]
 

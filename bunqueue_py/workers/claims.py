@@ -8,7 +8,7 @@ from collections.abc import Callable
 
 from bunqueue_py._util.sync import LEAF, make_lock
 from bunqueue_py.job import Job
-from bunqueue_py.workers.executor import Finished, Slot
+from bunqueue_py.workers.executor import Slot
 
 AUTO_PREFETCH = 256
 """Maximum number of jobs that a thread takes at once with `prefetch="auto"`."""
@@ -115,7 +115,7 @@ class JointClaims:
     A timeout or a limit can forbid prefetching, and each slot would then need a round trip for
     each job. Instead, the slot with the claim lock claims one job for itself and one for each idle
     slot. The slots that run these jobs also send their acks together; see
-    `ThreadExecutor._flush_shared`.
+    `PendingAcks.send_with_joint`.
     """
 
     def __init__(self, slots: int, idle_slots: set[Slot], yield_cpu: Callable[[], None]) -> None:
@@ -124,9 +124,6 @@ class JointClaims:
         self._yield_cpu = yield_cpu
         #: jobs that were claimed for idle slots. Each slot takes one when it gets the claim lock
         self.jobs: deque[Job] = deque()
-        #: completed jobs whose acks wait for the other jobs of the same claim
-        self.acks: deque[Finished] = deque()
-        self.acks_lock = threading.Lock()
         self._last_size = 0
         #: how many more joint claims are made before prefetching is tried again
         self._claims_left = 0

@@ -91,14 +91,13 @@ class Source(NamedTuple):
 class Slot:
     """One thread of a worker.
 
-    `current` is the running job, `prefetched` has the claimed jobs that have not started, and
-    `unacked` has the completed jobs that are not acked yet. The heartbeat thread also takes jobs
-    from these two deques. Each pop is atomic, so every job is taken exactly once.
+    `current` is the running job, and `prefetched` has the claimed jobs that have not started. The
+    heartbeat thread also takes jobs from that deque. Each pop is atomic, so every job is taken
+    exactly once. Completed jobs are in `PendingAcks`.
     """
 
     source: Source
     prefetched: deque[Job] = field(default_factory=deque)
-    unacked: deque[Finished] = field(default_factory=deque)
     current: Job | None = None
     #: the jobs that were claimed together with the last ack, and that the slot runs next
     next_jobs: list[Job] = field(default_factory=list)
@@ -113,12 +112,7 @@ class Slot:
 
     @property
     def has_jobs(self) -> bool:
-        return bool(self.current is not None or self.prefetched or self.unacked)
-
-    @property
-    def has_deferred_work(self) -> bool:
-        """Whether the heartbeat thread may soon have to ack, requeue or report a job."""
-        return bool(self.unacked or self.prefetched or self.last_started is not self.last_reported)
+        return bool(self.current is not None or self.prefetched)
 
 
 MAX_SILENCE_MS = 10_000
@@ -345,14 +339,14 @@ class Executor:
             and not (self.stopping or self.status.paused or self._isolation.tokens)
         )
 
-    def _ack_and_claim(self, batch: Sequence[Finished], limit: int, *, begun: bool) -> list[Job]:
+    def _ack_and_claim(self, batch: Sequence[Finished], limit: int) -> list[Job]:
         """Completes the jobs, and returns up to `limit` others that were ready and may start now.
         Raises only if the acks were not sent."""
         items = [(job._id, job.token, data) for job, data in batch]
         return self._finish_ack_and_claim(
             batch,
             lambda: self._engine.ack_and_claim(
-                items, self._queue, limit, self._options.lease_ms, self._holder, begun=begun
+                items, self._queue, limit, self._options.lease_ms, self._holder, begun=False
             ),
         )
 

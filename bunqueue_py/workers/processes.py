@@ -565,13 +565,13 @@ class ProcessExecutor(ThreadExecutor):
 
     def _completed(self, slot: Slot, job: Job, data: bytes | None) -> None:
         if not slot.prefetched and self._may_claim_with_ack_of(slot, job):
-            self._flush(slot, (job, data), claim=True)
+            self._ack_with_next_claim(slot, (job, data))
         elif job._options.durable:
-            self._flush(slot, (job, data))
+            self._acks.send(slot, (job, data))
         else:
-            slot.unacked.append((job, data))
+            self._acks.hold(slot, (job, data))
             if not slot.prefetched or job._id in self._watched:
-                self._flush(slot)
+                self._acks.send(slot)
 
     def _may_claim_with_ack_of(self, slot: Slot, completed: Job) -> bool:
         # A job's timeout would run while a new process starts for it.

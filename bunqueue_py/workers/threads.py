@@ -25,6 +25,7 @@ from bunqueue_py.model.fail_fast import fail_fast
 from bunqueue_py.model.import_path import Handler
 from bunqueue_py.model.limits import RateWindow
 from bunqueue_py.model.rows import CURRENT_JOB, OPTIONS
+from bunqueue_py.workers.acks import PendingAcks
 from bunqueue_py.workers.claims import KEEP_CLAIM_LOCK_AT, ClaimLock, JointClaims, PrefetchTuner
 from bunqueue_py.workers.executor import (
     FIRST_PAUSE_MS,
@@ -67,8 +68,6 @@ class ThreadExecutor(Executor):
         self._claim_lock = ClaimLock()
         idle_slots = self._claim_lock.idle_slots
         self._joint_claims = JointClaims(options.concurrency, idle_slots, self._let_others_run)
-        #: the lists of acks that are being sent, by `id()`, so that heartbeats still cover them
-        self._acking: dict[int, list[Finished]] = {}
         #: the ids of jobs whose outcome a caller waits for. Their acks are not held back
         self._watched = engine.watched(self._queue)
         #: says whether another thread is changing the queue right now
@@ -85,6 +84,13 @@ class ThreadExecutor(Executor):
         ]
         self.status = ExecutorStatus(setup, self.slots)
         self.status.window = self._window
+        self._acks = PendingAcks(
+            self.slots,
+            ack=self._send_acks,
+            after_ack=self._after_ack,
+            ack_and_claim=lambda batch: self._ack_and_claim(batch, self._tuner.jobs_at_once),
+            schedule_retry=lambda: self._engine.beat_at(self.status.next_beat_ms),
+        )
 
     def switch_engine(self, engine: Engine) -> None:
         with self._lock:
@@ -204,7 +210,7 @@ class ThreadExecutor(Executor):
         """Requeues the job of a handler that did not return in time, and returns its id."""
         self._leave_isolation(slot)
         self._resend_at_close()
-        self._flush(slot)
+        self._acks.send(slot)
         job = slot.current
         # If another process has taken over a shared file, it refuses the token of a timed-out run.
         with suppress(LockError):
@@ -255,11 +261,11 @@ class ThreadExecutor(Executor):
     def _close_slot(self, slot: Slot) -> None:
         try:
             self._requeue_isolated()
-            self._flush_shared(slot)
+            self._acks.send_with_joint(slot)
             self._requeue_prefetched(slot)
         except BunqueueError as error:
-            self._report_lost([job for job, _ in tuple(slot.unacked)], error)
-            slot.unacked.clear()
+            self._report_lost(self._acks.jobs_of(slot), error)
+            self._acks.discard(slot)
         with self._lock:
             self._live_threads -= 1
             last = self._live_threads == 0
@@ -289,7 +295,7 @@ class ThreadExecutor(Executor):
         if paused is not None:
             self._release_claim_lock(slot)
             self._requeue_isolated()
-            self._flush_shared(slot)
+            self._acks.send_with_joint(slot)
             paused.wait()
             return
         if not slot.has_claim_lock:
@@ -333,7 +339,7 @@ class ThreadExecutor(Executor):
         Returns False if the slot, which holds the claim lock, may claim jobs instead."""
         if self.stopping or self._paused is not None:
             return True
-        self._flush_shared(slot)
+        self._acks.send_with_joint(slot)
         job = self._next_isolated(slot)
         if job is not None:
             try:
@@ -350,7 +356,7 @@ class ThreadExecutor(Executor):
 
     def _run_isolated(self, slot: Slot, job: Job) -> None:
         self._run_all(slot, [job])
-        self._flush_shared(slot)
+        self._acks.send_with_joint(slot)
 
     def _run_claimed(self, slot: Slot, jobs: list[Job]) -> None:
         """Runs the jobs, with or without the claim lock, and tells the tuner how long they took."""
@@ -379,7 +385,7 @@ class ThreadExecutor(Executor):
             self._let_others_run()
         engine, handle = slot.source
         if engine.uses_network:
-            self._flush_shared(slot)
+            self._acks.send_with_joint(slot)
             if self._window is None:
                 claim = partial(
                     engine.claim, self._queue, lease_ms=lease_ms, holder=self._holder, handle=handle
@@ -427,8 +433,8 @@ class ThreadExecutor(Executor):
                 else:
                     continue
                 self._run(slot, job)
-        if slot.unacked:
-            self._flush(slot)
+        if self._acks.has_held(slot):
+            self._acks.send(slot)
 
     def _run(self, slot: Slot, job: Job) -> None:
         """Calls the handler. Reports a failure at once. Sends the ack of a completed job, or holds
@@ -452,18 +458,18 @@ class ThreadExecutor(Executor):
             if data is not None and isinstance(data, RunError):
                 self._handler_failed(job, data.error, work_done=data.work_done)
             elif not slot.prefetched and self._may_claim_with_ack_of(slot, job):
-                self._flush(slot, (job, data), claim=True)
+                self._ack_with_next_claim(slot, (job, data))
             elif job._row[OPTIONS].durable:
                 # Ack it here, because the heartbeat thread must never wait for a durable ack.
-                self._flush(slot, (job, data))
-            elif self._joint_claims.jobs or self._joint_claims.acks:
-                self._share_ack(slot, (job, data))
+                self._acks.send(slot, (job, data))
+            elif self._joint_claims.jobs or self._acks.joint:
+                self._ack_jointly(slot, (job, data))
             else:
-                slot.unacked.append((job, data))
+                self._acks.hold(slot, (job, data))
                 if not slot.prefetched or job._id in self._watched:
                     if self._contended():
                         self._let_others_run()
-                    self._flush(slot)
+                    self._acks.send(slot)
         slot.current = None
 
     def _may_claim_with_ack_of(self, slot: Slot, completed: Job) -> bool:
@@ -480,53 +486,18 @@ class ThreadExecutor(Executor):
             for slot in self.slots:
                 self._requeue_prefetched(slot)
 
-    def _share_ack(self, slot: Slot, finished: Finished) -> None:
+    def _ack_jointly(self, slot: Slot, finished: Finished) -> None:
         """Holds an ack back while jobs of the same joint claim have not started, so that short
         jobs are acked in one call. If all slots then stay busy, `beat` sends the acks."""
-        self._joint_claims.acks.append(finished)
+        self._acks.hold_joint(finished)
         if self._joint_claims.jobs:
             self._engine.beat_at(self._engine.clock.timeline_ms() + self._engine.batch_ms)
         else:
-            self._flush_shared(slot)
+            self._acks.send_with_joint(slot)
 
-    def _flush_shared(self, slot: Slot) -> None:
-        """Like `_flush`, but also sends the acks of `_share_ack`. A slot calls this before it
-        claims, pauses or ends. The lock makes the slot wait for acks that another thread is
-        sending; otherwise the engine could see more active jobs than the worker has slots."""
-        with self._joint_claims.acks_lock:
-            for _ in range(len(self._joint_claims.acks)):
-                slot.unacked.append(self._joint_claims.acks.popleft())
-            self._flush(slot)
-
-    def _flush(self, slot: Slot, last: Finished | None = None, *, claim: bool = False) -> None:
-        """Acks the slot's completed jobs, and `last`. The thread of the slot and the heartbeat
-        thread may call this at the same time. With `claim`, the same call fills `next_jobs`."""
-        batch: list[Finished] = []
-        unacked = slot.unacked
-        while unacked:
-            try:
-                batch.append(unacked.popleft())
-            except IndexError:  # the other thread took the last one
-                break
-        if last is not None:
-            batch.append(last)
-        if not batch:
-            return
-        try:
-            self._acking[id(batch)] = batch
-            if claim:
-                slot.current = None  # The claim reports what the worker is running.
-                slot.next_jobs = self._ack_and_claim(batch, self._tuner.jobs_at_once, begun=False)
-                return
-            outcomes, problem = self._send_acks(batch)
-        except BaseException:
-            # The handlers have done their work, so keep these acks for the next call.
-            unacked.extendleft(reversed(batch))
-            self._engine.beat_at(self.status.next_beat_ms)
-            raise
-        finally:
-            self._acking.pop(id(batch), None)
-        self._after_ack(batch, outcomes, problem)
+    def _ack_with_next_claim(self, slot: Slot, finished: Finished) -> None:
+        slot.current = None  # The claim reports what the worker is running.
+        slot.next_jobs = self._acks.send_and_claim(slot, finished)
 
     def _requeue_prefetched(self, slot: Slot, engine: Engine | None = None) -> None:
         """Requeues the jobs that the slot has not started."""
@@ -546,9 +517,7 @@ class ThreadExecutor(Executor):
         held = list(self._isolated.copy())
         held += [job for slot in self.slots for job in tuple(slot.prefetched)]
         held += self._started_jobs()
-        unacked = self._joint_claims.acks, *(slot.unacked for slot in self.slots)
-        for finished in (*unacked, *self._acking.copy().values()):
-            held += [job for job, _ in tuple(finished)]
+        held += self._acks.jobs()
         return held
 
     def beat(self) -> tuple[int, int | None]:
@@ -556,8 +525,8 @@ class ThreadExecutor(Executor):
         too long, and revokes a claim lock that is kept for too long."""
         self._report_isolation()
         now = self._engine.clock.timeline_ms()
-        busy = [slot for slot in self.slots if slot.has_jobs]
-        if not (busy or self._joint_claims.acks or self._acking or self._unsent or self._isolated):
+        busy = [slot for slot in self.slots if slot.has_jobs or self._acks.has_held(slot)]
+        if not (busy or self._acks.jobs() or self._unsent or self._isolated):
             return 0, None
         started_runs = []
         try:
@@ -565,11 +534,11 @@ class ThreadExecutor(Executor):
                 started_runs += self._check_slot(slot, now)
             if started_runs:
                 self._engine.mark_begun(started_runs)
-            if self._joint_claims.acks:
-                self._flush_shared(self.slots[0])
+            if self._acks.joint:
+                self._acks.send_with_joint(self.slots[0])
         finally:  # Renew the leases even if an ack keeps failing, or the running jobs lose them.
             renewed, due = self._renew(self._held_jobs())
-        if self._claim_lock.is_kept or any(slot.has_deferred_work for slot in busy):
+        if self._claim_lock.is_kept or any(map(self._has_deferred_work, busy)):
             due = min(now + self._engine.batch_ms, due)
         return renewed, due
 
@@ -578,8 +547,8 @@ class ThreadExecutor(Executor):
         the running job if `Engine.mark_begun` must be called for it, otherwise an empty list."""
         elapsed = now - slot.claimed_ms
         started = []
-        if slot.unacked and (elapsed >= self._engine.batch_ms or self._has_awaited_outcome(slot)):
-            self._flush(slot)
+        if elapsed >= self._engine.batch_ms or self._has_awaited_outcome(slot):
+            self._acks.send(slot)
         if elapsed >= self._engine.batch_ms:
             self._claim_lock.revoke(slot)
             job = slot.last_started
@@ -593,5 +562,11 @@ class ThreadExecutor(Executor):
             self._requeue_prefetched(slot)
         return started
 
+    def _has_deferred_work(self, slot: Slot) -> bool:
+        """Whether the heartbeat thread may soon have to ack, requeue or report a job."""
+        if self._acks.has_held(slot) or slot.prefetched:
+            return True
+        return slot.last_started is not slot.last_reported
+
     def _has_awaited_outcome(self, slot: Slot) -> bool:
-        return any(job.id in self._watched for job, _ in tuple(slot.unacked))
+        return any(job.id in self._watched for job in self._acks.jobs_of(slot))

@@ -101,7 +101,7 @@ def test_the_dependent_of_the_last_job_of_a_batch_runs() -> None:
             if job.data == 1:
                 # as the beat does when the batch takes its time: nothing is held any more
                 (slot,) = worker._executor.slots  # type: ignore[union-attr]
-                worker._executor._flush(slot)  # type: ignore[call-arg]
+                worker._executor._acks.send(slot)  # type: ignore[union-attr]
             return int(job.data)
 
         worker = Worker(queue, handler, prefetch=2)
