@@ -197,11 +197,11 @@ class Engine(Operations):
         handle: WaitHandle,
         *,
         timeout_ms: int | None = None,
-        begun: bool = False,
+        start_all: bool = False,
     ) -> list[Job]:
-        """Returns up to `limit` jobs. Only the first of them is marked as started, unless `begun`
-        is set. Blocks until there is a job, the timeout has passed (`None`: no timeout) or the
-        handle is cancelled; then the list may be empty.
+        """Returns up to `limit` jobs. Only the first of them is marked as started, unless
+        `start_all` is set. Blocks until there is a job, the timeout has passed (`None`: no timeout)
+        or the handle is cancelled; then the list may be empty.
 
         `holder` is the name under which the jobs are locked. The public API and stored data call it
         `owner`; here that word is kept for the process that owns a shared file."""
@@ -217,7 +217,7 @@ class Engine(Operations):
         lease_ms: int,
         holder: str,
         *,
-        begun: bool,
+        start_all: bool,
     ) -> tuple[list[Outcome], StorageError | None, list[Job]]:
         """`ack_batch`, and then a `claim` that does not wait. Raises only the errors of
         `ack_batch`. It may return no job although one is ready."""
@@ -233,7 +233,9 @@ class Engine(Operations):
     ) -> tuple[bool, FinishAckAndClaim]:
         """`ack_and_claim` for an event loop, which starts all the jobs. Returns whether the reply
         has arrived, and a function that the caller must call. Without a reply, it may block."""
-        return False, lambda: self.ack_and_claim(items, queue, limit, lease_ms, holder, begun=True)
+        return False, lambda: self.ack_and_claim(
+            items, queue, limit, lease_ms, holder, start_all=True
+        )
 
     @abstractmethod
     def async_handle(self, group: GroupChoice = ANY) -> WaitHandle:

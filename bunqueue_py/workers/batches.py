@@ -132,7 +132,7 @@ class ThreadBatchExecutor(ThreadExecutor):
             self._holder,
             handle,
             timeout_ms=timeout_ms,
-            begun=True,
+            start_all=True,
         )
         jobs = self._set_aside_isolated(jobs)
         self._count_starts(jobs)

@@ -140,7 +140,7 @@ class JointClaims:
         if len(self._idle_slots) + 1 < self._last_size:
             # Jobs that began together often end together, so let the other slots become idle.
             self._yield_cpu()
-        jobs = claim_jobs(1 + len(self._idle_slots), begun=True)
+        jobs = claim_jobs(1 + len(self._idle_slots), start_all=True)
         self._last_size = len(jobs)
         self._claims_left = min(self._claims_left, len(jobs)) - 1
         self.jobs.extend(jobs[1:])

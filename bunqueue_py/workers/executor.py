@@ -346,7 +346,7 @@ class Executor:
         return self._finish_ack_and_claim(
             batch,
             lambda: self._engine.ack_and_claim(
-                items, self._queue, limit, self._options.lease_ms, self._holder, begun=False
+                items, self._queue, limit, self._options.lease_ms, self._holder, start_all=False
             ),
         )
 

@@ -307,10 +307,10 @@ class PostgresEngine(EngineBase, PostgresOperations):
         handle: WaitHandle,
         *,
         timeout_ms: int | None = None,
-        begun: bool = False,
+        start_all: bool = False,
     ) -> list[Job]:
         assert isinstance(handle, Waiter)
-        claim = Claim(queue, limit, lease_ms, holder, ANY, not begun)
+        claim = Claim(queue, limit, lease_ms, holder, ANY, not start_all)
         return wait.take(self, claim, handle, timeout_ms)
 
     async def claim_async(

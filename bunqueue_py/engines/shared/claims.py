@@ -85,14 +85,16 @@ class Claims:
         handle: Handle,
         *,
         timeout_ms: int | None,
-        begun: bool = True,
+        start_all: bool = True,
     ) -> list[Job]:
         now = self._engine.clock.timeline_ms
         deadline = inf if timeout_ms is None else now() + timeout_ms
         while True:
             self._engine.check_open()
             slice_ms = int(max(0, min(SLICE_MS, deadline - now())))
-            claim = self._new_claim(queue, limit, lease_ms, holder, handle, slice_ms, begun=begun)
+            claim = self._new_claim(
+                queue, limit, lease_ms, holder, handle, slice_ms, start_all=start_all
+            )
             jobs = self._calls.claim(
                 claim,
                 reports=list if claim.holder_number is None else self._workers.due_reports,
@@ -111,7 +113,7 @@ class Claims:
         handle: Handle,
         timeout_ms: int,
         *,
-        begun: bool,
+        start_all: bool,
     ) -> Claim:
         holder_number = None
         wants_progress = False
@@ -129,7 +131,7 @@ class Claims:
             wants_progress=wants_progress,
             group=handle.group,
             wait_number=handle.number,
-            begun=begun,
+            start_all=start_all,
         )
 
     def start_ack_and_claim(
@@ -140,11 +142,11 @@ class Claims:
         lease_ms: int,
         holder: str,
         *,
-        begun: bool,
+        start_all: bool,
         on_loop: bool,
     ) -> tuple[bool, FinishAckAndClaim]:
         self._engine.check_open()
-        claim = self._new_claim(queue, limit, lease_ms, holder, _NO_HANDLE, 0, begun=begun)
+        claim = self._new_claim(queue, limit, lease_ms, holder, _NO_HANDLE, 0, start_all=start_all)
         reports = self._workers.reports_with_acks()
         return self._calls.start_ack_and_claim(list(items), claim, reports, on_loop=on_loop)
 
