@@ -126,7 +126,7 @@ class SteppedPostgresEngine(SteppedEngine, PostgresEngine):
         processes.engines.remove(self)
         try:
             for engine in tuple(processes.engines) if self._is_main else ():
-                engine.context.manager.close()
+                engine.manager.close()
         finally:
             ended, problem = super().close(deadline)
             if self._is_main and processes.is_temporary:

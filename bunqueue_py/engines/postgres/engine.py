@@ -7,13 +7,13 @@ import threading
 from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from dataclasses import replace
-from typing import Any
+from typing import Any, Protocol
 
 from bunqueue_py._util import forks
 from bunqueue_py.clock import Clock, Ids, SystemIds
 from bunqueue_py.config import ManagerConfig
 from bunqueue_py.engines.base import EngineBase
-from bunqueue_py.engines.interface import EventSubscription, Transaction, WaitHandle
+from bunqueue_py.engines.interface import Engine, EventSubscription, Transaction, WaitHandle
 from bunqueue_py.engines.postgres import metrics, wait
 from bunqueue_py.engines.postgres.connection import drop_inherited_connections
 from bunqueue_py.engines.postgres.database import Database, Note
@@ -33,7 +33,7 @@ from bunqueue_py.engines.runtime.loop import RetryPolicy
 from bunqueue_py.engines.runtime.waiters import LoopWaiter, Waiter
 from bunqueue_py.engines.runtime.worker_registry import WorkerEntry
 from bunqueue_py.errors import SchemaVersionError, StorageError, ValidationError
-from bunqueue_py.job import Job
+from bunqueue_py.job import Job, JobManager
 from bunqueue_py.model.cancel import Cancellation
 from bunqueue_py.model.figures import HealthReport
 from bunqueue_py.model.mailbox import Inbox
@@ -47,6 +47,13 @@ _log = logging.getLogger("bunqueue_py.postgres")
 _inherited: list[PostgresEngine] = []
 """Keeps the engines inherited from a parent process alive. If they were collected, their pools
 would wait for threads that exist only in the parent."""
+
+
+class PostgresManager(JobManager, Protocol):
+    """What a `PostgresEngine` needs of its `QueueManager`."""
+
+    def close(self) -> bool: ...
+    def _start_anew(self, engine: Engine) -> None: ...
 
 
 class PostgresEngine(EngineBase, PostgresOperations):
@@ -64,7 +71,7 @@ class PostgresEngine(EngineBase, PostgresOperations):
 
     def __init__(
         self,
-        manager: Any,
+        manager: PostgresManager,
         config: ManagerConfig,
         clock: Clock,
         ids: Ids,
@@ -82,6 +89,7 @@ class PostgresEngine(EngineBase, PostgresOperations):
         if server is None:
             server = prepare(storage, config.serializer.name, virtual_clock=virtual)
             clock = clock if virtual else ServerClock(clock, server.now_ms)
+        self.manager = manager
         context = build_context(
             config,
             clock,
@@ -162,7 +170,7 @@ class PostgresEngine(EngineBase, PostgresOperations):
         self.is_closed = True
         _inherited.append(self)
         self.warn_of_inherited_workers()
-        manager = self.context.manager
+        manager = self.manager
         manager._start_anew(
             PostgresEngine(
                 manager,

@@ -16,6 +16,7 @@ from bunqueue_py.engines.runtime.faults import Faults
 from bunqueue_py.engines.runtime.subscriptions import Subscriptions
 from bunqueue_py.engines.runtime.worker_registry import WorkerRegistry
 from bunqueue_py.errors import SerializationError
+from bunqueue_py.job import JobManager
 from bunqueue_py.model.options import OptionsCache, PerJobOptions
 from bunqueue_py.serializers import Serializer, bounded_dumps, too_large_error
 
@@ -44,8 +45,9 @@ class Context(_WeaklyReferable):
     dumps: Callable[[Any], bytes]
     loads: Callable[[bytes], Any]
 
-    manager: Any
-    """The manager that new `Job` objects refer to. Engines do not call it."""
+    manager: JobManager | None
+    """The manager that new `Job` objects refer to. `None` where no application code gets them: in
+    a keeper, in the requests of a connected process, and while jobs are drafted or moved."""
     options: OptionsCache
     max_data_bytes: int
 
@@ -72,7 +74,7 @@ def build_context(
     config: ManagerConfig,
     clock: Clock,
     ids: Ids,
-    manager: Any,
+    manager: JobManager | None,
     *,
     persistent: bool,
     max_data_bytes: int,

@@ -102,7 +102,7 @@ class Service:
         self, config: ManagerConfig, storage: SqliteStorage, before_recovery: BeforeRecovery
     ) -> MemoryEngine:
         self._owned = MemoryEngine(
-            self, config, self._clock, SystemIds(), storage, before_recovery=before_recovery
+            None, config, self._clock, SystemIds(), storage, before_recovery=before_recovery
         )
         return self._owned
 
