@@ -5,6 +5,7 @@ from __future__ import annotations
 import threading
 from collections import deque
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import TypeVar
 
 from bunqueue_py.errors import StorageError
@@ -35,7 +36,7 @@ class PendingAcks:
         *,
         ack: Callable[[list[Finished]], tuple[list[Outcome], StorageError | None]],
         after_ack: Callable[[list[Finished], list[Outcome], StorageError | None], None],
-        ack_and_claim: Callable[[list[Finished]], list[Job]],
+        ack_and_claim: Callable[[Slot, list[Finished]], list[Job]],
         schedule_retry: Callable[[], None],
     ) -> None:
         self._ack = ack
@@ -89,7 +90,7 @@ class PendingAcks:
 
     def send_and_claim(self, slot: Slot, last: Finished) -> list[Job]:
         """Like `send`, but the same round trip claims the slot's next jobs. Returns them."""
-        return self._call(self._ack_and_claim, slot, self._take(slot, last))
+        return self._call(partial(self._ack_and_claim, slot), slot, self._take(slot, last))
 
     def send_with_joint(self, slot: Slot) -> None:
         """Sends the slot's acks and the joint ones. A slot calls this before it claims, pauses or

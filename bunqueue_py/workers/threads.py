@@ -88,7 +88,7 @@ class ThreadExecutor(Executor):
             self.slots,
             ack=self._send_acks,
             after_ack=self._after_ack,
-            ack_and_claim=lambda batch: self._ack_and_claim(batch, self._tuner.jobs_at_once),
+            ack_and_claim=self._ack_and_claim_for,
             schedule_retry=lambda: self._engine.beat_at(self.status.next_beat_ms),
         )
 
@@ -496,8 +496,13 @@ class ThreadExecutor(Executor):
             self._acks.send_with_joint(slot)
 
     def _ack_with_next_claim(self, slot: Slot, finished: Finished) -> None:
-        slot.current = None  # The claim reports what the worker is running.
         slot.next_jobs = self._acks.send_and_claim(slot, finished)
+
+    def _ack_and_claim_for(self, slot: Slot, batch: list[Finished]) -> list[Job]:
+        # The claim reports what the worker is running, so clear `current`. If that happened before
+        # `PendingAcks` had the batch, `beat` could find no job and stop renewing the leases.
+        slot.current = None
+        return self._ack_and_claim(batch, self._tuner.jobs_at_once)
 
     def _requeue_prefetched(self, slot: Slot, engine: Engine | None = None) -> None:
         """Requeues the jobs that the slot has not started."""

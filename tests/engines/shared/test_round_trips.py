@@ -291,3 +291,22 @@ def test_each_job_runs_once_if_the_owner_exits_during_the_ack(owner, queue, was_
         queue.wait_until_empty(TIMEOUT)
     assert sorted(runs) == [1, 2, 3]
     assert [job.refresh().state for job in jobs] == ["completed"] * 3
+
+
+def test_heartbeats_go_on_while_an_ack_with_a_claim_is_prepared(queue, monkeypatch):
+    job = queue.add("job", 1)
+    worker = Worker(queue, plain, concurrency=1, prefetch=1)
+    executor = worker._executor
+    send_and_claim = executor._acks.send_and_claim
+    next_beats = []
+
+    def beat_first(slot, last):
+        _, next_beat_ms = executor.beat()
+        next_beats.append(next_beat_ms)
+        return send_and_claim(slot, last)
+
+    monkeypatch.setattr(executor._acks, "send_and_claim", beat_first)
+    with worker:
+        assert job.result(TIMEOUT) == 1
+    assert len(next_beats) == 1
+    assert next_beats[0] is not None
