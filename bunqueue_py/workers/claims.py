@@ -28,13 +28,13 @@ class ClaimLock:
     blocks, the heartbeat thread revokes the lock.
     """
 
-    __slots__ = ("_guard", "_keeper", "idle_slots", "lock")
+    __slots__ = ("_guard", "_kept_by", "idle_slots", "lock")
 
     def __init__(self) -> None:
         #: held by the slot that may claim jobs
         self.lock = threading.Lock()
         self._guard = make_lock("claim lock", LEAF)
-        self._keeper: Slot | None = None
+        self._kept_by: Slot | None = None
         #: the slots that wait for the lock
         self.idle_slots: set[Slot] = set()
 
@@ -52,24 +52,24 @@ class ClaimLock:
         """Called when the slot runs jobs without releasing the lock."""
         slot.has_claim_lock = False
         with self._guard:
-            self._keeper = slot
+            self._kept_by = slot
 
     def stop_keeping(self, slot: Slot) -> bool:
         """Ends `keep`. Returns whether the slot still has the lock."""
         with self._guard:
-            kept = self._keeper is slot
+            kept = self._kept_by is slot
             if kept:
-                self._keeper = None
+                self._kept_by = None
             return kept
 
     @property
     def is_kept(self) -> bool:
         """Whether a slot keeps the lock while it runs jobs."""
-        return self._keeper is not None
+        return self._kept_by is not None
 
     def revoke(self, slot: Slot) -> None:
         """Releases the lock if the slot keeps it."""
-        if self._keeper is slot and self.stop_keeping(slot):
+        if self._kept_by is slot and self.stop_keeping(slot):
             self.lock.release()
 
 

@@ -55,6 +55,10 @@ class ThreadExecutor(Executor):
 
     A slot holds outcomes and unstarted jobs for some milliseconds, so that one call to the engine
     serves several jobs. The heartbeat thread limits that delay; see `beat`.
+
+    Each thread repeats `_round`, which gets jobs from `_claim_jobs` and passes each to `_run`. In a
+    process that is connected to a shared file, the last ack usually claims the next jobs too. The
+    round then continues with `slot.next_jobs`, without the claim lock.
     """
 
     def __init__(self, setup: ExecutorSetup, call: Handler) -> None:
@@ -99,13 +103,13 @@ class ThreadExecutor(Executor):
             self._watched = engine.watched(self._queue)
             self._contended = engine.contended(self._queue)
             self._tuner.batch_ms = engine.batch_ms
-            self._renew_sources()
+            self._replace_sources()
         for slot, (old, handle) in zip(self.slots, before, strict=True):
             with suppress(BunqueueError):  # the old engine may be closed
                 old.cancel_wait(self._queue, handle)
                 self._requeue_prefetched(slot, old)
 
-    def _renew_sources(self) -> None:
+    def _replace_sources(self) -> None:
         """Gives the slots new handles from the current engine, since a cancelled handle cannot be
         used again. Does nothing while the worker is paused or stopping, when slots must not
         claim."""
@@ -145,7 +149,7 @@ class ThreadExecutor(Executor):
             paused, self._paused = self._paused, None
             self.status.paused = False
             if paused is not None:
-                self._renew_sources()
+                self._replace_sources()
         if paused is not None:
             paused.set()
 
@@ -165,6 +169,8 @@ class ThreadExecutor(Executor):
             self._announce_closing(self._started_jobs())
 
     def _interrupt_claims(self) -> None:
+        """Ends the claims that wait for jobs, and requeues the prefetched jobs. The slots that wait
+        for the claim lock then get it in turn, and see the pause or the stop."""
         for slot in self.slots:
             self._claim_lock.revoke(slot)
             engine, handle = slot.source
@@ -259,6 +265,8 @@ class ThreadExecutor(Executor):
             self._close_slot(slot)
 
     def _close_slot(self, slot: Slot) -> None:
+        """Sends the acks and requeues the jobs that an ending thread still holds. After a stop, the
+        last thread calls `Worker._finish`; without one, it reports that the worker has died."""
         try:
             self._requeue_isolated()
             self._acks.send_with_joint(slot)
@@ -385,6 +393,7 @@ class ThreadExecutor(Executor):
             self._let_others_run()
         engine, handle = slot.source
         if engine.uses_network:
+            # Only PostgreSQL has joint claims. A shared file is not reached over a network.
             self._acks.send_with_joint(slot)
             if self._window is None:
                 claim = partial(

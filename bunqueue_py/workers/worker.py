@@ -213,7 +213,7 @@ class Worker(Emitter[WorkerEvent]):
         self._throttle = LogThrottle("bunqueue_py.worker", self._engine.clock.timeline_ms)
         self._started = self._stopping = False
         self._ended = threading.Event()
-        #: called when the worker has ended
+        #: called when the worker has ended, or when a close has stopped waiting for its handlers
         self._at_end: list[Callable[[], None]] = []
         self._fatal_error: BaseException | None = None
         self._unfinished: list[str] = []
@@ -496,8 +496,16 @@ class Worker(Emitter[WorkerEvent]):
         return returned
 
     def _close_until(self, deadline: int | None) -> bool:
+        """Stops the worker in three steps, and returns whether all handlers returned in time.
+
+        1. The executor's `stop` ends the claims and notifies the running handlers.
+        2. Its `shut_down` waits for the handlers, and requeues their jobs at the deadline.
+        3. `_finish` detaches the worker from the engine. A thread cannot be killed, so this step
+           may come after `close` has returned.
+        """
         now = self._engine.clock.timeline_ms
-        if not self._set_stopping():
+        was_started = self._set_stopping()
+        if not was_started:
             self._finish()
             return True
         self._executor.stop()
@@ -527,7 +535,8 @@ class Worker(Emitter[WorkerEvent]):
         )
 
     def _close_with_manager(self, timeout: float | None) -> bool:
-        """See `ManagedWorker`."""
+        """See `ManagedWorker`. Without a `timeout`, this does not wait again for handlers that an
+        earlier close has given up."""
         return self.close(0 if timeout is None and self._close_timed_out else timeout)
 
     def _set_stopping(self) -> bool:
@@ -537,6 +546,7 @@ class Worker(Emitter[WorkerEvent]):
             return self._started
 
     def _note_unfinished(self, shutdown: Shutdown) -> bool:
+        """Records and logs the requeued jobs. Returns whether all handlers returned in time."""
         unfinished, returned = shutdown
         if not returned and not self._executor.runs_caller:
             self._close_timed_out = True

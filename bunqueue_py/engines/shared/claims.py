@@ -1,4 +1,9 @@
-"""`Claims`: how a connected process takes jobs."""
+"""`Claims`: how a connected process takes jobs.
+
+A claim passes from `SharedEngine` through `Claims` to `OwnerCalls`, which sends it and remembers
+the runs for the next owner. In the owner's process, `PeerRuns` in `handlers.py` answers it. Acks
+that come with a claim take the same path. Other acks are sent by `SharedEngine.ack_batch`.
+"""
 
 from __future__ import annotations
 
@@ -71,6 +76,7 @@ class Claims:
         self._worker_calls = worker_calls
         self._lock = make_lock("claims of coroutines", LEAF)
         self._threads = ThreadPool("waits", MAX_WAITS, serves_application=False)
+        #: the workers' callbacks for notices, by `Claim.holder_number`
         self._holders = WeakValueDictionary[int, DeliveryOwner]()
 
     def new_handle(self, group: GroupChoice = ANY) -> Handle:
@@ -87,6 +93,7 @@ class Claims:
         timeout_ms: int | None,
         start_all: bool = True,
     ) -> list[Job]:
+        """Waits for jobs until the timeout, or until the handle is cancelled."""
         now = self._engine.clock.timeline_ms
         deadline = inf if timeout_ms is None else now() + timeout_ms
         while True:
@@ -97,6 +104,7 @@ class Claims:
             )
             jobs = self._calls.claim(
                 claim,
+                # A manual pull has no worker, so its list of reports is empty.
                 reports=list if claim.holder_number is None else self._workers.due_reports,
                 waits=inf if timeout_ms is None else slice_ms / 1000,
                 cancelled=lambda: handle.cancelled,
