@@ -9,7 +9,7 @@ from functools import partial
 from itertools import count
 from operator import is_
 from types import BuiltinMethodType, MethodType
-from typing import Any, Generic, TypeVar, overload
+from typing import Any, Generic, TypeVar
 from weakref import WeakSet
 
 from bunqueue_py._util.durations import timeout_to_ms
@@ -28,7 +28,6 @@ from bunqueue_py.model.mailbox import EventMailbox, Mailbox
 
 ALL = "*"
 Name = TypeVar("Name", bound=str)
-Fn = TypeVar("Fn", bound=Callable[..., Any])
 Entry = tuple[Callable[..., Any], bool]
 """A listener, and whether it is called only once."""
 
@@ -171,16 +170,13 @@ class Emitter(Generic[Name]):
     """Base class with `on`, `once` and `off`. The subclass sets `_engine` and `_listeners`.
 
     `Name` is a `Literal` of the event names, so that editors complete them and checkers find typos.
+    The subclass declares overloads of `on` and `once`, which say what its listeners take.
     """
 
     _engine: Engine
     _listeners: Listeners
 
-    @overload
-    def on(self, event: Name, fn: None = None) -> Callable[[Fn], Fn]: ...
-    @overload
-    def on(self, event: Name, fn: Fn) -> Fn: ...
-    def on(self, event: Name, fn: Any = None) -> Any:
+    def on(self, event: Any, fn: Any = None) -> Any:
         """Registers `fn` as a listener for the event. Without `fn`, returns a decorator. The
         documentation of the class lists the events and their arguments.
 
@@ -193,11 +189,7 @@ class Emitter(Generic[Name]):
         self._add(event, fn, once=False)
         return fn
 
-    @overload
-    def once(self, event: Name, fn: None = None) -> Callable[[Fn], Fn]: ...
-    @overload
-    def once(self, event: Name, fn: Fn) -> Fn: ...
-    def once(self, event: Name, fn: Any = None) -> Any:
+    def once(self, event: Any, fn: Any = None) -> Any:
         """Like `on`, but only for the next such event."""
         if fn is None:
             return lambda fn: self.once(event, fn)

@@ -8,7 +8,7 @@ import threading
 import weakref
 from collections import deque
 from collections.abc import AsyncIterator, Callable, Iterator
-from typing import Any, Literal
+from typing import TYPE_CHECKING, Any, Literal, TypeVar, overload
 
 from typing_extensions import Self
 
@@ -24,6 +24,8 @@ from bunqueue_py.model.events import EVENT_TYPES, EventType, JobEvent, RawEvent,
 from bunqueue_py.model.mailbox import BUFFER_SIZE, Inbox
 
 _log = logging.getLogger("bunqueue_py.events")
+
+TakesEvent = TypeVar("TakesEvent", bound=Callable[[JobEvent], Any])
 
 
 class QueueEvents(Emitter[EventType | Literal["*"]]):
@@ -49,6 +51,24 @@ class QueueEvents(Emitter[EventType | Literal["*"]]):
     ...         next(reader).type
     'pushed'
     """
+
+    if TYPE_CHECKING:
+
+        @overload
+        def on(
+            self, event: EventType | Literal["*"], fn: None = None
+        ) -> Callable[[TakesEvent], TakesEvent]: ...
+        @overload
+        def on(self, event: EventType | Literal["*"], fn: TakesEvent) -> TakesEvent: ...
+        def on(self, event: Any, fn: Any = None) -> Any: ...
+
+        @overload
+        def once(
+            self, event: EventType | Literal["*"], fn: None = None
+        ) -> Callable[[TakesEvent], TakesEvent]: ...
+        @overload
+        def once(self, event: EventType | Literal["*"], fn: TakesEvent) -> TakesEvent: ...
+        def once(self, event: Any, fn: Any = None) -> Any: ...
 
     def __init__(
         self, queue: Queue | str | None = None, manager: BaseManager | None = None

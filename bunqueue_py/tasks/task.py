@@ -480,7 +480,7 @@ def _at_least_one(iterables: tuple[Any, ...]) -> tuple[Any, ...]:
 
 
 class TaskDecorator(Protocol):
-    """What `Tasks.task(...)` and `Tasks.periodic(...)` return."""
+    """What `Tasks.task(...)` returns."""
 
     @overload
     def __call__(
@@ -488,6 +488,30 @@ class TaskDecorator(Protocol):
     ) -> Task[P, R, Coroutine[Any, Any, R]]: ...
     @overload
     def __call__(self, fn: Callable[P, R], /) -> Task[P, R]: ...
+
+
+_Returned = TypeVar("_Returned", covariant=True)
+
+
+class NeedsNoArguments(Protocol[P, _Returned]):
+    """A function whose parameters are all optional. `Callable[[], R]` would lose those parameters,
+    which a caller may still pass to `delay`."""
+
+    @overload
+    def __call__(self) -> _Returned: ...
+    @overload
+    def __call__(self, *args: P.args, **kwargs: P.kwargs) -> _Returned: ...
+
+
+class PeriodicDecorator(Protocol):
+    """What `Tasks.periodic(...)` returns."""
+
+    @overload
+    def __call__(
+        self, fn: NeedsNoArguments[P, Coroutine[Any, Any, R]], /
+    ) -> Task[P, R, Coroutine[Any, Any, R]]: ...
+    @overload
+    def __call__(self, fn: NeedsNoArguments[P, R], /) -> Task[P, R]: ...
 
 
 class AsyncTask(Generic[P, R]):

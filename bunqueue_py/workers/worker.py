@@ -6,9 +6,9 @@ import contextlib
 import logging
 import threading
 from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Literal, NamedTuple, cast, get_args
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple, cast, get_args, overload
 
-from typing_extensions import Self
+from typing_extensions import Self, Unpack
 
 from bunqueue_py._util.display import counted
 from bunqueue_py._util.durations import timeout_to_ms, to_ms
@@ -17,7 +17,7 @@ from bunqueue_py._util.sync import WORKER, make_lock
 from bunqueue_py._util.thread_pool import ThreadPool
 from bunqueue_py._util.threads import spawn
 from bunqueue_py.client.base_manager import BaseManager
-from bunqueue_py.client.listeners import Emitter, Listeners, check_process
+from bunqueue_py.client.listeners import Listeners, check_process
 from bunqueue_py.client.queue import Queue
 from bunqueue_py.engines.interface import Engine
 from bunqueue_py.errors import BunqueueError, ManagerClosedError, StorageError, ValidationError
@@ -57,6 +57,14 @@ from bunqueue_py.workers.options import (
     parse_paths,
 )
 from bunqueue_py.workers.running import LISTENERS_S, run_until_closed
+from bunqueue_py.workers.signatures import (
+    JobHandler,
+    TakesBatchOrJob,
+    TakesJob,
+    WorkerEmitter,
+    WorkerKeywords,
+)
+from bunqueue_py.workers.signatures import WorkerEvent as WorkerEvent
 from bunqueue_py.workers.threads import ThreadExecutor
 
 if TYPE_CHECKING:
@@ -66,18 +74,6 @@ if TYPE_CHECKING:
 
 _log = logging.getLogger("bunqueue_py.worker")
 
-WorkerEvent = Literal[
-    "ready",
-    "active",
-    "completed",
-    "failed",
-    "progress",
-    "stalled",
-    "cancelled",
-    "drained",
-    "error",
-    "closed",
-]
 EVENTS: tuple[str, ...] = get_args(WorkerEvent)
 
 
@@ -94,7 +90,7 @@ class Ending(NamedTuple):
     unsaved_error: StorageError | None
 
 
-class Worker(Emitter[WorkerEvent]):
+class Worker(WorkerEmitter):
     """Calls `handler` for the jobs of a queue, up to `concurrency` at once.
 
     Use it as a context manager, or `start()` and `close()`, or `run()`.
@@ -138,6 +134,26 @@ class Worker(Emitter[WorkerEvent]):
     6
     """
 
+    @overload
+    def __init__(
+        self,
+        queue: Queue | str,
+        handler: TakesJob | str | Mapping[str, JobHandler | str],
+        *,
+        manager: BaseManager | None = None,
+        batch: None = None,
+        **options: Unpack[WorkerKeywords],
+    ) -> None: ...
+    @overload
+    def __init__(
+        self,
+        queue: Queue | str,
+        handler: TakesBatchOrJob | str | Mapping[str, Handler | str],
+        *,
+        manager: BaseManager | None = None,
+        batch: BatchOptions | None,
+        **options: Unpack[WorkerKeywords],
+    ) -> None: ...
     def __init__(
         self,
         queue: Queue | str,
