@@ -12,7 +12,7 @@ from functools import partial
 from importlib.util import module_from_spec
 from itertools import count
 from threading import Lock, current_thread, main_thread
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import TYPE_CHECKING, Protocol
 
 import uuid_utils
 
@@ -31,7 +31,18 @@ SUSPENSION_CHECK_NS = 10_000_000
 _STEP_S = 0.5
 
 
-def _unpatched_time() -> Any:
+class ElapsedTime(Protocol):
+    """The functions of the module `time` that measure elapsed time."""
+
+    def monotonic(self) -> float: ...
+    def monotonic_ns(self) -> int: ...
+    def perf_counter(self) -> float: ...
+    def perf_counter_ns(self) -> int: ...
+    def thread_time(self) -> float: ...
+    def clock_gettime_ns(self, clock_id: int, /) -> int: ...
+
+
+def _unpatched_time() -> ElapsedTime:
     """A second copy of the module `time`. Tests that freeze time (freezegun, `mock.patch`) replace
     the functions of the first copy, and without elapsed time no wait would end."""
     spec = time.__spec__
@@ -41,7 +52,7 @@ def _unpatched_time() -> Any:
     return module
 
 
-elapsed: Any = _unpatched_time()
+elapsed = _unpatched_time()
 
 
 def wait_in_steps(wait: Callable[[float], bool], timeout_s: float | None) -> bool:
