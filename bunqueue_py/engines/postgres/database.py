@@ -267,8 +267,8 @@ class Database:
         text = self._send(f"select to_json(({query}))::text", values)[0][0]
         return None if text is None else json.loads(text)
 
-    def table(self, query: str, *values: Any) -> list[dict[str, Any]]:
-        """The rows of a query."""
+    def table(self, query: str, *values: Any) -> list[Any]:
+        """The rows of a query, as dicts. Those that are passed on have a type in `replies`."""
         return self.value(f"select json_agg(found) from ({query}) found", *values) or []
 
     def notify(self, channel: str, message: Any) -> None:

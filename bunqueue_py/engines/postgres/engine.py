@@ -249,7 +249,7 @@ class PostgresEngine(EngineBase, PostgresOperations):
 
     # -- calls -------------------------------------------------------------------------------
 
-    def transaction(self, connection: Any) -> Transaction:
+    def transaction(self, connection: object) -> Transaction:
         return TransactionAdder(self, connection)
 
     def step_database(self, *, refresh: bool) -> StepDatabase:

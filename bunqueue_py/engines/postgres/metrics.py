@@ -4,12 +4,13 @@ maintenance tasks cover only this process."""
 from __future__ import annotations
 
 from collections import defaultdict
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from bunqueue_py._util.durations import ms_to_datetime
 from bunqueue_py.engines.postgres import reasons
 from bunqueue_py.engines.postgres.database import Outage, call_timeout
 from bunqueue_py.engines.postgres.query import counts, counts_from, limits_of, queue_names
+from bunqueue_py.engines.postgres.replies import OverviewRow, WorkerRow
 from bunqueue_py.engines.rules import health
 from bunqueue_py.engines.rules.stats import RATE_WEIGHT, latency_of, listener_stats, summed
 from bunqueue_py.engines.values import LimitsView, MetricsSnapshot
@@ -104,7 +105,7 @@ def overview(engine: PostgresEngine) -> list[QueueOverview]:
         at = 2 * (at_ms // MINUTE_MS - first)
         minutes[queue][at : at + 2] = ended
     workers = reasons.workers_by_queue(engine)
-    rows = engine.db.table(
+    rows: list[OverviewRow] = engine.db.table(
         f"select {reasons.QUEUE_FACTS}, $.count_jobs(name) counts, "
         "$._now() - $.ready_since(name) waited, array("
         " select name from $.lane where queue = q.name and paused order by name limit $1"
@@ -137,11 +138,18 @@ def worker_infos(engine: PostgresEngine) -> list[WorkerInfo]:
     return _infos_from(engine.session.workers())
 
 
-def _infos_from(workers: list[dict[str, Any]]) -> list[WorkerInfo]:
-    same = "id name concurrency host pid active processed failed stale".split()
+def _infos_from(workers: list[WorkerRow]) -> list[WorkerInfo]:
     return [
         WorkerInfo(
-            **{name: worker[name] for name in same},
+            id=worker["id"],
+            name=worker["name"],
+            concurrency=worker["concurrency"],
+            host=worker["host"],
+            pid=worker["pid"],
+            active=worker["active"],
+            processed=worker["processed"],
+            failed=worker["failed"],
+            stale=worker["stale"],
             queues=(worker["queue"],),
             started_at=ms_to_datetime(worker["started_ms"]),
             last_seen=ms_to_datetime(worker["seen_ms"]),

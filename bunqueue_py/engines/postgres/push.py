@@ -26,6 +26,7 @@ from typing import TYPE_CHECKING, Any
 
 from bunqueue_py.engines.postgres.connection import parameter, psycopg
 from bunqueue_py.engines.postgres.database import error_from
+from bunqueue_py.engines.postgres.replies import AddedJob
 from bunqueue_py.engines.postgres.rows import jobs_from
 from bunqueue_py.engines.postgres.schema import IDENTITY
 from bunqueue_py.engines.rules.drafts import draft, draft_batch, link_dependencies
@@ -179,7 +180,7 @@ def _jobs_from_records(
 
 
 def _job_from_reply(
-    context: Context, unit: Unit, record: JobRecord, now: int, reply: dict[str, Any]
+    context: Context, unit: Unit, record: JobRecord, now: int, reply: AddedJob
 ) -> Job:
     duplicate = reply["id"] != record.id
     if "fields" in reply:
@@ -309,7 +310,7 @@ class PoolAdder(Adder):
 class TransactionAdder(Adder):
     """The `Transaction` that adds through a connection of the application."""
 
-    def __init__(self, engine: PostgresEngine, connection: Any) -> None:
+    def __init__(self, engine: PostgresEngine, connection: object) -> None:
         super().__init__(engine)
         self._connection = connection
         self._queues: set[str] = set()
@@ -348,7 +349,7 @@ class TransactionAdder(Adder):
             self._engine.db.repeatable("make_queue", name)
 
 
-def _identity_of(app_connection: Any) -> Any:
+def _identity_of(app_connection: object) -> Any:
     """Ends a transaction that psycopg began for the query. Otherwise the application's
     `transaction()` block would be only a savepoint, and would commit nothing."""
     connection = driver_connection(app_connection)

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections import defaultdict
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from bunqueue_py.engines.postgres import query
+from bunqueue_py.engines.postgres.replies import QueueRow
 from bunqueue_py.engines.postgres.rows import record_of
 from bunqueue_py.engines.rules import explain
 from bunqueue_py.engines.rules.errors import not_visible_error
@@ -93,7 +94,7 @@ def queue_obstacles(engine: PostgresEngine, queue: str) -> list[str]:
 
 
 def obstacles_from(
-    engine: PostgresEngine, row: dict[str, Any], workers: list[explain.WorkerLoad]
+    engine: PostgresEngine, row: QueueRow, workers: list[explain.WorkerLoad]
 ) -> list[str]:
     """`queue_obstacles` for a row with the `QUEUE_FACTS`. Makes no call."""
     groups = [
@@ -103,14 +104,17 @@ def obstacles_from(
     return explain.queue_obstacles(_facts(engine, row, workers), groups)
 
 
-def _read_queue(engine: PostgresEngine, queue: str) -> dict[str, Any]:
+def _read_queue(engine: PostgresEngine, queue: str) -> QueueRow:
     # with a join, so that there is a row even if the queue was deleted just now
     table = "(select $1::text name) wanted left join $.queue using (name)"
-    return engine.db.table(f"select {QUEUE_FACTS} from (select * from {table}) q", queue)[0]
+    rows: list[QueueRow] = engine.db.table(
+        f"select {QUEUE_FACTS} from (select * from {table}) q", queue
+    )
+    return rows[0]
 
 
 def _facts(
-    engine: PostgresEngine, row: dict[str, Any], workers: list[explain.WorkerLoad]
+    engine: PostgresEngine, row: QueueRow, workers: list[explain.WorkerLoad]
 ) -> explain.QueueFacts:
     name = row["name"]
     return explain.QueueFacts(

@@ -7,10 +7,11 @@ import json
 import threading
 from collections.abc import Callable
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 from bunqueue_py.clock import new_secret
 from bunqueue_py.engines.postgres.database import call_timeout
+from bunqueue_py.engines.postgres.replies import Pulse, WorkerRow
 from bunqueue_py.engines.rules.errors import closed_error
 from bunqueue_py.engines.rules.health import overdue_of
 from bunqueue_py.engines.runtime.alarms import Alarm
@@ -75,12 +76,13 @@ class Session:
             with call_timeout(min(REPORT_S, db.timeout_s)):
                 db.repeatable("report", self.id, *status)
 
-    def pulse(self, term_ms: int | None) -> Any:
+    def pulse(self, term_ms: int | None) -> Pulse:
         """Returns the answer of `pulse`. The report goes with it, which saves a statement."""
+        db = self._engine.db
         if self._is_schema_1:
             self.report()
-            return self._engine.db.repeatable("pulse", self.id, term_ms)
-        return self._engine.db.repeatable("pulse", self.id, term_ms, self._status())
+            return cast(Pulse, db.repeatable("pulse", self.id, term_ms))
+        return cast(Pulse, db.repeatable("pulse", self.id, term_ms, self._status()))
 
     @property
     def _is_schema_1(self) -> bool:
@@ -111,7 +113,7 @@ class Session:
         with suppress(BunqueueError), fail_fast(lambda: self._engine.runs_threads):
             self.report()
 
-    def workers(self) -> list[dict[str, Any]]:
+    def workers(self) -> list[WorkerRow]:
         """The statuses of the workers of all processes, in the order of their start."""
         context = self._engine.context
         if len(context.workers):
@@ -120,7 +122,7 @@ class Session:
             "select figures, seen_ms, seen_ms <= $._now() - $1 stale from $.worker order by number",
             context.periods.worker_stale_after,
         )
-        return [{**row.pop("figures"), **row} for row in rows]
+        return [cast(WorkerRow, {**row.pop("figures"), **row}) for row in rows]
 
     def end(self) -> None:
         """Ends the session. This commit also flushes all earlier commits of this process to

@@ -9,8 +9,9 @@ import threading
 from collections import Counter
 from functools import partial
 from importlib.util import find_spec
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
+from bunqueue_py.engines.postgres.replies import ClaimedDelivery
 from bunqueue_py.engines.runtime.alarms import Alarm
 from bunqueue_py.engines.runtime.loop import MaintenanceTask, PassResult, TaskLoop
 from bunqueue_py.engines.runtime.subscriptions import MAX_FAILURES, Hook
@@ -126,7 +127,9 @@ class StoredWebhooks(SendingWebhooks):
 
     def _send_next(self, sender: int) -> bool:
         with self._lock:
-            row = self._db.repeatable("claim_delivery", self._saturated(), LEASE_MS)
+            row: ClaimedDelivery | None = self._db.repeatable(
+                "claim_delivery", self._saturated(), LEASE_MS
+            )
             if row is None:
                 return False
             self._busy[sender] = row["webhook"]
@@ -146,7 +149,7 @@ class StoredWebhooks(SendingWebhooks):
             _log.warning("%s", disabled)
         return True
 
-    def _try(self, row: dict[str, Any]) -> str | None:
+    def _try(self, row: ClaimedDelivery) -> str | None:
         details = row["details"]
         if row["type"] == "completed":
             result = self._db.value(

@@ -1,0 +1,81 @@
+"""The JSON objects that the SQL functions and queries return."""
+
+from typing import Any
+
+from typing_extensions import NotRequired, TypedDict
+
+
+class Pulse(TypedDict):
+    """The reply of `pulse`."""
+
+    leads: bool
+    now: int
+    version: int | None
+    uptime_ms: int
+    deadline: int | None
+    firing: int | None
+    has_webhooks: bool
+
+
+class AddedJob(TypedDict):
+    """What `add_jobs` says about a job that was not simply stored as it was sent."""
+
+    id: str
+    fields: NotRequired[Any]
+    data: NotRequired[str | None]
+
+
+class ClaimedDelivery(TypedDict):
+    """The reply of `claim_delivery`."""
+
+    key: str
+    webhook: str
+    tries: int
+    type: str
+    queue: str
+    job: str | None
+    at_ms: int
+    number: int
+    details: dict[str, Any] | None
+
+
+class QueueRow(TypedDict):
+    """The columns of `reasons.QUEUE_FACTS`."""
+
+    name: str
+    paused_ms: int | None
+    group_concurrency: int | None
+    limits: list[Any]
+    groups: list[list[Any]]
+
+
+class OverviewRow(QueueRow):
+    """A queue in the overview of all queues."""
+
+    counts: dict[str, int]
+    waited: int | None
+    paused_groups: list[str]
+
+
+class WorkerRow(TypedDict):
+    """The last report of a worker. Workers of older releases leave out the optional keys."""
+
+    id: str
+    name: str
+    queue: str
+    host: str
+    pid: int
+    concurrency: int
+    active: int
+    busy: int
+    processed: int
+    failed: int
+    paused: bool
+    stale: bool
+    started_ms: int
+    seen_ms: int
+    opens_ms: int | None
+    job_ids: list[str]
+    problem: NotRequired[str | None]
+    busy_since_ms: NotRequired[int | None]
+    overdue: NotRequired[int]
