@@ -22,7 +22,7 @@ class AsyncTransaction:
     arrive at `push`, `push_batch` and `add_flows`, which refuse them unless SQLAlchemy has called
     the code that adds."""
 
-    def __init__(self, manager: BaseManager, connection: Any) -> None:
+    def __init__(self, manager: BaseManager, connection: object) -> None:
         import asyncio
 
         self._manager = manager

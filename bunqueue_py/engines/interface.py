@@ -163,7 +163,7 @@ class Engine(Operations):
         """See `QueueManager.verify`."""
 
     @abstractmethod
-    def transaction(self, connection: Any) -> Transaction:
+    def transaction(self, connection: object) -> Transaction:
         """Returns the object that adds jobs in the connection's transaction; see
         `QueueManager.joining`."""
 

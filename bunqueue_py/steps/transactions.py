@@ -36,7 +36,7 @@ class _AlreadyStored(Exception):
     """Rolls the transaction back, because an earlier commit of the step has succeeded after all."""
 
 
-def run(call: StepCall, connection: Any, fn: Callable[[], Any]) -> None:
+def run(call: StepCall, connection: object, fn: Callable[[], Any]) -> None:
     """Calls `fn` and stores its result, in one transaction."""
     step = _TransactionStep(call, connection, is_async=False)
     try:
@@ -150,12 +150,12 @@ class _TransactionStep:
             self._error = error
             raise
 
-    def _ask(self, connection: Any, query: str, *values: Any) -> Any:
+    def _ask(self, connection: object, query: str, *values: Any) -> Any:
         from bunqueue_py.engines.postgres.push import ask
 
         return json.loads(ask(connection, f"({query})::text", *values))
 
-    def begin(self, connection: Any) -> None:
+    def begin(self, connection: object) -> None:
         """Checks that this is the queues' database, and makes a commit before `store` fail."""
         from bunqueue_py.engines.postgres.schema import IDENTITY
 
@@ -201,7 +201,7 @@ class _TransactionStep:
             "transaction: leave the commit to the step, and raise an exception to roll back"
         )
 
-    def store(self, connection: Any, result: Any) -> None:
+    def store(self, connection: object, result: Any) -> None:
         """Writes the step's row. From here to the commit, the transaction locks the job's row."""
         from bunqueue_py.engines.postgres.database import error_from
 
@@ -263,7 +263,7 @@ class _TransactionStep:
 class _JoinedAdds:
     """Stands in for a manager's `Transaction`, and checks the connection at the first add."""
 
-    def __init__(self, connection: Any, manager: BaseManager) -> None:
+    def __init__(self, connection: object, manager: BaseManager) -> None:
         self._connection = connection
         self._manager = manager
         self._transaction: Transaction | None = None

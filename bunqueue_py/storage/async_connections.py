@@ -48,12 +48,12 @@ def is_idle_psycopg(connection: Any, kind: str) -> bool:
     )
 
 
-def _is_of_sqlalchemy(connection: Any) -> bool:
+def _is_of_sqlalchemy(connection: object) -> bool:
     classes = "AsyncSession", "async_scoped_session", "AsyncConnection"
     return is_instance(connection, "sqlalchemy.ext.asyncio", *classes)
 
 
-def is_async_connection(connection: Any) -> bool:
+def is_async_connection(connection: object) -> bool:
     return (
         _is_of_sqlalchemy(connection)
         or is_instance(connection, "psycopg", "AsyncConnection")

@@ -52,7 +52,7 @@ class DatabaseLocked(Exception):
 # -- through the application's connection ----------------------------------------------------------
 
 
-def probe(app_connection: Any, check: Callable[[Any], _T]) -> _T:
+def probe(app_connection: object, check: Callable[[Any], _T]) -> _T:
     """Calls `check` with the connection, and ends a transaction that SQLAlchemy began for it.
     Otherwise the application's own `begin()` would fail."""
     target = _sqlalchemy_object(app_connection)
@@ -80,7 +80,7 @@ def _sqlalchemy_object(app_connection: Any) -> Any:
     return target if is_session or is_instance(target, "sqlalchemy.engine", "Connection") else None
 
 
-def database_of(app_connection: Any) -> str:
+def database_of(app_connection: object) -> str:
     """The path of the connection's database. Raises `ValidationError` unless jobs can be written
     in a transaction of it."""
     with _cursor_of(_outside_savepoints(app_connection)) as cursor:
@@ -93,7 +93,7 @@ def database_of(app_connection: Any) -> str:
     return os.path.realpath(os.fsdecode(path))
 
 
-def keeps_snapshots(app_connection: Any) -> bool:
+def keeps_snapshots(app_connection: object) -> bool:
     """Whether the connection has sqlite3's `autocommit=False`. It is then always in a deferred
     transaction, and after a read it cannot write if another connection has committed since."""
     return (
@@ -102,7 +102,7 @@ def keeps_snapshots(app_connection: Any) -> bool:
     )
 
 
-def begin_for_sqlalchemy(app_connection: Any) -> None:
+def begin_for_sqlalchemy(app_connection: object) -> None:
     """SQLAlchemy leaves BEGIN to the driver, which sends none before a SAVEPOINT. The end of a
     `begin_nested()` would then commit its jobs, whatever becomes of the outer transaction."""
     target = _sqlalchemy_object(app_connection)
@@ -112,7 +112,7 @@ def begin_for_sqlalchemy(app_connection: Any) -> None:
 
 
 @contextmanager
-def beginning_before_savepoints(app_connection: Any) -> Iterator[None]:
+def beginning_before_savepoints(app_connection: object) -> Iterator[None]:
     """Applies `begin_for_sqlalchemy` to the SQLite transactions that begin inside the block."""
     target = _sqlalchemy_object(app_connection)
     if target is None:
@@ -155,7 +155,7 @@ def _begin(cursor: sqlite3.Cursor) -> None:
         cursor.execute("BEGIN IMMEDIATE")
 
 
-def insert_rows(app_connection: Any, rows: Sequence[tuple[str, str, str]]) -> None:
+def insert_rows(app_connection: object, rows: Sequence[tuple[str, str, str]]) -> None:
     """Writes all rows of (id, target, body) or none, in the connection's transaction."""
     begin_for_sqlalchemy(app_connection)
     with _cursor_of(app_connection) as cursor:
@@ -173,7 +173,7 @@ def insert_rows(app_connection: Any, rows: Sequence[tuple[str, str, str]]) -> No
                 cursor.executemany(_INSERT, rows)
 
 
-def delete_rows(app_connection: Any, row_ids: Collection[str]) -> None:
+def delete_rows(app_connection: object, row_ids: Collection[str]) -> None:
     """Deletes relayed rows, in the connection's transaction. An error is raised only if it has
     ended the transaction; otherwise the rows are left for a later add."""
     with _cursor_of(app_connection) as cursor:
@@ -198,7 +198,7 @@ def _savepoint(cursor: sqlite3.Cursor) -> Iterator[None]:
 
 
 @contextmanager
-def _cursor_of(app_connection: Any) -> Iterator[sqlite3.Cursor]:
+def _cursor_of(app_connection: object) -> Iterator[sqlite3.Cursor]:
     connection = _sqlite_connection(app_connection)
     try:
         with closing(connection.cursor()) as cursor:
@@ -242,7 +242,7 @@ def _refusing_errors() -> Iterator[None]:
         raise ValidationError(f"the connection cannot be used: {error}") from error
 
 
-def _sqlite_connection(app_connection: Any) -> sqlite3.Connection:
+def _sqlite_connection(app_connection: object) -> sqlite3.Connection:
     connection = driver_connection(app_connection)
     if is_instance(getattr(connection, "driver_connection", None), "aiosqlite", "Connection"):
         return cast(sqlite3.Connection, AdaptedSqlite(connection))

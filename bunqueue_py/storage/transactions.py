@@ -6,7 +6,7 @@ from __future__ import annotations
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from typing import Any
+from typing import Any, NamedTuple, Protocol
 
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.storage.async_connections import is_instance
@@ -16,36 +16,75 @@ _in_use: dict[int, object] = {}
 """The ids of the connections on which a transaction is beginning or open."""
 
 
-def _is_of_django(connection: Any) -> bool:
-    return hasattr(connection, "validate_thread_sharing")
+class _Library(Protocol):
+    """The transactions of one connection, whichever library it belongs to."""
+
+    @property
+    def connection(self) -> object:
+        """The session or connection of this thread or task, never a proxy for it."""
+
+    def is_in_transaction(self) -> bool: ...
+
+    def begin(self) -> object:
+        """The library's context manager for a new transaction, which may be asynchronous."""
 
 
-def _is_of_sqlalchemy(connection: Any) -> bool:
-    return hasattr(connection, "begin_nested")
+class _Django(NamedTuple):
+    connection: Any
+
+    def is_in_transaction(self) -> bool:
+        return bool(self.connection.in_atomic_block or not self.connection.get_autocommit())
+
+    def begin(self) -> object:
+        return sys.modules["django.db.transaction"].atomic(using=self.connection.alias)
 
 
-def _without_proxy(connection: Any) -> Any:
-    """The session or connection of this thread or task, if the argument only stands for it."""
-    if _is_of_django(connection):
-        return sys.modules["django.db"].connections[connection.alias]
-    is_scoped = is_instance(connection, "sqlalchemy.orm", "scoped_session") or is_instance(
+class _SqlAlchemy(NamedTuple):
+    connection: Any
+
+    def is_in_transaction(self) -> bool:
+        if self.connection.in_transaction():
+            return True
+        bind: Any = getattr(self.connection, "bind", None)
+        return hasattr(bind, "begin_nested") and bool(bind.in_transaction())
+
+    def begin(self) -> object:
+        return self.connection.begin()
+
+
+class _Asyncpg(NamedTuple):
+    connection: Any
+
+    def is_in_transaction(self) -> bool:
+        return bool(self.connection.is_in_transaction())
+
+    def begin(self) -> object:
+        return self.connection.transaction()
+
+
+class _Psycopg(NamedTuple):
+    connection: Any
+
+    def is_in_transaction(self) -> bool:
+        return self.connection.info.transaction_status.name in ("ACTIVE", "INTRANS", "INERROR")
+
+    def begin(self) -> object:
+        return self.connection.transaction()
+
+
+def _library_of(connection: Any) -> _Library:
+    if hasattr(connection, "validate_thread_sharing"):
+        return _Django(sys.modules["django.db"].connections[connection.alias])
+    if is_instance(connection, "sqlalchemy.orm", "scoped_session") or is_instance(
         connection, "sqlalchemy.ext.asyncio", "async_scoped_session"
-    )
-    return connection() if is_scoped else connection
-
-
-def is_in_transaction(connection: Any) -> bool:
-    """Raises `ValidationError` for an object that is no known kind of connection."""
-    connection = _without_proxy(connection)
-    if _is_of_django(connection):
-        return bool(connection.in_atomic_block or not connection.get_autocommit())
-    if _is_of_sqlalchemy(connection):
-        bind = getattr(connection, "bind", None)
-        return connection.in_transaction() or (_is_of_sqlalchemy(bind) and bind.in_transaction())  # type: ignore[union-attr]
+    ):
+        return _SqlAlchemy(connection())
+    if hasattr(connection, "begin_nested"):
+        return _SqlAlchemy(connection)
     if is_instance(connection, "asyncpg", "Connection"):
-        return bool(connection.is_in_transaction())
+        return _Asyncpg(connection)
     if is_instance(connection, "psycopg", "Connection", "AsyncConnection"):
-        return connection.info.transaction_status.name in ("ACTIVE", "INTRANS", "INERROR")
+        return _Psycopg(connection)
     kind = type(connection)
     raise ValidationError(
         "the connection must be one of psycopg 3, asyncpg, SQLAlchemy or Django to the database of "
@@ -53,7 +92,12 @@ def is_in_transaction(connection: Any) -> bool:
     )
 
 
-def last_error(connection: Any) -> str:
+def is_in_transaction(connection: object) -> bool:
+    """Raises `ValidationError` for an object that is no known kind of connection."""
+    return _library_of(connection).is_in_transaction()
+
+
+def last_error(connection: object) -> str:
     """The server's error for the last statement. Empty if that statement has succeeded, or if the
     driver does not keep the error."""
     with suppress(ValidationError):
@@ -72,21 +116,19 @@ def has_pending_changes(connection: Any) -> bool:
 
 
 @contextmanager
-def reserved(connection: Any) -> Iterator[Any]:
+def reserved(connection: object) -> Iterator[Any]:
     """Yields the library's context manager for a new transaction. Raises `ValidationError` if the
     connection is in one already, or if another thread or task is about to begin one."""
-    connection = _without_proxy(connection)
+    library = _library_of(connection)
+    key = id(library.connection)
     mine = object()
     try:
-        if _in_use.setdefault(id(connection), mine) is not mine or is_in_transaction(connection):
+        if _in_use.setdefault(key, mine) is not mine or library.is_in_transaction():
             raise ValidationError(
                 "the connection is already in a transaction: commit or roll back before the step, "
                 "and give steps that run at the same time a connection each"
             )
-        if _is_of_django(connection):
-            yield sys.modules["django.db.transaction"].atomic(using=connection.alias)
-        else:
-            yield connection.begin() if _is_of_sqlalchemy(connection) else connection.transaction()
+        yield library.begin()
     finally:
-        if _in_use.get(id(connection)) is mine:
-            del _in_use[id(connection)]
+        if _in_use.get(key) is mine:
+            del _in_use[key]

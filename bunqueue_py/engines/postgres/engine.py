@@ -7,7 +7,7 @@ import threading
 from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from dataclasses import replace
-from typing import Any, Protocol
+from typing import Protocol
 
 from bunqueue_py._util import forks
 from bunqueue_py.clock import Clock, Ids, SystemIds
