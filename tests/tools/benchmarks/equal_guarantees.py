@@ -1,4 +1,4 @@
-"""bunqueue_py against huey on SQLite, with the same guarantee on both sides.
+"""bunqueue_py against huey on SQLite, with decorated tasks and the same guarantee on both sides.
 
 Unit: our rate in units of huey's. Durable calls face `fsync=True`. Plain and connected adds
 face `fsync=False`: on both sides, an add survives a kill of its process, but not a power cut.
@@ -23,7 +23,7 @@ from typing import Any
 
 from harness import PAYLOAD, ROOT, Row, Settings, Thing, child_environment, interleave, micros
 
-from bunqueue_py import JobSpec, Queue, QueueManager, Worker
+from bunqueue_py import Queue, QueueManager, Tasks
 
 FLOORS = {"durable run": 1.2, "connected add": 0.6}
 CPU_OF_SCRIPT = "CPU of a script that adds one job"
@@ -57,6 +57,10 @@ send("ada")
 """
 
 
+def work(data: Any) -> int:
+    return 1
+
+
 @contextmanager
 def new_file() -> Iterator[str]:
     with tempfile.TemporaryDirectory() as folder:
@@ -81,7 +85,7 @@ def each_call(call: Callable[[], object], calls: int, threads: int = 1) -> float
 def huey_task(*, fsync: bool) -> Iterator[Any]:
     with new_file() as path:
         huey = importlib.import_module("huey").SqliteHuey(filename=path, fsync=fsync)
-        yield huey.task(name="task")(lambda data: 1)
+        yield huey.task(name="task")(work)
         huey.storage.close()
 
 
@@ -99,21 +103,23 @@ def huey_run(jobs: int) -> float:
 
 def plain_add(jobs: int) -> float:
     with new_file() as path, QueueManager(path) as manager:
-        return each_call(partial(Queue("q", manager).add, "task", PAYLOAD), jobs)
+        return each_call(partial(Tasks(manager).task(work).delay, PAYLOAD), jobs)
 
 
 def durable_add(jobs: int, threads: int = 1) -> float:
     with new_file() as path, QueueManager(path) as manager:
-        add = partial(Queue("q", manager).add, "task", PAYLOAD, durable=True)
+        add = partial(Tasks(manager, durable=True).task(work).delay, PAYLOAD)
         return each_call(add, jobs, threads)
 
 
 def durable_run(jobs: int) -> float:
     with new_file() as path, QueueManager(path) as manager:
-        queue = Queue("q", manager)
-        queue.add_bulk(JobSpec("task", PAYLOAD, durable=True) for _ in range(jobs))
+        tasks = Tasks(manager, durable=True)
+        task = tasks.task(work)
+        queue = Queue(task.queue, manager)
+        queue.add_bulk(task.spec(PAYLOAD) for _ in range(jobs))
         began = perf_counter()
-        with Worker(queue, lambda job: 1, prefetch=1):
+        with tasks.workers(prefetch=1):
             queue.wait_until_empty(timeout=120)
             return (perf_counter() - began) / jobs
 
@@ -126,7 +132,7 @@ def connected_add(jobs: int) -> float:
     ):
         owner.stdout.readline()
         with QueueManager(path, share="join") as manager:
-            return each_call(partial(Queue("q", manager).add, "task", PAYLOAD), jobs)
+            return each_call(partial(Tasks(manager).task(work).delay, PAYLOAD), jobs)
 
 
 def cpu_time(script: str) -> float:
