@@ -63,6 +63,14 @@ def test_systemd_accepts_and_enables_the_unit(tmp_path):
     assert (unit.parent / "multi-user.target.wants" / unit.name).is_symlink()
 
 
+@pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="systemd is not installed")
+@pytest.mark.parametrize("name", ["shop-web.service", "shop-worker.service"])
+def test_systemd_accepts_the_units_of_the_example(name, tmp_path):
+    text = (ROOT / "examples/shop/systemd" / name).read_text()
+    (tmp_path / name).write_text(text.replace("/srv/shop/.venv", sys.prefix))
+    assert name not in run("systemd-analyze", "verify", str(tmp_path / name))
+
+
 def test_the_unit_waits_for_jobs_and_never_reaches_the_start_limit():
     unit = ConfigParser()
     unit.read_string(recipe("Service"))

@@ -1,0 +1,19 @@
+"""A task with retries, a timeout, and a function for its permanent failure."""
+
+from bunqueue_py import Job
+from shop import mail
+from shop.jobs import tasks
+
+
+def tell_support(job: Job) -> None:
+    """Runs after the last attempt, also if that attempt has timed out or was killed."""
+    order = job.data["order"]
+    mail.send(f"problem-{order}", "support@example.com", f"No receipt for {order}: {job.error}")
+
+
+# The waits between the attempts double, and add up to about 40 minutes.
+@tasks.task(attempts=10, backoff=5, timeout=20, on_failure=tell_support)
+def send_receipt(order: int, to: str) -> str:
+    # A job can run twice, for example after a kill. The key prevents a second mail.
+    mail.send(f"receipt-{order}", to, f"Thank you for order {order}.")
+    return "sent"

@@ -1,0 +1,23 @@
+"""The web process, `gunicorn shop.web:app`. It enqueues jobs and runs none."""
+
+from flask import Flask, abort, request
+
+from shop.jobs import tasks
+from shop.receipts import send_receipt
+
+app = Flask(__name__)
+
+
+@app.post("/orders/<int:order>/receipt")
+def request_receipt(order: int) -> dict[str, object]:
+    job = send_receipt.delay(order, request.values["to"])
+    return {"id": job.id}
+
+
+@app.get("/receipts/<job_id>")
+def status(job_id: str) -> dict[str, object]:
+    """Any process finds a job by its id, for as long as the queue keeps the job."""
+    job = tasks.manager.get_job(job_id)
+    if job is None or job.name != send_receipt.name:
+        abort(404)
+    return {"state": job.state, "failed_attempts": job.attempts_made, "result": job.return_value}
