@@ -238,7 +238,7 @@ class Entry:
         return names
 
 
-NONE, LAG, SECOND = "nothing", "the last 10 to 100 ms", "the last second"
+NONE, LAG, SECOND = "nothing", "the latest changes", "the last second"
 AGAIN, LOST = "runs again", "is lost"
 ENTRIES = [
     Entry("bunqueue_py", with_ours, LAG, AGAIN),
