@@ -54,7 +54,7 @@ DIFFERENCES = {
         "logging that is set up after the imports", "result", True, in_processes(False)
     ),
     "refresh": Difference(
-        "`job.refresh()` and other calls of the manager",
+        "`job.refresh()` and [most other methods of the job](#processes)",
         "result",
         "active",
         in_processes("refused"),
