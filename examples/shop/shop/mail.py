@@ -12,4 +12,6 @@ def send(key: str, to: str, text: str) -> None:
     time.sleep(1)
     folder = DATA / "mail"
     folder.mkdir(exist_ok=True)
-    (folder / f"{key}.txt").write_text(f"To: {to}\n\n{text}\n", encoding="utf-8")
+    path = folder / f"{key}.txt"
+    if not path.exists():
+        path.write_text(f"To: {to}\n\n{text}\n", encoding="utf-8")

@@ -1,9 +1,14 @@
 """The web process, `gunicorn shop.web:app`. It enqueues jobs and runs none."""
 
+import logging
+
 from flask import Flask, abort, request
 
 from shop.jobs import tasks
 from shop.receipts import send_receipt
+
+# If the keeper of this process owns the file, failed jobs are logged here.
+logging.basicConfig(level="INFO", format="%(asctime)s %(levelname)s %(name)s: %(message)s")
 
 app = Flask(__name__)
 
