@@ -11,9 +11,10 @@ from collections.abc import Callable, Container
 from typing import TYPE_CHECKING, TypeVar
 
 from bunqueue_py.client.arguments import id_of_job
-from bunqueue_py.errors import LockError, ResultExpiredError
+from bunqueue_py.client.edges import edges_of, retried_error
+from bunqueue_py.errors import LockError
 from bunqueue_py.job import Job
-from bunqueue_py.model.links import MET, UNLINKED, links_from, status_of
+from bunqueue_py.model.links import MET
 from bunqueue_py.model.rows import CURRENT_JOB
 from bunqueue_py.types import JobState
 
@@ -62,7 +63,7 @@ def require_results(
     if run._extras is not None and run._extras.step_state is not None:
         return
     missing = {
-        other for other, status in _edges(run)[page] if status == MET and other not in results
+        other for other, status in edges_of(run)[page] if status == MET and other not in results
     }
     if not missing:
         return
@@ -70,21 +71,9 @@ def require_results(
     if not _is_handled(run) and not _has_lock(manager, run):
         return
     # A dependency may have been removed during the run, which also shifts the pages.
-    for other, _ in _edges(manager.get_job(run.id) or run)[page]:
+    for other, _ in edges_of(manager.get_job(run.id) or run)[page]:
         if other in missing:
             raise retried_error(run.id, other)
-
-
-def had_completed(job: Job, other: str) -> bool:
-    """Whether the snapshot shows that the job's dependency has completed."""
-    return (other, MET) in _edges(job)
-
-
-def retried_error(job_id: str, other: str) -> ResultExpiredError:
-    return ResultExpiredError(
-        f"job {job_id} waited for job {other}, whose result was deleted by a retry. There is no "
-        "new result yet"
-    )
 
 
 def _run_of(manager: BaseManager, job: Job | str) -> Job | None:
@@ -92,7 +81,7 @@ def _run_of(manager: BaseManager, job: Job | str) -> Job | None:
     for run in (job, CURRENT_JOB.get()):
         if not isinstance(run, Job) or run.token is None or run._manager is not manager:
             continue
-        if run.id == id_of_job(job) and _edges(run):
+        if run.id == id_of_job(job) and edges_of(run):
             return run
     return None
 
@@ -113,11 +102,3 @@ def _has_lock(manager: BaseManager, run: Job) -> bool:
 
 def _state(manager: BaseManager, run: Job) -> JobState:
     return manager._engine.get_state(run.id)
-
-
-def _edges(job: Job) -> list[tuple[str, int]]:
-    """The id and the status of each dependency in the snapshot."""
-    if job._extras is None or job._extras.links is None:
-        return []
-    edges = links_from(job._extras.links).edges.items()
-    return [(other, status_of(code)) for other, code in edges if status_of(code) != UNLINKED]

@@ -1,0 +1,32 @@
+"""What a job's snapshot says about its dependencies. Steps use this without loading an engine."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from bunqueue_py.errors import ResultExpiredError
+from bunqueue_py.job import Job
+from bunqueue_py.model.links import MET, UNLINKED, links_from, status_of
+
+if TYPE_CHECKING:
+    pass
+
+
+def had_completed(job: Job, other: str) -> bool:
+    """Whether the snapshot shows that the job's dependency has completed."""
+    return (other, MET) in edges_of(job)
+
+
+def retried_error(job_id: str, other: str) -> ResultExpiredError:
+    return ResultExpiredError(
+        f"job {job_id} waited for job {other}, whose result was deleted by a retry. There is no "
+        "new result yet"
+    )
+
+
+def edges_of(job: Job) -> list[tuple[str, int]]:
+    """The id and the status of each dependency in the snapshot."""
+    if job._extras is None or job._extras.links is None:
+        return []
+    edges = links_from(job._extras.links).edges.items()
+    return [(other, status_of(code)) for other, code in edges if status_of(code) != UNLINKED]
