@@ -304,7 +304,8 @@ def test_no_crash_puts_a_claim_over_the_ack_of_a_durable_job(path: Path, disk: D
         crash()
         return cursor
 
-    with never_committing(path) as manager:
+    # The counts of finished jobs would otherwise join a commit if the test takes long enough.
+    with never_committing(path, config=ManagerConfig(completed_metrics_days=0)) as manager:
         Queue("q", manager).add_bulk([JobSpec("job", durable=True)] * 2)
         crash()
         execute = disk.connection.execute
