@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import threading
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import TypeVar
 
@@ -48,8 +48,9 @@ class PendingAcks:
         self._held: dict[Slot, deque[Finished]] = {slot: deque() for slot in slots}
         #: the batches that are being sent, by `id()`
         self._in_flight: dict[int, list[Finished]] = {}
-        #: a read-only view of `_joint`. It is not a method because every job checks it
+        #: read-only views. They are not methods, because every job checks them
         self.joint: Sequence[Finished] = self._joint
+        self.held: Mapping[Slot, Sequence[Finished]] = self._held
 
     def hold(self, slot: Slot, finished: Finished) -> None:
         """Keeps the ack until the slot's acks are sent."""
@@ -58,9 +59,6 @@ class PendingAcks:
     def hold_joint(self, finished: Finished) -> None:
         """Keeps the ack until any slot calls `send_with_joint`."""
         self._joint.append(finished)
-
-    def has_held(self, slot: Slot) -> bool:
-        return bool(self._held[slot])
 
     def jobs_of(self, slot: Slot) -> list[Job]:
         """The jobs whose acks are held for the slot."""

@@ -442,7 +442,7 @@ class ThreadExecutor(Executor):
                 else:
                     continue
                 self._run(slot, job)
-        if self._acks.has_held(slot):
+        if self._acks.held[slot]:
             self._acks.send(slot)
 
     def _run(self, slot: Slot, job: Job) -> None:
@@ -539,7 +539,7 @@ class ThreadExecutor(Executor):
         too long, and revokes a claim lock that is kept for too long."""
         self._report_isolation()
         now = self._engine.clock.timeline_ms()
-        busy = [slot for slot in self.slots if slot.has_jobs or self._acks.has_held(slot)]
+        busy = [slot for slot in self.slots if slot.has_jobs or self._acks.held[slot]]
         if not (busy or self._acks.jobs() or self._unsent or self._isolated):
             return 0, None
         started_runs = []
@@ -578,7 +578,7 @@ class ThreadExecutor(Executor):
 
     def _has_deferred_work(self, slot: Slot) -> bool:
         """Whether the heartbeat thread may soon have to ack, requeue or report a job."""
-        if self._acks.has_held(slot) or slot.prefetched:
+        if self._acks.held[slot] or slot.prefetched:
             return True
         return slot.last_started is not slot.last_reported
 
