@@ -71,8 +71,11 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    for line in FILTERS:
-        config.addinivalue_line("filterwarnings", line)
+    config.addinivalue_line("markers", "named: the test's file is on the command line")
+    # The tests of released manuals run without our settings, as a reader would run them.
+    if config.inipath is not None and config.inipath.name == "pyproject.toml":
+        for line in FILTERS:
+            config.addinivalue_line("filterwarnings", line)
     if config.getoption("--payloads-on-disk"):
         force_payloads_to_disk()
     # The profile must be chosen before a test module makes its settings.

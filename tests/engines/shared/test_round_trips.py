@@ -228,7 +228,7 @@ def test_a_job_that_came_with_an_ack_runs_although_an_earlier_ack_fails(queue):
             reply = send()
             claimed.set()
             executor = worker._executor
-            until(lambda: executor._acks.has_held(executor.slots[0]), "the failed ack is kept")
+            until(lambda: executor._acks.held[executor.slots[0]], "the failed ack is kept")
             return reply
         if name == "ack_batch" and not refused.is_set():
             if threading.current_thread() is worker._executor.slots[0].thread:
