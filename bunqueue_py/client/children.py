@@ -37,13 +37,16 @@ def checked_read(manager: BaseManager, job: Job | str, read: Callable[[str], T])
             return answer
     except LockError:
         # The storage has lost the claim, or has forgotten the token of a job that ended long ago.
-        if not _is_handled(run) and _state(manager, run) in (JobState.COMPLETED, JobState.FAILED):
+        if not _is_handled(run) and _has_finished(manager, run):
             return read(run.id)
     else:
-        # A `Job` keeps its token after its run. And a handler whose job was cancelled may want to
-        # cancel the children.
-        if not _is_handled(run) or _state(manager, run) == JobState.FAILED:
+        # A `Job` keeps its token after its run.
+        if not _is_handled(run):
             return answer
+        # A handler may have acknowledged its own job, or may want to cancel the children of its
+        # cancelled job. The first answer may date from before the job finished.
+        if _has_finished(manager, run):
+            return read(run.id)
     raise LockError(
         f"this run of job {run.id} has lost its lock, so what it reads about its children and "
         "dependencies may be incomplete",
@@ -100,5 +103,5 @@ def _has_lock(manager: BaseManager, run: Job) -> bool:
         return False
 
 
-def _state(manager: BaseManager, run: Job) -> JobState:
-    return manager._engine.get_state(run.id)
+def _has_finished(manager: BaseManager, run: Job) -> bool:
+    return manager._engine.get_state(run.id) in (JobState.COMPLETED, JobState.FAILED)

@@ -55,6 +55,20 @@ def test_a_pulled_job_can_be_read_after_its_run(h, bill, end):
     assert list(job.children_values().values()) == [40, 2]
 
 
+@pytest.mark.parametrize("read", READS)
+def test_a_handler_can_read_after_it_has_acknowledged_its_own_job(h, bill, read):
+    seen = []
+
+    def handle(job):
+        h.manager.ack(job)
+        READS[read](h.manager, job)
+        seen.extend(job.children_values().values())
+
+    h.worker("bills", handle)
+    h.run_until_idle()
+    assert seen == [40, 2]
+
+
 def test_a_cancelled_handler_still_finds_the_children_to_clean_up(h, bill):
     seen = []
 
