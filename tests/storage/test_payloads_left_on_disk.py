@@ -285,3 +285,15 @@ def test_a_failure_call_has_the_data_although_the_same_commit_changes_it(
         manager.close()
     with QueueManager(path) as manager:
         assert manager.pull("q").data == A
+
+
+def test_the_log_says_why_a_failure_call_has_no_data(h, queue, monkeypatch, caplog):
+    def fail(_):
+        raise StorageCorruptError("a page is damaged")
+
+    job = queue.add("x", A, **REPORTED)
+    h.manager.flush()
+    before_reads(monkeypatch, fail)
+    h.manager.cancel(job)
+    h.manager.flush()
+    assert f"the data of job {job.id} cannot be read: a page is damaged" in caplog.text
