@@ -309,7 +309,10 @@ class TaskHealth:
 
     def __str__(self) -> str:
         last = "never" if self.last_run is None else self.last_run.isoformat()
-        text = f"{self.name}: {self.circuit}, {self.runs:,} runs, {self.failures:,} failures"
+        # "closed", the healthy state of a circuit, would read as if the task had stopped.
+        state = "failing" if self.failures_in_a_row else "ok"
+        counts = f"{self.runs:,} runs, {self.failures:,} failures"
+        text = f"maintenance task {self.name}: {state}, {counts}"
         return f"{text}, last {last}" + ("" if self.error is None else f", {self.error}")
 
 
