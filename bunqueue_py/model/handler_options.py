@@ -7,7 +7,9 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from inspect import isasyncgenfunction, iscoroutinefunction, isgeneratorfunction
-from typing import Any, NamedTuple
+from typing import Any, Literal, NamedTuple
+
+from typing_extensions import TypedDict
 
 from bunqueue_py._util.durations import to_ms
 from bunqueue_py._util.reprs import shown
@@ -15,11 +17,28 @@ from bunqueue_py.errors import ValidationError
 from bunqueue_py.model.checks import checked_int, is_function
 from bunqueue_py.model.import_path import ByPath
 from bunqueue_py.model.limits import MAX_PER_WINDOW
-from bunqueue_py.types import RateLimit
+from bunqueue_py.types import Duration, RateLimit, Recycle
 
 Hook = Callable[[Any], Iterator[None]] | Callable[[Any], AsyncIterator[None]]
 ErrorClasses = type[BaseException] | Sequence[type[BaseException]]
 Errors = tuple[type[BaseException], ...]
+
+
+class CommonWorkerOptions(TypedDict, total=False):
+    """The options that `Worker` and `Tasks.workers` have in common."""
+
+    name: str | None
+    concurrency: int
+    lock_duration: Duration
+    heartbeat_interval: Duration | None
+    prefetch: int | Literal["auto"]
+    rate_limit: RateLimit | None
+    group_concurrency: int | None
+    retry_on: ErrorClasses | None
+    no_retry_on: ErrorClasses | None
+    recycle: Recycle | None
+    close_timeout: Duration | None
+    around: Sequence[Hook]
 
 
 class RetryRules(NamedTuple):

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack
-from typing import TYPE_CHECKING, Any, Literal
+from typing import TYPE_CHECKING, Any
 
-from typing_extensions import Self, TypedDict
+from typing_extensions import Self
 
 from bunqueue_py import _lazy_types as lazy_types
-from bunqueue_py.model.handler_options import ErrorClasses, Hook
-from bunqueue_py.types import Duration, RateLimit, Recycle
+from bunqueue_py.model.handler_options import CommonWorkerOptions
+from bunqueue_py.types import Duration
 
 if TYPE_CHECKING:
     import asyncio
@@ -18,21 +18,8 @@ if TYPE_CHECKING:
     from bunqueue_py.workers.lifespan import Lifespan
 
 
-class TaskWorkerOptions(TypedDict, total=False):
+class TaskWorkerOptions(CommonWorkerOptions, total=False):
     """The options of `Worker` that `Tasks.workers` passes on."""
-
-    name: str | None
-    concurrency: int
-    lock_duration: Duration
-    heartbeat_interval: Duration | None
-    prefetch: int | Literal["auto"]
-    rate_limit: RateLimit | None
-    group_concurrency: int | None
-    retry_on: ErrorClasses | None
-    no_retry_on: ErrorClasses | None
-    recycle: Recycle | None
-    close_timeout: Duration | None
-    around: Sequence[Hook]
 
 
 class TaskWorkers:

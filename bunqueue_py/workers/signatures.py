@@ -2,35 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Any, Literal, TypeAlias, TypedDict, TypeVar, overload
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any, Literal, TypeAlias, TypeVar, overload
 
 from bunqueue_py.client.listeners import Emitter
 from bunqueue_py.job import Job
-from bunqueue_py.model.handler_options import ErrorClasses, Hook
-from bunqueue_py.types import Duration, RateLimit, Recycle
+from bunqueue_py.model.handler_options import CommonWorkerOptions
 
 JobHandler: TypeAlias = Callable[[Job], Any]
 # `batch` may be a variable that is sometimes `None`, so with it both kinds of handler are accepted.
 BatchOrJobHandler: TypeAlias = Callable[[list[Job]], Any] | JobHandler
 
 
-class WorkerKeywords(TypedDict, total=False):
+class WorkerKeywords(CommonWorkerOptions, total=False):
     """The options of `Worker`, except `manager` and `batch`."""
 
-    name: str | None
-    concurrency: int
     executor: Literal["thread", "process"]
-    lock_duration: Duration
-    heartbeat_interval: Duration | None
-    prefetch: int | Literal["auto"]
-    rate_limit: RateLimit | None
-    group_concurrency: int | None
-    retry_on: ErrorClasses | None
-    no_retry_on: ErrorClasses | None
-    recycle: Recycle | None
-    close_timeout: Duration | None
-    around: Sequence[Hook]
 
 
 WorkerEvent = Literal[
