@@ -1,0 +1,63 @@
+"""A program exits although SIGTERM has killed the processes of a pool that a handler keeps open."""
+
+import sys
+
+import psutil
+import pytest
+
+from tests.engines.shared.keepers import await_exit, service, write_app
+from tests.support.commands import COMMAND
+from tests.support.waiting import TIMEOUT
+
+pytestmark = [pytest.mark.slow, pytest.mark.posix]
+
+RUN = [*COMMAND, "run", "shop:tasks"]
+SCRIPT = [sys.executable, "-uc", "import shop; print('runs until SIGTERM'); shop.workers.run()"]
+
+APP = """
+import atexit, multiprocessing.pool
+
+tasks = Tasks(None)
+pools = []
+
+@tasks.task
+def open_pools():
+    for _ in range(2):
+        pool = multiprocessing.get_context("fork").Pool(1)
+        pools.append(pool)
+        # Wait until the idle process holds the lock, so that it dies with the lock.
+        while not pool._inqueue._rlock._semlock._is_zero():
+            time.sleep(0.01)
+    print("the pools are open")
+
+open_pools.delay()
+workers = tasks.workers()
+"""
+
+
+@pytest.fixture(autouse=True)
+def folder(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+
+
+@pytest.mark.parametrize("command", [RUN, SCRIPT], ids=["run", "run()"])
+def test_pools_whose_processes_were_killed_do_not_block_the_exit(command):
+    write_app(APP)
+    with service(*command) as worker:
+        worker.await_log("the pools are open")
+        parent = psutil.Process(worker.pid)
+        for child in parent.children():
+            child.terminate()
+            child.wait(TIMEOUT)
+        replacements = parent.children()
+        assert worker.stop() == 0
+    for child in replacements:
+        await_exit(child.pid)
+
+
+def test_an_atexit_function_can_use_a_pool_that_has_got_no_signal():
+    write_app(APP + "atexit.register(lambda: print('the sum is', pools[0].apply(sum, [[1, 2]])))")
+    with service(*RUN) as worker:
+        worker.await_log("the pools are open")
+        assert worker.stop() == 0
+    assert "the sum is 3" in worker.log
