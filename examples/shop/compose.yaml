@@ -7,6 +7,7 @@ services:
     volumes: ["data:/data"]
     init: true
     restart: unless-stopped
+    stop_grace_period: 60s
   worker:
     build: .
     command: ["bunqueue-py", "run", "shop:tasks", "--concurrency", "4"]
