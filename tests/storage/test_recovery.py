@@ -814,7 +814,7 @@ def test_many_pending_jobs_are_recovered_in_order(
         check(manager)
         assert manager.counts("q").waiting == number
         assert [job.data for job in manager.pull_batch("q", 1000)] == list(range(1000))
-    assert f"recovered {number} jobs" in caplog.text
+    assert f"loaded {number:,} jobs" in caplog.text
 
 
 def opened(path: Path, clock: VirtualClock) -> QueueManager:

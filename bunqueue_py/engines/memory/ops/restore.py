@@ -10,6 +10,7 @@ from functools import partial
 from itertools import chain
 from typing import Any, NamedTuple
 
+from bunqueue_py._util.display import counted
 from bunqueue_py.engines.memory.ops.cleanup import trim_completed
 from bunqueue_py.engines.memory.ops.counters import begin_counting, restore_minutes
 from bunqueue_py.engines.memory.ops.dependencies import apply_effects, review_all
@@ -122,7 +123,8 @@ def restore(
     trim_completed(state)
     log_unlogged(state, deferred.unlogged)
     if state.index:
-        _log.info("recovered %d jobs, %d runs were in progress", len(state.index), len(lost))
+        interrupted = counted(len(lost), "interrupted run")
+        _log.info("loaded %s and found %s", counted(len(state.index), "job"), interrupted)
 
 
 def _restore_row(state: State, kind: str, key: str, body: Any) -> None:
