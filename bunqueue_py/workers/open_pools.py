@@ -12,8 +12,9 @@ from collections.abc import Callable
 
 from bunqueue_py._util.threads import spawn
 
-_FINALIZER_S = 1.0
-"""How long the exit waits for each pool. `multiprocessing` then terminates the pool's processes."""
+_FINALIZER_S = 0.25
+"""How long the exit waits for each pool. `multiprocessing` then terminates the pool's processes.
+This must be well below the time after which a stopping worker process is killed."""
 
 
 def limit_exit_of_open_pools() -> None:

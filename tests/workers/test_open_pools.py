@@ -1,13 +1,14 @@
 """A program exits although SIGTERM has killed the processes of a pool that a handler keeps open."""
 
 import sys
+from pathlib import Path
 
 import psutil
 import pytest
 
 from tests.engines.shared.keepers import await_exit, service, write_app
 from tests.support.commands import COMMAND
-from tests.support.waiting import TIMEOUT
+from tests.support.waiting import TIMEOUT, until
 
 pytestmark = [pytest.mark.slow, pytest.mark.posix]
 
@@ -15,7 +16,8 @@ RUN = [*COMMAND, "run", "shop:tasks"]
 SCRIPT = [sys.executable, "-uc", "import shop; print('runs until SIGTERM'); shop.workers.run()"]
 
 APP = """
-import atexit, multiprocessing.pool
+import atexit, pathlib
+import multiprocessing.pool  # Its atexit function must be registered before ours.
 
 tasks = Tasks(None)
 pools = []
@@ -28,10 +30,12 @@ def open_pools():
         # Wait until the idle process holds the lock, so that it dies with the lock.
         while not pool._inqueue._rlock._semlock._is_zero():
             time.sleep(0.01)
+    pathlib.Path("pid").write_text(str(os.getpid()))
     print("the pools are open")
 
-open_pools.delay()
-workers = tasks.workers()
+if multiprocessing.parent_process() is None:
+    open_pools.delay()
+    workers = tasks.workers()
 """
 
 
@@ -40,19 +44,25 @@ def folder(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
 
 
+def check_exit_after_killing_pools(worker):
+    parent = psutil.Process(int(Path("pid").read_text()))
+    children = parent.children()
+    for child in children:
+        child.terminate()
+        child.wait(TIMEOUT)
+    until(lambda: len(parent.children()) == len(children), "the processes are replaced")
+    replacements = parent.children()
+    assert worker.stop() == 0
+    for child in replacements:
+        await_exit(child.pid)
+
+
 @pytest.mark.parametrize("command", [RUN, SCRIPT], ids=["run", "run()"])
 def test_pools_whose_processes_were_killed_do_not_block_the_exit(command):
     write_app(APP)
     with service(*command) as worker:
         worker.await_log("the pools are open")
-        parent = psutil.Process(worker.pid)
-        for child in parent.children():
-            child.terminate()
-            child.wait(TIMEOUT)
-        replacements = parent.children()
-        assert worker.stop() == 0
-    for child in replacements:
-        await_exit(child.pid)
+        check_exit_after_killing_pools(worker)
 
 
 def test_an_atexit_function_can_use_a_pool_that_has_got_no_signal():
@@ -61,3 +71,10 @@ def test_an_atexit_function_can_use_a_pool_that_has_got_no_signal():
         worker.await_log("the pools are open")
         assert worker.stop() == 0
     assert "the sum is 3" in worker.log
+
+
+def test_a_worker_process_ends_the_pools_whose_processes_were_killed():
+    write_app(APP + "from bunqueue_py.workers import processes\nprocesses._STOP_S = 20")
+    with service(*RUN, "--executor", "process") as worker:
+        worker.await_log("the pools are open")
+        check_exit_after_killing_pools(worker)
