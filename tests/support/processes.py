@@ -65,7 +65,7 @@ def runs(pid: int) -> bool:
         with open(f"/proc/{pid}/stat", encoding="ascii") as file:
             state = file.read().rpartition(")")[2].split()[0]
         return state not in "ZX" or len(os.listdir(f"/proc/{pid}/task")) > 1
-    except FileNotFoundError:
+    except (FileNotFoundError, ProcessLookupError):  # The process may end during the read.
         return False
 
 

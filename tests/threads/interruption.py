@@ -73,8 +73,12 @@ def lock_lines(path: str) -> frozenset[int]:
 def jumps_back(frame: FrameType) -> bool:
     """Whether the frame stands at the end of a loop's round. An exception there can escape the
     `try` around it on CPython 3.13 and 3.14. test_bytecode.py checks the loops under locks."""
-    code = frame.f_code.co_code
-    return dis.opname[code[frame.f_lasti]].startswith("JUMP_BACKWARD")
+    instruction = dis.opname[frame.f_code.co_code[frame.f_lasti]]
+    # CPython 3.12 reports a comprehension's jump at its target. An exception of a trace function
+    # escapes the `with` there, although the exception of a real signal does not.
+    if sys.version_info[:2] == (3, 12) and instruction == "FOR_ITER":
+        return True
+    return instruction.startswith("JUMP_BACKWARD")
 
 
 class Trap:
