@@ -12,9 +12,9 @@ from collections.abc import Callable
 
 from bunqueue_py._util.threads import spawn
 
-_FINALIZER_S = 0.25
-"""How long the exit waits for each pool. `multiprocessing` then terminates the pool's processes.
-This must be well below the time after which a stopping worker process is killed."""
+_LOCK_S = 0.25
+"""How long the exit waits for a pool's lock. `multiprocessing` then terminates the pool's
+processes. This must be well below the time after which a stopping worker process is killed."""
 
 
 def limit_exit_of_open_pools() -> None:
@@ -38,7 +38,16 @@ def _call_on_thread_at_exit(finalizer: Callable[[], object], priority: int) -> N
 
     def wait() -> None:
         is_exiting.set()
-        thread.join(_FINALIZER_S)
+        thread.join(_LOCK_S)
+        if not _waits_for_lock(finalizer):
+            thread.join()  # A second SIGTERM would interrupt the clean-up in the pool's processes.
 
     thread = spawn("pool-exit", finalize)  # Python starts no threads in an `atexit` function.
     Finalize(None, wait, exitpriority=priority)
+
+
+def _waits_for_lock(finalizer: object) -> bool:
+    """The finalizer's arguments include the pool's threads. The finalizer tells the last of these
+    to stop when it has got the lock."""
+    arguments = getattr(finalizer, "_args", None) or ()
+    return any(getattr(argument, "_state", None) == "RUN" for argument in arguments)

@@ -78,3 +78,36 @@ def test_a_worker_process_ends_the_pools_whose_processes_were_killed():
     with service(*RUN, "--executor", "process") as worker:
         worker.await_log("the pools are open")
         check_exit_after_killing_pools(worker)
+
+
+SLOW_CLEAN_UP = """
+import multiprocessing, signal, sys
+
+tasks = Tasks(None)
+pools = []
+
+def work():
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit())
+    try:
+        print("working", flush=True)
+        while True:
+            time.sleep(0.05)
+    finally:
+        time.sleep(1)
+        print("cleaned up", flush=True)
+
+@tasks.task
+def open_pool():
+    pools.append(multiprocessing.get_context("fork").Pool(1))
+    pools[0].apply_async(work)
+
+open_pool.delay()
+"""
+
+
+def test_the_exit_waits_for_the_clean_up_in_a_pool_that_has_got_no_signal():
+    write_app(SLOW_CLEAN_UP)
+    with service(*RUN) as worker:
+        worker.await_log("working")
+        assert worker.stop() == 0
+    assert "cleaned up" in worker.log
