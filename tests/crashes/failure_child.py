@@ -7,6 +7,7 @@ import sys
 import time
 
 from bunqueue_py import Tasks
+from tests.crashes.in_doubt import noting_doubt
 
 STORAGE, LEDGER = "FAILURE_ROUNDS_STORAGE", "FAILURE_ROUNDS_LEDGER"
 QUEUES = ("threads", "coroutines", "processes")
@@ -58,7 +59,9 @@ def add_jobs_for_ever():
         if how == "expires":
             task.using(delay=60, ttl=0.05).delay(how)
         elif how == "cancelled":
-            tasks.manager.cancel(task.after(60, how))
+            job = task.after(60, how)
+            with noting_doubt(write):
+                tasks.manager.cancel(job)
         else:
             task.delay(how)
         time.sleep(0.005)

@@ -30,24 +30,28 @@ class Processes:
         self.environment = {**os.environ, STORAGE: storage, LEDGER: str(ledger)}
         self.ledger = ledger
         self.running = []
+        self.logs = {}
 
     def start(self, role):
-        process = subprocess.Popen(
-            [sys.executable, "-m", self.module, role],
-            cwd=ROOT,
-            env=self.environment,
-            stderr=subprocess.DEVNULL,
-            start_new_session=True,
-        )
+        with tempfile.NamedTemporaryFile(dir=self.ledger.parent, delete=False) as log:
+            process = subprocess.Popen(
+                [sys.executable, "-m", self.module, role],
+                cwd=ROOT,
+                env=self.environment,
+                stderr=log,
+                start_new_session=True,
+            )
+        self.logs[process] = Path(log.name)
         self.running.append(process)
         until(lambda: f"ready {process.pid};" in self.ledger.read_text(), "the process is ready")
 
     def kill(self, victims):
         for victim in list(victims):
-            assert victim.poll() is None, "a process has ended by itself"
+            self.running.remove(victim)
+            log = self.logs[victim]
+            assert victim.poll() is None, f"{victim} has ended by itself: {log.read_text()[-4000:]}"
             os.killpg(victim.pid, signal.SIGKILL)
             victim.wait()
-            self.running.remove(victim)
 
 
 def run_rounds(engine, rounds, seed):
@@ -99,6 +103,7 @@ def check(dead_letters, ledger):
     totals = Counter(f"dead letters: {job.failed_reason}" for job in dead_letters)
     totals["dead letters"] = len(dead_letters)
     totals["reported more than once"] = sum(count > 1 for count in reports.values())
+    totals["calls in doubt"] = lines.count("doubt")
     return dict(sorted(totals.items()))
 
 

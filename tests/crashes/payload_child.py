@@ -8,6 +8,7 @@ from zlib import crc32
 
 from bunqueue_py import QueueManager, Tasks, current_job
 from bunqueue_py.engines.memory.registries import payloads
+from tests.crashes.in_doubt import noting_doubt
 
 STORAGE, LEDGER = "FAILURE_ROUNDS_STORAGE", "FAILURE_ROUNDS_LEDGER"
 
@@ -61,9 +62,11 @@ def add_jobs_for_ever(task, manager):
         time.sleep(random.uniform(0, 0.02))
         if how == "updated":
             update(job)
-            job.promote()
+            with noting_doubt(write):
+                job.promote()
         elif how == "cancelled":
-            manager.cancel(job)
+            with noting_doubt(write):
+                manager.cancel(job)
 
 
 def main(role):

@@ -65,7 +65,7 @@ def wait_for_dead_letters(storage):
 
 def check(dead_letters, ledger):
     lines = [line[:-1].split() for line in ledger.split("\n") if line.endswith(";")]
-    lines = [line for line in lines if line[0] != "ready"]
+    lines = [line for line in lines if line[0] not in ("ready", "doubt")]
     written = defaultdict(set)
     for event, job_id, version, checksum in lines:
         if event in ("offered", "stored"):
@@ -92,6 +92,7 @@ def check(dead_letters, ledger):
         "runs": events["ran"],
         "updates": events["offered"],
         "dead letters": len(dead_letters),
+        "calls in doubt": ledger.count("doubt;"),
     }
 
 
