@@ -8,8 +8,8 @@ from shop.jobs import tasks
 def tell_support(job: Job) -> None:
     """Runs after the last attempt, also if that attempt has timed out or was killed.
 
-    This call is retried for only a few seconds. In a real shop, alert through another service than
-    the one whose outage has failed the job."""
+    This call is retried for only a few seconds. In a real shop, do not alert by mail, because the
+    mail service may still be down."""
     order = job.data["order"]
     mail.send(f"problem-{order}", "support@example.com", f"No receipt for {order}: {job.error}")
 
