@@ -1,4 +1,4 @@
-"""Real processes of three releases run beside today's on one PostgreSQL schema, through an
+"""Real processes of four releases run beside today's on one PostgreSQL schema, through an
 upgrade and through a rollback of the code. Their ledger must show no refused add, no lost job, and
 no job or step that ran twice.
 
@@ -27,10 +27,11 @@ from tests.support.waiting import TIMEOUT, until
 pytestmark = [pytest.mark.slow, pytest.mark.posix]
 
 #: The oldest release whose processes can run beside today's, and the releases after it.
-RELEASES = {"old": "bc663f1", "middle": "dc4b5b0", "last": LAST_RELEASE}
+RELEASES = {"old": "bc663f1", "middle": "dc4b5b0", "recent": "3f31529", "last": LAST_RELEASE}
 OLD_LEVEL = (2, 0)
 MIDDLE_LEVEL = (2, 3)
-LAST_LEVEL = (2, 6)
+RECENT_LEVEL = (2, 6)
+LAST_LEVEL = (2, 7)
 PROGRAM = Path(__file__).with_name("ledger_program.py")
 #: How many orders each process must add or work on before a phase ends.
 ORDERS = 12 if os.environ.get("BUNQUEUE_SLOW") == "short" else 100
@@ -198,6 +199,10 @@ def test_a_rolling_upgrade_refuses_no_add_and_runs_every_job_once(shop, url):
     shop.await_progress()
     assert stored_level(PostgresStorage(url)) == MIDDLE_LEVEL
 
+    recent = shop.start("recent", "worker", as_owner=True)
+    shop.await_progress()
+    assert stored_level(PostgresStorage(url)) == RECENT_LEVEL
+
     last = shop.start("last", "worker", as_owner=True)
     shop.await_progress()
     assert stored_level(PostgresStorage(url)) == LAST_LEVEL
@@ -209,9 +214,10 @@ def test_a_rolling_upgrade_refuses_no_add_and_runs_every_job_once(shop, url):
     shop.start("new", "producer")
     shop.await_progress()
 
-    shop.stop(old + middle + last)
+    shop.stop(old + middle + recent + last)
     restarted = shop.start("old", "producer", "worker")
-    restarted += shop.start("middle", "producer") + shop.start("last", "producer")
+    for release in ("middle", "recent", "last"):
+        restarted += shop.start(release, "producer")
     shop.await_progress()
 
     shop.stop(restarted)
@@ -230,6 +236,7 @@ def test_after_a_rollback_old_workers_finish_the_jobs_that_new_workers_began(sho
     shop.start("old", "producer", as_owner=True)  # the owner could undo the revisions, but must not
     shop.start("old", "worker")
     shop.start("middle", "worker", as_owner=True)
+    shop.start("recent", "worker", as_owner=True)
     shop.start("last", "worker", as_owner=True)
     shop.await_progress()
     shop.finish("old")

@@ -1,4 +1,4 @@
-"""Processes of the last release and of the current code share one file, with each as the owner.
+"""Processes of a recent release and of the current code share one file, with each as the owner.
 
 Both speak protocol 9 and read each other's journal. A change that fails these tests would make
 users stop all their processes for an upgrade.
@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 import bunqueue_py
-from tests.support.old_releases import LAST_RELEASE, export_release
+from tests.support.old_releases import SHARING_RELEASES, export_release
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.slow, pytest.mark.posix]
@@ -43,9 +43,9 @@ class Process(subprocess.Popen):
         return json.loads(answer)
 
 
-@pytest.fixture(scope="module")
-def released_package(tmp_path_factory):
-    return export_release(LAST_RELEASE, tmp_path_factory.mktemp("release"))
+@pytest.fixture(scope="module", params=SHARING_RELEASES)
+def released_package(request, tmp_path_factory):
+    return export_release(request.param, tmp_path_factory.mktemp("release"))
 
 
 @pytest.fixture(params=["release_owns", "current_owns"])

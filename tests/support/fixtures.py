@@ -14,7 +14,7 @@ from tests.support import ROOT
 from tests.support.checks import check, is_open
 from tests.support.engines import Schemas
 from tests.support.faulty_disk import Disk
-from tests.support.old_releases import LAST_RELEASE
+from tests.support.old_releases import SHARING_RELEASES
 from tests.support.postgres_server import VARIABLE, any_server, is_available, own_database
 
 JOIN_GRACE = 2.0
@@ -108,7 +108,7 @@ OLDEST_PAGES, *LATER_PAGES = sorted(ROOT.glob("tests/released/*/pages"))
         OLDEST_PAGES,
         *(
             pytest.param(
-                folder, marks=[] if folder.parent.name == LAST_RELEASE else pytest.mark.long
+                folder, marks=[] if folder.parent.name in SHARING_RELEASES else pytest.mark.long
             )
             for folder in LATER_PAGES
         ),
@@ -117,7 +117,7 @@ OLDEST_PAGES, *LATER_PAGES = sorted(ROOT.glob("tests/released/*/pages"))
 )
 def manual(request):
     """The folder of today's pages, then that of each release: their programs must all work.
-    The short form has only the oldest release, which differs most, and the last one."""
+    The short form has only the oldest release, which differs most, and the recent ones."""
     return request.param
 
 

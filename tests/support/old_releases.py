@@ -9,8 +9,9 @@ import pytest
 
 from tests.support import ROOT
 
-#: The processes of this release can share a file or a PostgreSQL schema with the current code.
-LAST_RELEASE = "3f31529"
+LAST_RELEASE = "19c7b6c"
+#: The processes of these releases can share a file with the current code.
+SHARING_RELEASES = ("3f31529", LAST_RELEASE)
 
 
 def export_release(commit, folder):

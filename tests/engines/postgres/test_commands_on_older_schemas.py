@@ -19,7 +19,13 @@ from tests.support.waiting import until
 pytestmark = pytest.mark.slow
 url, run = tools.url, tools.run
 
-LEVELS = {"0dd773a": (1, 0), "bc663f1": (2, 0), "dc4b5b0": (2, 3), "3f31529": (2, 6)}
+LEVELS = {
+    "0dd773a": (1, 0),
+    "bc663f1": (2, 0),
+    "dc4b5b0": (2, 3),
+    "3f31529": (2, 6),
+    "19c7b6c": (2, 7),
+}
 OLDER_DUMPS = [
     dump for dump in sorted(HERE.glob("*/postgres.sql")) if LEVELS[dump.parent.name] < CURRENT
 ]

@@ -1,0 +1,55 @@
+from bunqueue_py import JobSpec, Queue, QueueManager, Worker
+
+manager = QueueManager()
+mail = Queue("mail", manager)
+
+job = mail.add("welcome", {"to": "ada@example.com"}, attempts=5, timeout=30)
+mail.add_bulk([JobSpec("digest", {"user": 1}, priority=1), ("digest", {"user": 2})])
+
+with Worker(mail, lambda job: "sent"):
+    assert job.result(timeout=10) == "sent"
+    mail.wait_until_empty(timeout=10)
+
+from bunqueue_py import Backoff
+
+
+def by_status(attempt, error):
+    return 60 if "429" in str(error) else 5 * attempt
+
+
+Queue("api", manager).add("call", attempts=10, backoff=Backoff.custom(by_status))
+
+from dataclasses import dataclass
+
+from bunqueue_py import JsonSerializer, ManagerConfig
+
+serializer = JsonSerializer()
+
+
+@serializer.register
+@dataclass
+class Address:
+    to: str
+
+
+with QueueManager(config=ManagerConfig(serializer=serializer)) as other:
+    job = other.push("mail", Address("ada@example.com"))
+    assert job.data == Address("ada@example.com")
+
+first = mail.add("sync", {"user": 7}, custom_id="sync-7")
+again = mail.add("sync", {"user": 7}, custom_id="sync-7")
+assert again == first and again.duplicate
+assert mail.get_job(custom_id="sync-7") == first
+manager.close()
+
+from bunqueue_py import JobSpec, ManagerConfig, Queue, QueueManager, Worker
+
+with QueueManager("batch.db", config=ManagerConfig(keep_completed=None)) as batch:
+    squares = Queue("squares", batch)
+    items = range(100)
+    missing = [n for n in items if squares.get_job(custom_id=f"item-{n}") is None]
+    squares.add_bulk(JobSpec("square", n, custom_id=f"item-{n}") for n in missing)
+    with Worker(squares, lambda job: job.data**2):
+        squares.wait_until_empty()
+    results = {job.data: job.result() for job in squares.iter_jobs()}
+    assert len(results) == len(items)
