@@ -13,11 +13,13 @@ from contextlib import ExitStack, suppress
 from typing import NoReturn
 
 from bunqueue_py._util.log_calls import log
+from bunqueue_py._util.open_files import flush_open_files
 from bunqueue_py._util.threads import flush_output, spawn
 from bunqueue_py.cli.output import EXIT_NEGATIVE, EXIT_OK, EXIT_UNAVAILABLE, say, without_password
 from bunqueue_py.client.at_exit import EXIT_TIMEOUT, find_activity
 from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.errors import ManagerClosedError, StorageError, WaitTimeoutError
+from bunqueue_py.workers.open_pools import open_pools_have_tasks
 from bunqueue_py.workers.worker import Ending, Worker
 
 _log = logging.getLogger("bunqueue_py.worker")
@@ -63,29 +65,29 @@ def end_abandoned_work(workers: Sequence[Worker], error: Exception | None) -> No
 
 def _seconds_for_abandoned_work(endings: Sequence[Ending]) -> float | None:
     """How much longer such work may run. `None`: there is none, or the close has no timeout."""
-    if any(each.has_waited_in_vain for each in endings):
+    if any(each.is_still_busy for each in endings):
         return _LAST_WAIT_S
     seconds_left = endings[0].seconds_left
-    if seconds_left is None or not any(each.has_interrupted_handler for each in endings):
+    if seconds_left is None or not any(each.has_cancelled_coroutine for each in endings):
         return None
     # The remaining work may also be the application's own, so it gets the whole close timeout.
     return max(_LAST_WAIT_S, seconds_left)
 
 
 def _pools_stay_busy(seconds: float) -> bool:
-    """Whether a pool of `concurrent.futures` has tasks for that long. Python's regular exit would
-    wait for the tasks."""
+    """Whether a pool has tasks for that long. Python's regular exit, or an `atexit` function that
+    joins the pool, would wait for the tasks."""
     for _ in range(round(seconds / _POLL_S)):
         _, has_tasks = find_activity(with_pools_of_handlers=True)
-        if not has_tasks:
+        if not (has_tasks or open_pools_have_tasks()):
             return False
         threading.Event().wait(_POLL_S)
     return True
 
 
 def _limit_exit_of_multiprocessing(seconds: float) -> None:
-    """The `atexit` function of `multiprocessing` waits for all children, and hangs if a signal has
-    killed a process of a `Pool`. This replacement kills the children that take too long."""
+    """The `atexit` function of `multiprocessing` waits for all children. This replacement kills
+    the children that take too long."""
     multiprocessing_util = sys.modules.get("multiprocessing.util")
     if multiprocessing_util is None:
         return
@@ -126,15 +128,20 @@ def _hard_exit(error: Exception | None) -> NoReturn:
     text = "handlers were given up, and a pool is still working: exiting without waiting for it"
     log(_log, logging.WARNING, text)
 
+    def exit_now() -> NoReturn:
+        try:
+            flush_open_files()
+            flush_output()
+            _kill_children()
+        finally:
+            os._exit(code)
+
     def exit_when_overdue() -> None:
         threading.Event().wait(ATEXIT_S)
         log(_log, logging.WARNING, "the atexit functions have not returned after %g s", ATEXIT_S)
         logging.shutdown()
-        flush_output()
-        _kill_children()
-        os._exit(code)
+        exit_now()
 
     spawn("exit", exit_when_overdue)
     atexit._run_exitfuncs()
-    flush_output()
-    os._exit(code)
+    exit_now()

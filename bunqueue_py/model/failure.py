@@ -142,3 +142,11 @@ def class_path(cls: type) -> str:
 
 CANCELLED_REASONS = (FailureReason.CANCELLED, FailureReason.DISCARDED)
 """The reasons of the jobs that a user has ended on purpose."""
+
+
+def is_instance_of(error: BaseException, classes: tuple[type[BaseException], ...]) -> bool:
+    """Like `isinstance`, but also recognizes the substitute for an error of a worker process."""
+    if issubclass(type(error), classes):
+        return True
+    remote = remote_of(error)
+    return remote is not None and any(class_path(cls) in remote.classes for cls in classes)

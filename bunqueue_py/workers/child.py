@@ -82,7 +82,7 @@ from bunqueue_py.workers.messages import (
     unpack_serializer,
     unpack_value,
 )
-from bunqueue_py.workers.open_pools import limit_exit_of_open_pools
+from bunqueue_py.workers.open_pools import unlock_killed_pools
 from bunqueue_py.workers.options import check_no_generator, checked_handler
 from bunqueue_py.workers.outcomes import (
     RunError,
@@ -129,7 +129,7 @@ def run_process(pipe: Connection, settings: ProcessSettings) -> None:
     with own_process_group():
         _load_and_serve(pipe, settings)
         _shut_down_pools()
-        limit_exit_of_open_pools()
+        unlock_killed_pools()
 
 
 def _shut_down_pools() -> None:

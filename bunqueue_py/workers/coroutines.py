@@ -13,7 +13,6 @@ from functools import partial
 from typing import Any
 
 from bunqueue_py._util.log_calls import LogThrottle
-from bunqueue_py._util.thread_pool import ThreadPool
 from bunqueue_py._util.threads import ExitForkedChild, running_loop
 from bunqueue_py.engines.interface import Engine, FinishAckAndClaim
 from bunqueue_py.engines.runtime.worker_registry import RunningHandler
@@ -34,6 +33,7 @@ from bunqueue_py.workers.executor import (
     Source,
     next_pause,
 )
+from bunqueue_py.workers.handler_threads import HandlerThreads
 from bunqueue_py.workers.isolation import POLL_S
 from bunqueue_py.workers.options import BatchSettings
 from bunqueue_py.workers.outcomes import (
@@ -102,7 +102,10 @@ class AsyncExecutor(Executor):
     """
 
     def __init__(
-        self, setup: ExecutorSetup, handler: Callable[[Any], Any], threads: ThreadPool | None = None
+        self,
+        setup: ExecutorSetup,
+        handler: Callable[[Any], Any],
+        threads: HandlerThreads | None = None,
     ) -> None:
         super().__init__(setup)
         self._handler = handler
@@ -634,6 +637,9 @@ class AsyncExecutor(Executor):
     async def _fail(
         self, call: HandlerCall, job: Job, error: BaseException, *, work_done: bool = False
     ) -> None:
+        while self._expects_stop(error):
+            with contextlib.suppress(asyncio.CancelledError):  # The outcome must still be reported.
+                await asyncio.sleep(POLL_S)
         if not self._take_unfinished(call, str(job.token)):
             return
         if issubclass(type(error), RateLimited):
@@ -788,6 +794,8 @@ class AsyncExecutor(Executor):
         if call.reason is None and call.task is not None:
             call.reason = reason
             call.task.cancel()
+            if self._threads is None or not self._threads.runs(call.jobs[0]):
+                self.has_cancelled_coroutine = True
 
     # -- runs that are ended from outside, as by `Worker.cancel` -------------------------------
 

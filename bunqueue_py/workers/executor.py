@@ -4,11 +4,9 @@ that the manager sees, events, the handling of failed runs, and heartbeats."""
 from __future__ import annotations
 
 import logging
-import sys
 import threading
 from collections import OrderedDict, deque
 from collections.abc import Callable, Iterable, Sequence
-from concurrent.futures import BrokenExecutor
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -32,13 +30,12 @@ from bunqueue_py.errors import (
     WaitForChildren,
 )
 from bunqueue_py.job import Job
-from bunqueue_py.model.cancel import CANCELLED, CLOSING, STALLED, TIMEOUT, DeliveryOwner
+from bunqueue_py.model.cancel import CANCELLED, STALLED, TIMEOUT, DeliveryOwner
 from bunqueue_py.model.failure import (
-    class_path,
     describe,
+    is_instance_of,
     members_of,
     plain_attribute,
-    remote_of,
     type_of_error,
     undecodable_of,
 )
@@ -51,6 +48,7 @@ from bunqueue_py.types import FailureReason, Outcome
 from bunqueue_py.workers.extensions import Extensions
 from bunqueue_py.workers.isolation import process_isolation
 from bunqueue_py.workers.options import WorkerOptions
+from bunqueue_py.workers.stop_errors import BrokenPools, is_caused_by_stop, is_interpreter_shutdown
 
 if TYPE_CHECKING:
     import asyncio
@@ -247,8 +245,9 @@ class Executor:
         self._isolated: deque[Job] = deque()
         #: the tokens that this worker has added to `_isolation`, until `beat` finds them gone
         self._isolated_tokens: set[str | None] = set()
-        #: whether a run has ended before its handler, as at a timeout or a cancellation
-        self.has_interrupted_handler = False
+        self._broken_pools = BrokenPools()
+        #: see `Ending`
+        self.has_cancelled_coroutine = False
         #: set if the worker has closed before it could save all outcomes
         self.unsaved_error: StorageError | None = None
 
@@ -283,7 +282,6 @@ class Executor:
 
     def _run_ended(self, job_id: str, token: str, reason: str) -> Callable[[], None] | None:
         """Counts the ended run and emits its event. Subclasses also stop the handler."""
-        self.has_interrupted_handler = True
         if reason in (STALLED, TIMEOUT):
             # Count the failure here, because the handler's own outcome will be refused.
             self.status.count(0, 1)
@@ -445,6 +443,12 @@ class Executor:
                 raise
             self._report(problem)
 
+    def _expects_stop(self, error: BaseException) -> bool:
+        """Whether to wait a little longer before `_end_failed`; see `BrokenPools`."""
+        if self.stopping or not self._engine.runs_threads:
+            return False
+        return self._broken_pools.may_precede_stop(error)
+
     def _end_failed(
         self,
         job: Job,
@@ -509,7 +513,7 @@ class Executor:
             # Start the cool-down first, or the requeued job could start again at once.
             self._send(lambda engine: engine.cool_down(self._queue, job.group, delay_ms))
             self._release_run(job)
-        elif self.stopping and _is_caused_by_stop(error):
+        elif self.stopping and is_caused_by_stop(error):
             self._release_run(job)
             text = "job %s stopped for the shutdown, and is requeued without using an attempt"
             log(_log, logging.INFO, text, job.id)
@@ -517,7 +521,7 @@ class Executor:
             self._send(lambda engine: engine.wait_for_children(job._id, job.token))
         elif cls is Suspension:
             self._send(lambda engine: engine.suspend(job._id, job.token, *error.args))
-        elif _is_interpreter_shutdown(error):
+        elif is_interpreter_shutdown(error):
             self._report(error)
             self._release_run(job, SHUTDOWN_DELAY_MS)
         else:
@@ -532,7 +536,7 @@ class Executor:
         def allows(part: BaseException) -> bool:
             # A rule may name the class of an exception group, or the class of one of its members.
             def matches(classes: Errors) -> bool:
-                return _is_instance_of(part, classes) or _is_instance_of(error, classes)
+                return is_instance_of(part, classes) or is_instance_of(error, classes)
 
             if issubclass(type(part), UnrecoverableError):
                 return False
@@ -690,33 +694,3 @@ def _postponing_member(error: BaseException) -> BaseException:
         members,
         key=lambda m: (issubclass(type(m), RateLimited), plain_attribute(m, "delay_ms") or 0),
     )
-
-
-def _is_caused_by_stop(error: BaseException) -> bool:
-    """Whether a handler that raises this during a shutdown was interrupted by the shutdown."""
-    if issubclass(type(error), JobInterrupted):
-        return bool(plain_attribute(error, "reason") == CLOSING)
-    # Ctrl-C, or SIGTERM to every process, also reaches the processes of the handler's own pool.
-    return issubclass(type(error), (BrokenExecutor, KeyboardInterrupt))
-
-
-def _is_interpreter_shutdown(error: BaseException) -> bool:
-    """Whether the run has failed because the main thread has ended. Python then shuts down all
-    thread pools, although other threads continue. The job can run when the program is started
-    again."""
-    cls = type(error)
-    if not issubclass(cls, RuntimeError) or cls.__module__ != "builtins":
-        return False
-    text = str(error)
-    return text.endswith("interpreter shutdown") or (
-        text.startswith("cannot schedule new futures")
-        and getattr(sys.modules.get("concurrent.futures.thread"), "_shutdown", False)
-    )
-
-
-def _is_instance_of(error: BaseException, classes: Errors) -> bool:
-    if issubclass(type(error), classes):
-        return True
-    # An error from a worker process may arrive as another class, but has its original class names.
-    remote = remote_of(error)
-    return remote is not None and any(class_path(cls) in remote.classes for cls in classes)

@@ -1,53 +1,60 @@
-"""Keeps a `multiprocessing.Pool` that is still open from blocking Python's exit.
+"""Lets a `multiprocessing.Pool` end after a signal has killed its processes.
 
 An idle process of a pool holds the lock of the pool's queue. SIGTERM to every process of a service
-kills that process, and the pool's finalizer would then wait for the lock forever.
+kills that process, and the pool can then neither work nor end until the lock is released.
 """
 
 from __future__ import annotations
 
 import sys
-import threading
-from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from typing import Any, NamedTuple
 
 from bunqueue_py._util.threads import spawn
 
-_LOCK_S = 0.25
-"""How long the exit waits for a pool's lock. `multiprocessing` then terminates the pool's
-processes. This must be well below the time after which a stopping worker process is killed."""
+_DEAD_LOCK_S = 0.4
+"""The holder of a lock is dead if a message stays unread for this long. This must be well below the
+time after which a stopping worker process is killed."""
+_POLL_S = 0.002
 
 
-def limit_exit_of_open_pools() -> None:
-    """Makes the exit call the finalizer of each pool on a thread. Pools stay usable until then."""
+class _Pool(NamedTuple):
+    reader: Any
+    lock: Any
+    has_tasks: bool
+
+
+def _open_pools() -> list[_Pool]:
+    """There is no public list of pools. If Python changes these names, no pool is found."""
     util = sys.modules.get("multiprocessing.util")
-    # There is no public list of pools. If these names change, no pool is found.
-    for key, finalizer in getattr(util, "_finalizer_registry", {}).copy().items():
-        callback = getattr(finalizer, "_callback", None)
-        if getattr(callback, "__qualname__", None) == "Pool._terminate_pool":
-            _call_on_thread_at_exit(finalizer, priority=key[0] + 1)
+    pools = []
+    for finalizer in getattr(util, "_finalizer_registry", {}).copy().values():
+        with suppress(AttributeError, TypeError, ValueError):
+            if finalizer._callback.__qualname__ == "Pool._terminate_pool":
+                _, queue, *_, tasks = finalizer._args
+                pools.append(_Pool(queue._reader, queue._rlock, bool(tasks)))
+    return pools
 
 
-def _call_on_thread_at_exit(finalizer: Callable[[], object], priority: int) -> None:
-    from multiprocessing.util import Finalize
-
-    is_exiting = threading.Event()
-
-    def finalize() -> None:
-        is_exiting.wait()
-        finalizer()  # A finalizer runs only once, so the main thread skips it afterwards.
-
-    def wait() -> None:
-        is_exiting.set()
-        thread.join(_LOCK_S)
-        if not _waits_for_lock(finalizer):
-            thread.join()  # A second SIGTERM would interrupt the clean-up in the pool's processes.
-
-    thread = spawn("pool-exit", finalize)  # Python starts no threads in an `atexit` function.
-    Finalize(None, wait, exitpriority=priority)
+def open_pools_have_tasks() -> bool:
+    """A task whose process was killed never finishes, so `Pool.join` would wait forever."""
+    return any(pool.has_tasks for pool in _open_pools())
 
 
-def _waits_for_lock(finalizer: object) -> bool:
-    """The finalizer's arguments include the pool's threads. The finalizer tells the last of these
-    to stop when it has got the lock."""
-    arguments = getattr(finalizer, "_args", None) or ()
-    return any(getattr(argument, "_state", None) == "RUN" for argument in arguments)
+def unlock_killed_pools() -> None:
+    """Releases the lock of each open pool in the background, if the lock's holder is dead."""
+    for pool in _open_pools():
+        spawn("pool-lock", partial(_release_dead_lock, pool))
+
+
+def _release_dead_lock(pool: _Pool) -> None:
+    with suppress(OSError, ValueError):  # The pool has ended.
+        pool.reader.poll(None)
+        # A live holder now reads the waiting message, and then releases the lock.
+        for _ in range(round(_DEAD_LOCK_S / _POLL_S)):
+            if pool.lock.acquire(timeout=_POLL_S):
+                break
+            if not pool.reader.poll():
+                return
+        pool.lock.release()

@@ -3,8 +3,7 @@ functions, into one function."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from contextvars import copy_context
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import partial
 from inspect import (
@@ -21,8 +20,6 @@ from typing import Any, NamedTuple
 
 from bunqueue_py._util.durations import to_ms
 from bunqueue_py._util.reprs import shown
-from bunqueue_py._util.thread_pool import ThreadPool
-from bunqueue_py._util.threads import ExitForkedChild
 from bunqueue_py.errors import UnrecoverableError, ValidationError
 from bunqueue_py.job import Job
 from bunqueue_py.model.checks import is_function
@@ -111,37 +108,14 @@ class HandlersByName:
         """Whether some handlers are plain functions and others coroutine functions."""
         return len(set(map(_is_coroutine_function, self._functions.values()))) > 1
 
-    def on_threads(self, threads: ThreadPool) -> HandlersByName:
-        """Returns these handlers as coroutine functions. Plain functions will run on `threads`."""
+    def as_coroutine_functions(self, convert: Callable[[Handler], Handler]) -> HandlersByName:
+        """Returns these handlers, with each plain function replaced by `convert(function)`."""
         return HandlersByName(
             {
-                name: fn if _is_coroutine_function(fn) else _on_thread(fn, threads)
+                name: fn if _is_coroutine_function(fn) else convert(fn)
                 for name, fn in self._functions.items()
             }
         )
-
-
-def _on_thread(fn: Handler, threads: ThreadPool) -> Handler:
-    """Returns a coroutine function that calls `fn` on a thread, with the same context variables. It
-    ignores cancellation until `fn` returns, so the job keeps counting against `concurrency`."""
-
-    import asyncio
-
-    def serve(job: Job) -> Any:
-        with ExitForkedChild():
-            return fn(job)
-
-    async def call(job: Job) -> Any:
-        running = asyncio.ensure_future(threads(partial(copy_context().run, serve, job)))
-        while True:
-            try:
-                return await asyncio.shield(running)
-            except asyncio.CancelledError:
-                # If `running` is done, the error came from `fn` itself or from the loop's shutdown.
-                if running.done():
-                    raise
-
-    return call
 
 
 def _checked_function(fn: Any) -> Handler:

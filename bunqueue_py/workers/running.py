@@ -15,7 +15,7 @@ from bunqueue_py._util.threads import spawn
 from bunqueue_py.client.listeners import check_process
 from bunqueue_py.errors import BunqueueError
 from bunqueue_py.types import Duration
-from bunqueue_py.workers.open_pools import limit_exit_of_open_pools
+from bunqueue_py.workers.open_pools import unlock_killed_pools
 
 if TYPE_CHECKING:
     from bunqueue_py.workers.lifespan import Lifespan
@@ -59,8 +59,6 @@ def run_until_closed(
         # Catch signals before the workers start, because the first handler may already send one.
         with stop_requests() as requests:
             _RunningWorkers(workers, begin_lifespan(), requests).run(start)
-        if requests.received:
-            limit_exit_of_open_pools()
     for worker in workers:
         if worker._fatal_error is not None:
             raise worker._fatal_error
@@ -89,6 +87,8 @@ class _RunningWorkers:
         if self._may_start() and not signals:
             start()
         self._wait_until(self._must_stop)
+        if signals:
+            unlock_killed_pools()
 
         now = self._workers[0]._engine.clock.timeline_ms
         began = now()

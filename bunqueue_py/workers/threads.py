@@ -489,6 +489,8 @@ class ThreadExecutor(Executor):
         return self._tuner.jobs_at_once < KEEP_CLAIM_LOCK_AT or completed._options.forbids_prefetch
 
     def _handler_failed(self, job: Job, error: BaseException, *, work_done: bool = False) -> None:
+        while self._expects_stop(error):
+            wait_for_event(threading.Event(), POLL_S)
         self._end_failed(job, error, work_done=work_done)
         if issubclass(type(error), RateLimited):
             # The rate limit also applies to the jobs that are prefetched but not started.

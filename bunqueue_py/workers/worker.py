@@ -14,7 +14,6 @@ from bunqueue_py._util.display import counted
 from bunqueue_py._util.durations import timeout_to_ms, to_ms
 from bunqueue_py._util.log_calls import LogThrottle, log
 from bunqueue_py._util.sync import WORKER, make_lock
-from bunqueue_py._util.thread_pool import ThreadPool
 from bunqueue_py._util.threads import spawn
 from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.client.listeners import Listeners, check_process
@@ -80,10 +79,10 @@ EVENTS: tuple[str, ...] = get_args(WorkerEvent)
 class Ending(NamedTuple):
     """How a worker has ended. A command decides from this how its process exits."""
 
-    #: whether a close has stopped waiting for a handler, or for the event loop's threads
-    has_waited_in_vain: bool
-    #: whether a run has ended before its handler, as at a timeout or a cancellation
-    has_interrupted_handler: bool
+    #: whether a handler or the lifespan still runs
+    is_still_busy: bool
+    #: whether the worker has cancelled a coroutine, whose call of `to_thread` may go on
+    has_cancelled_coroutine: bool
     #: what remains of the timeout of the last close; `None` if it had no timeout
     seconds_left: float | None
     #: set if the worker has closed before it could save all outcomes
@@ -544,8 +543,8 @@ class Worker(WorkerEmitter):
         now = self._engine.clock.timeline_ms
         lifespan_runs = self._lifespan is not None and not self._lifespan.ended.done()
         return Ending(
-            has_waited_in_vain=bool(self._unfinished or executor.status.busy or lifespan_runs),
-            has_interrupted_handler=executor.has_interrupted_handler,
+            is_still_busy=bool(executor.status.busy or lifespan_runs),
+            has_cancelled_coroutine=executor.has_cancelled_coroutine,
             seconds_left=None if deadline is None else max(0, deadline - now()) / 1000,
             unsaved_error=executor.unsaved_error,
         )
@@ -665,11 +664,12 @@ def _make_executor(
         threads_class = ThreadExecutor if options.batch is None else ThreadBatchExecutor
         return threads_class(setup, setup.tracing.wrap(call))
     from bunqueue_py.workers.coroutines import AsyncExecutor
+    from bunqueue_py.workers.handler_threads import HandlerThreads
 
     threads = None
     if isinstance(call, HandlersByName) and call.are_mixed:
-        threads = ThreadPool(f"{setup.name}-hand", options.concurrency, serves_application=False)
-        call = call.on_threads(threads)
+        threads = HandlerThreads(setup.name, options.concurrency)
+        call = call.as_coroutine_functions(threads.as_coroutine_function)
     return AsyncExecutor(setup, setup.tracing.wrap(call), threads)
 
 

@@ -15,7 +15,7 @@ from tests.engines.shared.keepers import service, write_app
 from tests.support import ROOT
 from tests.support.commands import COMMAND
 from tests.support.freezing import frozen
-from tests.support.processes import pause_between_signals
+from tests.support.processes import pause_between_signals, signal_every_process
 from tests.support.waiting import TIMEOUT, until
 
 pytestmark = [pytest.mark.slow, pytest.mark.posix]
@@ -70,7 +70,7 @@ def test_the_first_lines_say_what_runs_and_a_shutdown_keeps_its_timeout():
         ]
         job = push("default", "wait")
         worker.await_log("the task waits")
-        worker.process.terminate()
+        signal_every_process(worker.pid)
         assert worker.process.wait(20) == 0  # The default timeout is longer.
     with QueueManager("jobs.db") as manager:
         assert manager.get_job(job.id).attempts_made == 0
@@ -99,7 +99,7 @@ def test_a_signal_during_the_start_takes_no_job_and_a_second_one_does_not_wait_f
     write_app(APP + SLOW_LIFESPAN)
     with service(*RUN, ready="opening") as worker:
         push("default", "wait")
-        worker.process.terminate()
+        signal_every_process(worker.pid)
         Path("open").touch()
         worker.await_log("closing")
         pause_between_signals()

@@ -1,6 +1,6 @@
 """What stops a service, what its log says about the stop, and how its process ends."""
 
-import os
+import gzip
 import signal
 import sqlite3
 import sys
@@ -14,7 +14,7 @@ from bunqueue_py import QueueManager
 from tests.engines.shared.keepers import await_exit, service, write_app
 from tests.support.commands import COMMAND
 from tests.support.postgres_server import Server, needs_programs
-from tests.support.processes import pause_between_signals
+from tests.support.processes import pause_between_signals, signal_every_process
 from tests.support.waiting import TIMEOUT
 
 pytestmark = [pytest.mark.slow, pytest.mark.posix]
@@ -32,6 +32,7 @@ from concurrent.futures import ProcessPoolExecutor, ThreadPoolExecutor
 tasks = Tasks("jobs.db", attempts=1)
 atexit.register(print, "atexit has run")
 pool = ThreadPoolExecutor()
+kept = []
 
 def work():
     print("the task waits", flush=True)
@@ -56,6 +57,26 @@ def in_thread_pool():
 def in_process_pool():
     with ProcessPoolExecutor(1) as processes:
         processes.submit(work).result()
+
+def kept_pool():
+    kept.append(ProcessPoolExecutor(1, multiprocessing.get_context("fork")))
+    return kept[-1]
+
+@tasks.task
+def in_kept_process_pool():
+    kept_pool().submit(work).result()
+
+@tasks.task
+def in_joined_pool():
+    processes = multiprocessing.get_context("fork").Pool(2)
+    atexit.register(lambda: (processes.close(), processes.join()))
+    processes.apply(work)
+
+@tasks.task
+def fail_during_stop():
+    print("the task waits")
+    current_job().cancelled.wait(600)
+    raise ValueError("unrelated")
 
 @tasks.task
 def in_pool():
@@ -91,7 +112,25 @@ async def to_thread():
 @tasks.task(queue="async")
 async def in_executor():
     await asyncio.get_running_loop().run_in_executor(pool, work)
+
+@tasks.task(queue="async")
+async def await_process_pool():
+    await asyncio.get_running_loop().run_in_executor(kept_pool(), work)
+
+@tasks.task(queue="async")
+def cooperate_beside_coroutines():
+    cooperate()
 """
+PROCESS_TASKS = """
+@tasks.task(queue="process", executor="process")
+def wait_in_process():
+    work()
+
+@tasks.task(queue="process", executor="process")
+def pool_in_process():
+    in_kept_process_pool()
+"""
+SHORT_ATEXIT = "from bunqueue_py.cli import ending\nending.ATEXIT_S = 1\n"
 RUNS_WORKERS = """
 import logging, shop
 logging.basicConfig(level="INFO")
@@ -107,9 +146,11 @@ def folder(tmp_path, monkeypatch):
     write_app(APP)
     Path("settings.py").write_text("INSTALLED_APPS = ['bunqueue_py.django']")
     Path("script.py").write_text(RUNS_WORKERS)
-    # The services would inherit an ignored SIGHUP if the tests run under nohup.
+    # The services would inherit ignored signals if the tests run under nohup or in the background.
     earlier = signal.signal(signal.SIGHUP, signal.SIG_DFL)
+    earlier_sigint = signal.signal(signal.SIGINT, signal.default_int_handler)
     yield
+    signal.signal(signal.SIGINT, earlier_sigint)
     signal.signal(signal.SIGHUP, earlier)
     Path("go").touch()
 
@@ -132,9 +173,9 @@ def outcome(job):
 def test_a_stop_that_arrives_twice_lets_the_job_finish(command, name):
     with service(*command) as worker:
         job = start_job(worker)
-        worker.process.send_signal(getattr(signal, name))
+        signal_every_process(worker.pid, getattr(signal, name))
         worker.await_log(f"received {name}: stopping, and waiting up to 30 s for 1 running job")
-        worker.process.terminate()
+        signal_every_process(worker.pid)
         pause_between_signals()
         Path("go").touch()
         assert worker.process.wait(TIMEOUT) == 0
@@ -144,7 +185,7 @@ def test_a_stop_that_arrives_twice_lets_the_job_finish(command, name):
 
 def test_a_duplicate_signal_does_not_kill_a_worker_that_has_stopped_at_once():
     with service() as worker:
-        worker.process.terminate()
+        signal_every_process(worker.pid)
         worker.await_log("all workers have stopped")
         assert worker.stop() == 0
 
@@ -153,7 +194,7 @@ def test_a_duplicate_signal_does_not_kill_a_worker_that_has_stopped_at_once():
 def test_a_forced_stop_names_the_requeued_job(command):
     with service(*command) as worker:
         job = start_job(worker)
-        worker.process.terminate()
+        signal_every_process(worker.pid)
         worker.await_log("received SIGTERM")
         pause_between_signals()
         assert worker.stop() == 0
@@ -177,9 +218,7 @@ def test_a_sighup_that_the_application_ignores_or_handles_stops_nothing(handler)
 def test_a_job_in_a_child_process_finishes_after_a_signal_to_every_process(name):
     with service(*RUN, "--executor", "process") as worker:
         job = start_job(worker)
-        parent = psutil.Process(worker.pid)
-        for process in [*parent.children(), parent]:
-            os.kill(process.pid, getattr(signal, name))
+        signal_every_process(worker.pid, getattr(signal, name))
         worker.await_log(f"received {name}")
         Path("go").touch()
         assert worker.process.wait(TIMEOUT) == 0
@@ -202,7 +241,7 @@ def test_the_pool_of_a_requeued_job_ends_with_the_command(command, name):
     with service(*command, "--close-timeout", "0.1") as worker:
         job = start_job(worker, name)
         children = psutil.Process(worker.pid).children(recursive=True)
-        assert worker.stop() == 0
+        assert worker.stop_main_process() == 0
     for child in children:
         await_exit(child.pid)
     assert "atexit has run" in worker.log
@@ -220,23 +259,26 @@ def test_the_thread_of_a_job_that_has_timed_out_ends_with_the_command(name):
 
 
 def test_an_atexit_function_that_waits_for_abandoned_work_does_not_block_the_exit():
-    shorter_wait = "from bunqueue_py.cli import ending\nending.ATEXIT_S = 1\n"
-    write_app(APP + shorter_wait + "atexit.register(pool.shutdown)")
+    write_app(APP + SHORT_ATEXIT + "atexit.register(pool.shutdown)")
     with service(*RUN, "--close-timeout", "0") as worker:
         job = start_job(worker, "in_thread_pool")
         assert worker.stop() == 0
     assert outcome(job) == ("waiting", 0)
 
 
+def check_that_the_exit_waits_for_the_pool(worker):
+    with QueueManager("jobs.db", share="join") as manager:
+        manager.push("default", {}, name="in_background").result(TIMEOUT)
+    signal_every_process(worker.pid)
+    with pytest.raises(psutil.TimeoutExpired):
+        psutil.Process(worker.pid).wait(3)
+    Path("go").touch()
+    assert worker.process.wait(TIMEOUT) == 0
+
+
 def test_the_command_waits_for_the_applications_pool_if_no_handler_was_given_up():
     with service(*RUN, "--close-timeout", "0") as worker:
-        with QueueManager("jobs.db", share="join") as manager:
-            manager.push("default", {}, name="in_background").result(TIMEOUT)
-        worker.process.terminate()
-        with pytest.raises(psutil.TimeoutExpired):
-            psutil.Process(worker.pid).wait(3)
-        Path("go").touch()
-        assert worker.process.wait(TIMEOUT) == 0
+        check_that_the_exit_waits_for_the_pool(worker)
 
 
 @each_command
@@ -267,18 +309,69 @@ def test_the_log_names_a_job_that_has_stopped_for_the_shutdown():
     assert f"job {job.id} stopped for the shutdown, and is requeued" in worker.log
 
 
-@pytest.mark.parametrize("name", ["in_pool", "in_process_pool"])
-def test_a_job_whose_pool_gets_the_signal_too_is_requeued(name):
-    with service(*RUN, "--close-timeout", "4") as worker:
-        job = start_job(worker, name)
-        children = psutil.Process(worker.pid).children(recursive=True)
-        worker.process.terminate()
-        worker.await_log("received SIGTERM")
-        pause_between_signals()
-        for child in children:
-            child.terminate()
-        assert worker.process.wait(TIMEOUT) == 0
+@pytest.mark.parametrize(
+    "name, queue, number",
+    [
+        ("in_pool", "default", signal.SIGTERM),
+        ("in_joined_pool", "default", signal.SIGTERM),
+        ("in_process_pool", "default", signal.SIGTERM),
+        ("in_kept_process_pool", "default", signal.SIGTERM),
+        ("in_kept_process_pool", "default", signal.SIGINT),
+        ("await_process_pool", "async", signal.SIGTERM),
+        ("pool_in_process", "process", signal.SIGTERM),
+    ],
+)
+def test_a_job_whose_pool_gets_the_signal_too_is_requeued(name, queue, number):
+    write_app(APP + ASYNC_TASKS + PROCESS_TASKS + SHORT_ATEXIT)
+    with service(*RUN, "--close-timeout", "2", "--queue", queue) as worker:
+        job = start_job(worker, name, queue)
+        assert worker.stop(number) == 0
     assert outcome(job) == ("waiting", 0)
+
+
+def test_an_unrelated_error_during_a_stop_counts_as_an_attempt():
+    with service() as worker:
+        job = start_job(worker, "fail_during_stop")
+        assert worker.stop() == 0
+    assert outcome(job) == ("failed", 1)
+
+
+@pytest.mark.parametrize(
+    "name, queue, timeout",
+    [
+        ("cooperate", "default", 1),
+        ("cooperate_beside_coroutines", "async", 1),
+        ("wait_in_process", "process", 1),
+        ("wait_in_process", "process", None),
+    ],
+)
+def test_a_handler_that_has_ended_does_not_shorten_the_exit(name, queue, timeout):
+    write_app(APP + ASYNC_TASKS + PROCESS_TASKS)
+    with service(*RUN, "--close-timeout", "0.5") as worker:
+        job = start_job(worker, name, queue, timeout=timeout)
+        if timeout:
+            worker.await_log(job.id)
+        check_that_the_exit_waits_for_the_pool(worker)
+
+
+OPEN_FILES = """
+import gc, gzip
+files = [open("rows.txt", "w"), gzip.open("rows.gz", "wt")]
+for file in files:
+    file.write("a row")
+gc.freeze()
+"""
+
+
+@pytest.mark.parametrize("at_exit", ["", "atexit.register(pool.shutdown)"])
+def test_a_hard_exit_saves_what_was_written_to_open_files(at_exit):
+    write_app(APP + SHORT_ATEXIT + OPEN_FILES + at_exit)
+    with service(*RUN, "--close-timeout", "0") as worker:
+        start_job(worker, "in_thread_pool")
+        assert worker.stop() == 0
+    assert "exiting without waiting" in worker.log
+    assert Path("rows.txt").read_text() == "a row"
+    assert gzip.decompress(Path("rows.gz").read_bytes()) == b"a row"
 
 
 def test_the_exit_is_regular_if_a_handler_that_was_given_up_has_no_pool():
@@ -300,5 +393,5 @@ def test_atexit_functions_can_use_their_children_after_a_handler_was_given_up(co
     write_app(APP + "\n".join(lines))
     with service(*command, "--close-timeout", "0") as worker:
         start_job(worker, name)
-        assert worker.stop() == 0
+        assert worker.stop_main_process() == 0
     assert "sold 42" in worker.log

@@ -22,6 +22,21 @@ def signal_self(number: int) -> None:
         os.kill(os.getpid(), number)
 
 
+def signal_every_process(pid: int, number: int = signal.SIGTERM) -> None:
+    """Signals a process and all its descendants at once, as a platform does. The descendants come
+    first, since that is the harder order for a worker."""
+    import psutil  # Programs that run without the extra `test` import this module too.
+
+    processes = []
+    with suppress(psutil.NoSuchProcess):
+        processes.append(psutil.Process(pid))
+        if sys.platform != "win32":  # There, a signal kills a process at once.
+            processes += processes[0].children(recursive=True)
+    for process in reversed(processes):
+        with suppress(psutil.NoSuchProcess):
+            process.send_signal(number)
+
+
 def open_descriptors() -> int:
     """On Windows those of files and of `os.pipe`: sockets have none there."""
     if sys.platform != "win32":

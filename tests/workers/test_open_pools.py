@@ -1,14 +1,15 @@
 """A program exits although SIGTERM has killed the processes of a pool that a handler keeps open."""
 
+import os
 import sys
 from pathlib import Path
 
-import psutil
 import pytest
 
-from tests.engines.shared.keepers import await_exit, service, write_app
+from tests.engines.shared.keepers import service, write_app
 from tests.support.commands import COMMAND
-from tests.support.waiting import TIMEOUT, until
+from tests.support.keeper_processes import processes_in
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.slow, pytest.mark.posix]
 
@@ -16,7 +17,7 @@ RUN = [*COMMAND, "run", "shop:tasks"]
 SCRIPT = [sys.executable, "-uc", "import shop; print('runs until SIGTERM'); shop.workers.run()"]
 
 APP = """
-import atexit, pathlib
+import atexit
 import multiprocessing.pool  # Its atexit function must be registered before ours.
 
 tasks = Tasks(None)
@@ -30,7 +31,6 @@ def open_pools():
         # Wait until the idle process holds the lock, so that it dies with the lock.
         while not pool._inqueue._rlock._semlock._is_zero():
             time.sleep(0.01)
-    pathlib.Path("pid").write_text(str(os.getpid()))
     print("the pools are open")
 
 if multiprocessing.parent_process() is None:
@@ -45,16 +45,34 @@ def folder(tmp_path, monkeypatch):
 
 
 def check_exit_after_killing_pools(worker):
-    parent = psutil.Process(int(Path("pid").read_text()))
-    children = parent.children()
-    for child in children:
-        child.terminate()
-        child.wait(TIMEOUT)
-    until(lambda: len(parent.children()) == len(children), "the processes are replaced")
-    replacements = parent.children()
     assert worker.stop() == 0
-    for child in replacements:
-        await_exit(child.pid)
+    # The pools have replaced their killed processes, and must end the new ones too.
+    until(
+        lambda: {p.pid for p in processes_in(Path.cwd())} <= {os.getpid()},
+        "all processes have ended",
+    )
+
+
+ENDINGS = {
+    "join": "atexit.register(lambda: [(pool.close(), pool.join()) for pool in pools])",
+    "terminate": "atexit.register(lambda: [pool.terminate() for pool in pools])",
+    "lifespan": """
+@tasks.lifespan
+def join_pools():
+    yield
+    for pool in pools:
+        pool.close()
+        pool.join()
+""",
+}
+
+
+@pytest.mark.parametrize("ending", ENDINGS)
+def test_the_application_can_end_pools_whose_processes_were_killed(ending):
+    write_app(APP.replace("pools = []", f"pools = []\n{ENDINGS[ending]}"))
+    with service(*RUN, "--close-timeout", "600") as worker:
+        worker.await_log("the pools are open")
+        check_exit_after_killing_pools(worker)
 
 
 @pytest.mark.parametrize("command", [RUN, SCRIPT], ids=["run", "run()"])
@@ -69,7 +87,7 @@ def test_an_atexit_function_can_use_a_pool_that_has_got_no_signal():
     write_app(APP + "atexit.register(lambda: print('the sum is', pools[0].apply(sum, [[1, 2]])))")
     with service(*RUN) as worker:
         worker.await_log("the pools are open")
-        assert worker.stop() == 0
+        assert worker.stop_main_process() == 0
     assert "the sum is 3" in worker.log
 
 
@@ -109,5 +127,5 @@ def test_the_exit_waits_for_the_clean_up_in_a_pool_that_has_got_no_signal():
     write_app(SLOW_CLEAN_UP)
     with service(*RUN) as worker:
         worker.await_log("working")
-        assert worker.stop() == 0
+        assert worker.stop_main_process() == 0
     assert "cleaned up" in worker.log

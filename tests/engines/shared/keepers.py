@@ -1,5 +1,6 @@
 """Starts `bunqueue-py run` on a small application, for the tests of the keeper."""
 
+import signal
 import subprocess
 import textwrap
 from contextlib import contextmanager
@@ -7,7 +8,7 @@ from pathlib import Path
 
 from bunqueue_py import QueueManager
 from tests.support.commands import COMMAND, running
-from tests.support.processes import runs
+from tests.support.processes import runs, signal_every_process
 from tests.support.waiting import TIMEOUT, until
 
 HEAD = """
@@ -49,8 +50,14 @@ class Service:
         until(lambda: self.process.poll() is not None or text in self.log, f"{text!r} is logged")
         assert text in self.log
 
-    def stop(self):
-        """Sends SIGTERM, and returns the exit code."""
+    def stop(self, number=signal.SIGTERM):
+        """Signals every process of the service, and returns the exit code."""
+        if self.process.poll() is None:
+            signal_every_process(self.pid, number)
+        return self.process.wait(TIMEOUT)
+
+    def stop_main_process(self):
+        """Like `stop`, but as Docker does it."""
         self.process.terminate()
         return self.process.wait(TIMEOUT)
 
