@@ -4,8 +4,14 @@ such as `ValueError`."""
 from __future__ import annotations
 
 from collections.abc import Sequence
+from datetime import timedelta
 
+from bunqueue_py._util.numpy_scalars import from_numpy
 from bunqueue_py.types import Duration
+
+_BRIEF_DELAY_MS = 1000
+"""Replaces a delay that has already passed, as one that is computed from a header may have. Without
+any wait, the handler would call the service in a tight loop while their clocks differ."""
 
 
 class BunqueueError(Exception):
@@ -202,8 +208,9 @@ class WaitForChildren(BunqueueError):
 
 
 class DelayJob(BunqueueError):
-    """Raised by a handler: the job runs again after `delay` (seconds or a timedelta, 0 or more).
-    Does not count as an attempt. Raises `ValidationError` for a bad delay.
+    """Raised by a handler: the job runs again after `delay` (seconds or a timedelta), or after one
+    second if `delay` is negative. Does not count as an attempt. Raises
+    `ValidationError` for a bad delay.
 
     >>> DelayJob(30).delay_ms
     30000
@@ -219,8 +226,8 @@ class DelayJob(BunqueueError):
 
 class RateLimited(BunqueueError):
     """Raised by a handler when an external service asks it to slow down: no job of this job's group
-    (without a group: of its queue) starts for `delay` (seconds or a timedelta, over 0). The job
-    keeps its position in the queue. Does not count as an attempt.
+    (without a group: of its queue) starts for `delay` (seconds or a timedelta), or for one second
+    if `delay` is 0 or less. The job keeps its position in the queue. Does not count as an attempt.
 
     >>> RateLimited(1.5).delay_ms
     1500
@@ -256,4 +263,8 @@ class RunEnded(BaseException):
 def _delay_ms(delay: Duration, *, zero: bool) -> int:
     from bunqueue_py._util.durations import to_ms
 
+    delay = from_numpy(delay)
+    seconds = delay.total_seconds() if isinstance(delay, timedelta) else delay
+    if type(seconds) in (int, float) and (seconds < 0 or (seconds == 0 and not zero)):
+        return _BRIEF_DELAY_MS
     return to_ms(delay, "delay", zero=zero)

@@ -6,7 +6,7 @@ import logging
 from collections.abc import Callable, Generator, Sequence
 from dataclasses import dataclass
 from datetime import datetime
-from typing import Any, Generic, Literal, NamedTuple, Protocol, cast, overload
+from typing import Any, Generic, Literal, NamedTuple, Protocol, SupportsFloat, cast, overload
 
 from typing_extensions import Self, TypeVar
 
@@ -21,12 +21,13 @@ from bunqueue_py.errors import (
     SerializationError,
 )
 from bunqueue_py.model.cancel import Cancellation
+from bunqueue_py.model.checks import AnyCaseLogLevel
 from bunqueue_py.model.failure import undecodable_of
 from bunqueue_py.model.flow_node import FlowNode
 from bunqueue_py.model.job import AttemptRow, forgiven_attempts, plain_timeline
 from bunqueue_py.model.rows import DATA, UNREAD, JobRow, JobSnapshot, current_snapshot
 from bunqueue_py.model.steps import Step, StepDatabase, StepKey, StepRow, StepStatus
-from bunqueue_py.types import Attempt, Duration, JobState, LogLevel, LogPage, Reason, TimelineEntry
+from bunqueue_py.types import Attempt, Duration, JobState, LogPage, Reason, TimelineEntry
 
 R = TypeVar("R", default=Any, covariant=True)
 T = TypeVar("T")
@@ -47,8 +48,8 @@ class RunManager(Protocol):
     def backend(self) -> CancellationSource: ...
     @property
     def now(self) -> datetime: ...
-    def update_progress(self, job: Job, percent: float, message: str | None, /) -> None: ...
-    def add_log(self, job: Job, text: str, level: LogLevel, /) -> None: ...
+    def update_progress(self, job: Job, percent: SupportsFloat, message: str | None, /) -> None: ...
+    def add_log(self, job: Job, text: str | BaseException, level: AnyCaseLogLevel, /) -> None: ...
     def extend_lock(self, job: Job, duration: Duration, /) -> bool: ...
     def update_data(self, job: Job, data: Any, /) -> bool: ...
     def children_values(self, job: Job, offset: int, limit: int | None, /) -> dict[str, Any]: ...
@@ -455,15 +456,18 @@ class Job(JobSnapshot, Generic[R]):
         """Changes the delay of a waiting job; see `Queue.change_delay`."""
         return self._manager.change_delay(self._id, delay)
 
-    def update_progress(self, percent: float, message: str | None = None) -> None:
-        """In a handler: reports the progress, 0 to 100. Raises `LockError` if this run has lost its
-        lock, `JobNotFoundError` if the job was removed."""
+    def update_progress(self, percent: SupportsFloat, message: str | None = None) -> None:
+        """In a handler: reports the progress, 0 to 100. A rounding error beyond these bounds is
+        ignored. Raises `LockError` if this run has lost its lock,
+        `JobNotFoundError` if the job was removed."""
         self._manager.update_progress(self, percent, message)
 
-    def log(self, text: str, level: LogLevel = "info") -> None:
+    def log(self, text: str | BaseException, level: AnyCaseLogLevel = "info") -> None:
         """In a handler: adds a line to the job's log.
 
-        `text` is truncated to 10,000 characters. `level`: debug, info, warning, error or critical.
+        `text` is truncated to 10,000 characters. An exception is logged as its class and message.
+        `level`: debug, info, warning, error or critical, in lower or upper case.
+
         A job keeps its last 100 lines. Logs are kept for the 10,000 jobs that were last written to
         (`keep_logs_jobs`), as long as the job is in memory. Raises `LockError` if this run has lost
         its lock, `JobNotFoundError` if the job was removed.

@@ -17,7 +17,7 @@ from functools import partial
 from types import BuiltinFunctionType
 from typing import Any, Final, NoReturn, Protocol, TypeVar, cast
 
-from bunqueue_py._util.json_tags import MAX_DEPTH, Tags, brief, type_text
+from bunqueue_py._util.json_tags import MAX_DEPTH, Mode, Tags, brief, type_text
 from bunqueue_py._util.models import is_model
 from bunqueue_py._util.reprs import shown
 from bunqueue_py.errors import SerializationError, ValidationError
@@ -55,13 +55,15 @@ class Serializer(Protocol):
 
 
 class JsonSerializer:
-    """Stores values as JSON. Each value is either decoded with its original type, or refused when
-    it is stored.
+    """Stores values as JSON. Each value is either decoded as an equal value, or refused when it is
+    stored.
 
     Supports `None`, `bool`, `int`, `float`, `str`, `list`, `dict` with `str` keys, `tuple`, `set`,
     `frozenset`, `bytes`, `datetime`, `date`, `time`, `timedelta`, `Decimal`, `UUID`, the paths of
     `pathlib` and classes given to `register`, nested in any way. A `ZoneInfo` is preserved; any
-    other time zone becomes its UTC offset.
+    other time zone becomes its UTC offset. The scalars of numpy, and a `Counter`, `defaultdict` or
+    `OrderedDict`, are decoded as their base types. The results of jobs and steps may also contain
+    integer keys, NaN and infinity, which `dumps` refuses.
 
     >>> serializer = JsonSerializer()
     >>> serializer.dumps({"to": "ada@example.com", "n": 3})
@@ -116,9 +118,9 @@ class JsonSerializer:
     def dumps(self, value: Any) -> bytes:
         """Encodes a value as JSON in UTF-8. Raises `SerializationError` if a part of it has an
         unsupported type, if it is nested more than 500 levels deep, or contains itself."""
-        return self._dumps_within_bound(_ANY_SIZE, value)
+        return self._dumps_within_bound(_ANY_SIZE, "data", value)
 
-    def _dumps_within_bound(self, max_bytes: int, value: Any) -> bytes:
+    def _dumps_within_bound(self, max_bytes: int, mode: Mode, value: Any) -> bytes:
         """See `bounded_dumps`."""
         encode = self._encode
         try:
@@ -151,7 +153,7 @@ class JsonSerializer:
             raise
         except (ValueError, TypeError, RuntimeError, KeyError):
             pass  # handled below, outside of this block, so that errors have no `__context__`
-        return self._dumps_tagged(value)
+        return self._dumps_tagged(value, mode)
 
     def _dumps_together(self, values: list[Any]) -> list[bytes] | None:
         """See `dumps_many`. Returns `None` unless all values are small and plain JSON."""
@@ -183,9 +185,9 @@ class JsonSerializer:
             _malformed(fault)
         return self._loads_tagged(text)
 
-    def _dumps_tagged(self, value: object) -> bytes:
+    def _dumps_tagged(self, value: object, mode: Mode) -> bytes:
         try:
-            tree = self._tags.encode(value)
+            tree = self._tags.encode(value, mode)
             return f" {''.join(self._encode(tree, 0))}".encode()
         except RecursionError as fault:
             raise SerializationError(_OUT_OF_STACK) from fault
@@ -264,12 +266,14 @@ def _check_registrable(cls: object) -> None:
             )
 
 
-def bounded_dumps(serializer: Serializer, max_bytes: int) -> Callable[[Any], bytes]:
+def bounded_dumps(
+    serializer: Serializer, max_bytes: int, mode: Mode = "data"
+) -> Callable[[Any], bytes]:
     """Returns the serializer's `dumps`. That of JSON refuses a value far beyond `max_bytes` before
     it is encoded: JSON repeats shared parts, so a small value can take gigabytes. The caller still
-    checks the size of the result."""
+    checks the size of the result. Other serializers have no `mode`."""
     if getattr(serializer.dumps, "__func__", None) is JsonSerializer.dumps:
-        return partial(cast(JsonSerializer, serializer)._dumps_within_bound, max_bytes)
+        return partial(cast(JsonSerializer, serializer)._dumps_within_bound, max_bytes, mode)
     return serializer.dumps
 
 

@@ -14,6 +14,7 @@ import logging
 import os
 import sys
 from base64 import b64decode, b64encode
+from collections import Counter, OrderedDict, defaultdict
 from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
@@ -25,13 +26,14 @@ from inspect import getattr_static, getmodulename
 from itertools import repeat
 from math import isfinite
 from types import GeneratorType
-from typing import Any, NoReturn
+from typing import Any, Literal, NoReturn
 from uuid import UUID
 from zoneinfo import ZoneInfo
 
 from bunqueue_py._util import models
 from bunqueue_py._util.display import PATH_MODULES
 from bunqueue_py._util.durations import find_zone
+from bunqueue_py._util.numpy_scalars import from_numpy
 from bunqueue_py.errors import SerializationError, ValidationError
 
 _log = logging.getLogger("bunqueue_py.storage")
@@ -39,6 +41,16 @@ _log = logging.getLogger("bunqueue_py.storage")
 MAX_DEPTH = 500
 """How deeply the containers of a value may be nested."""
 
+Mode = Literal["exact", "data", "result"]
+"""What the encoder accepts. Each mode accepts more than the one before, and writes the same bytes
+for the values that both accept.
+
+- `exact` is for the parts of a model that the reader could otherwise compute, with their own types.
+- `data` also converts numpy's scalars and the standard subclasses of `dict` to their base types.
+- `result` also keeps integer keys, NaN and infinity, because a refusal would lose finished work.
+"""
+
+_DICTS = frozenset({dict, Counter, OrderedDict, defaultdict})
 _MICROSECOND = timedelta(microseconds=1)
 _SEQUENCES: dict[type, str] = {list: "list", tuple: "tuple", set: "set", frozenset: "frozenset"}
 _KINDS = {"enum": "an enum", "dataclass": "a dataclass", "model": "a model", "fields": "a model"}
@@ -70,7 +82,7 @@ class _OpenContainer:
 
     def put(self, encoded: Any) -> None:
         """Adds the encoded form of the current item."""
-        if type(self.source) is dict:
+        if type(self.out) is dict:
             self.out[self.key] = encoded
             return
         if type(self.source) not in _SEQUENCES:
@@ -118,8 +130,10 @@ class Tags:
         self.declare(cls, may_replace=True)
 
     def parts_of(self, value: Any) -> Collection[Any]:
-        """The values directly inside a sequence, a set or a registered dataclass."""
+        """The values directly inside a container or a registered dataclass."""
         kind = type(value)
+        if kind in _DICTS:
+            return dict(value)
         if kind in _SEQUENCES:
             return value  # type: ignore[no-any-return]
         if kind not in self._names or issubclass(kind, Enum):
@@ -129,7 +143,7 @@ class Tags:
         except Exception:  # a property may raise anything; `encode` says where
             return ()
 
-    def encode(self, value: object) -> Any:
+    def encode(self, value: object, mode: Mode) -> Any:
         """Returns a copy of `value` that consists of JSON types. Raises `SerializationError` if a
         part of it cannot be stored."""
         out: list[Any] = []
@@ -138,7 +152,7 @@ class Tags:
         while stack:
             top = stack[-1]
             try:
-                opened = self._advance(top)
+                opened = self._advance(top, mode)
                 if opened is None:
                     inside.discard(id(top.source))
                     stack.pop()
@@ -183,23 +197,28 @@ class Tags:
             parent[key] = self._build(parent[key])
         return holder[0]
 
-    def _advance(self, top: _OpenContainer) -> _OpenContainer | None:
+    def _advance(self, top: _OpenContainer, mode: Mode) -> _OpenContainer | None:
         """Encodes the items of `top` up to the next container, and returns that; `None` at the
         end."""
+        leaves = _RESULT_LEAVES if mode == "result" else _LEAVES
+        has_keys = type(top.source) in _DICTS
         for key, child in top.items:
-            top.key = key
-            if type(top.source) is dict:
-                _check_key(key)
+            top.key = key  # The path in an error needs the key, even if the key is refused.
+            if has_keys:
+                top.key = _checked_key(key, mode)
             kind = type(child)
-            leaf = _LEAVES.get(kind)
+            leaf = leaves.get(kind)
             if leaf is not None:
                 top.put(leaf(child))
-            elif kind is dict:
-                return _OpenContainer(child, iter(child.items()), {})
+            elif kind is dict or (kind in _DICTS and mode != "exact"):
+                as_pairs = mode == "result" and _has_integer_key(child)
+                return _OpenContainer(child, iter(child.items()), ["dict"] if as_pairs else {})
             elif kind is list or kind is tuple:
                 return _OpenContainer(child, enumerate(child), [_SEQUENCES[kind]])
             elif kind is set or kind is frozenset:
                 return _OpenContainer(child, zip(repeat(None), child), [_SEQUENCES[kind]])
+            elif mode != "exact" and (plain := from_numpy(child)) is not child:
+                top.put(leaves[type(plain)](plain))
             elif (opened := self._encode_instance(top, child)) is not None:
                 return opened
         return None
@@ -234,7 +253,7 @@ class Tags:
             with suppress(_Refusal, SerializationError):
                 opened = self._open_model(model)
                 for name, part in opened.items:
-                    opened.out += [name, self.encode(part)]
+                    opened.out += [name, self.encode(part, "exact")]
                 return opened.out
         lists = {path: ["list", *names] for path, names in unset.items()}
         return ["model", self._names[type(model)], text, lists]
@@ -249,7 +268,7 @@ class Tags:
 
     def _can_encode(self, value: Any) -> bool:
         try:
-            self.encode(value)
+            self.encode(value, "exact")
         except SerializationError:
             return False
         return True
@@ -478,6 +497,8 @@ def _advice(kind: type) -> str:
         return "A secret would be stored as plain text. Let the task look the secret up."
     if issubclass(kind, (bytearray, memoryview)):
         return "Convert it with bytes(...)."
+    if hasattr(kind, "tolist") and hasattr(kind, "__len__"):
+        return "Convert it with its method tolist()."
     if kind is GeneratorType:
         return "Convert it with list(...)."
     if issubclass(kind, str):
@@ -495,11 +516,19 @@ def _advice_for_text(kind: type) -> str:
     return "Convert it with str(...)."
 
 
-def _check_key(key: Any) -> None:
+def _has_integer_key(mapping: dict[Any, Any]) -> bool:
+    return any(isinstance(from_numpy(key), int) for key in mapping if type(key) is not str)
+
+
+def _checked_key(key: Any, mode: Mode) -> str | int:
+    if type(key) is not str and mode != "exact":
+        key = from_numpy(key)
+        if mode == "result" and type(key) in (int, bool):
+            return _integer(key)
     kind = type(key)
     if kind is not str and not _is_rendered_text(kind):
         raise _Refusal(f"the key has {type_text(kind)}. {_advice_for_text(kind)}")
-    _text(key, "key")
+    return _text(key, "key")
 
 
 def _text(value: str, what: str = "text") -> str:
@@ -677,6 +706,11 @@ _LEAVES: dict[type, Callable[[Any], Any]] = {
     UUID: lambda v: ["uuid", str(v)],
     bytes: lambda v: ["bytes", b64encode(v).decode()],
 }
+_RESULT_LEAVES: dict[type, Callable[[Any], Any]] = {
+    **_LEAVES,
+    float: lambda v: v if isfinite(v) else ["float", repr(v)],
+    Decimal: lambda v: ["decimal", str(v)],
+}
 # The classes themselves, not their names: freezegun replaces `datetime` and `date` in all modules.
 _PARTS: dict[type, tuple[str, ...]] = {
     datetime: ("year", "month", "day", "hour", "minute", "second", "microsecond", "tzinfo"),
@@ -688,6 +722,8 @@ _PARTS: dict[type, tuple[str, ...]] = {
 _BUILDERS: dict[str, Callable[..., Any]] = {
     "list": lambda *items: list(items),
     "tuple": lambda *items: items,
+    "dict": lambda *items: _pairs(list(items)),
+    "float": float,
     "set": partial(_distinct, set),
     "frozenset": partial(_distinct, frozenset),
     "datetime": partial(_datetime_or_time, datetime),

@@ -6,7 +6,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, SupportsFloat, TypeVar, cast
 from weakref import WeakSet
 
 from typing_extensions import Unpack
@@ -48,7 +48,13 @@ from bunqueue_py.errors import (
     WaitTimeoutError,
 )
 from bunqueue_py.job import Ack, Job, JobManager, SearchResult
-from bunqueue_py.model.checks import checked_log_line, name_of_queue, read_past
+from bunqueue_py.model.checks import (
+    AnyCaseLogLevel,
+    checked_log_line,
+    checked_percent,
+    name_of_queue,
+    read_past,
+)
 from bunqueue_py.model.failure import bounded, describe, type_of_error
 from bunqueue_py.model.figures import ManagerStats, QueueOverview
 from bunqueue_py.model.flow_node import FlowNode, FlowPlan, plan_flow
@@ -390,7 +396,7 @@ class BaseManager(QueueMirrors):
     def update_progress(
         self,
         job: Job | str,
-        percent: float,
+        percent: SupportsFloat,
         message: str | None = None,
         *,
         token: str | None = None,
@@ -398,8 +404,7 @@ class BaseManager(QueueMirrors):
         """Stores the progress of a pulled job, 0 to 100. Raises `LockError` if its lock was
         lost."""
         job_id, token = identify(job, token)
-        if percent.__class__ not in (int, float) or not 0 <= percent <= 100:
-            raise ValidationError(f"percent must be a number from 0 to 100, not {shown(percent)}")
+        percent = checked_percent(percent)
         if message is not None:
             if not isinstance(message, str):
                 raise ValidationError(f"message must be text, not {shown(message)}")
@@ -407,7 +412,12 @@ class BaseManager(QueueMirrors):
         self._engine.update_progress(job_id, token, percent, message)
 
     def add_log(
-        self, job: Job | str, text: str, level: LogLevel = "info", *, token: str | None = None
+        self,
+        job: Job | str,
+        text: str | BaseException,
+        level: AnyCaseLogLevel = "info",
+        *,
+        token: str | None = None,
     ) -> None:
         """Adds a line to the log of a pulled job; see `Job.log`. Raises `LockError` if its lock was
         lost, `JobNotFoundError`, `ValidationError`."""
@@ -652,7 +662,7 @@ class BaseManager(QueueMirrors):
         """See `Queue.update_data`. `token`: needed for an active job, if `job` is an id."""
         job_id, token = identify(job, token)
         self._engine.check_open()
-        encoded = self._engine.encode(data, "data")
+        encoded = self._engine.encode_data(data)
         return self._engine.update_data(job_id, name_to_look_up(queue), token, encoded)
 
     def change_priority(
@@ -763,7 +773,7 @@ class BaseManager(QueueMirrors):
                 "signal changes a job that is in the queue, which no rollback could undo: call it "
                 "outside of joining(), after the commit"
             )
-        encoded = None if value is None else self._encode(value, "the signal's value")
+        encoded = None if value is None else self._engine.encode_data(value, "the signal's value")
         return self._engine.signal(
             job_id, name_to_look_up(queue), name, encoded
         ) or has_equal_signal(self, job_id, name, encoded)

@@ -158,7 +158,7 @@ class Backend(BaseTaskBackend):
         # After the commit, it would be too late for these errors to roll anything back.
         checked_queue_name(task.queue_name)
         check_defaults(options)
-        manager.backend.encode(data, "data")
+        manager.backend.encode_data(data)
         options[RESERVED_ID] = manager._reserve_id()
         held = held_result(task, options[RESERVED_ID], data, self.alias)
 
@@ -304,7 +304,7 @@ class _Runner:
         # `call` brings the queries of an `async def` back to this thread and its connections
         value = result.task.call(*context, *result.args, **result.kwargs)
         try:
-            return through_json(value)
+            return through_json(value, allow_nan=True)
         except (TypeError, ValueError, RecursionError) as error:
             raise _BadReturnValue(error) from error
 

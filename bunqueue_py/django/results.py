@@ -5,6 +5,7 @@
 from __future__ import annotations
 
 import json
+from collections.abc import Mapping
 from dataclasses import replace
 from datetime import datetime
 from typing import Any
@@ -14,6 +15,7 @@ from django.utils import timezone
 from django.utils.module_loading import import_string
 
 from bunqueue_py._util.display import with_error_type
+from bunqueue_py._util.numpy_scalars import from_numpy
 from bunqueue_py.django.packages import MAIN, InvalidTask, package_of
 from bunqueue_py.job import Job
 from bunqueue_py.model.failure import type_of_error
@@ -27,10 +29,23 @@ TaskResult = Any
 _STATUS = {JobState.ACTIVE: "RUNNING", JobState.COMPLETED: "SUCCESSFUL", JobState.FAILED: "FAILED"}
 
 
-def through_json(value: Any) -> Any:
+def through_json(value: Any, *, allow_nan: bool = False) -> Any:
     """Returns the value as it comes back from JSON, which is what Django promises a task: tuples
     are lists, and keys are text. Raises `TypeError` or `ValueError`."""
-    return json.loads(json.dumps(MAIN.types.normalize_json(value), allow_nan=False))
+    try:
+        normalized = MAIN.types.normalize_json(value)
+    except TypeError:
+        normalized = MAIN.types.normalize_json(_without_numpy(value))
+    return json.loads(json.dumps(normalized, allow_nan=allow_nan))
+
+
+def _without_numpy(value: Any) -> Any:
+    """Returns a copy in which Python's own values replace the scalars of numpy."""
+    if isinstance(value, Mapping):
+        return {from_numpy(key): _without_numpy(part) for key, part in value.items()}
+    if isinstance(value, (list, tuple)):
+        return [_without_numpy(part) for part in value]
+    return from_numpy(value)
 
 
 def import_task(path: str, refusal: type[Exception] = InvalidTask) -> Task:

@@ -15,7 +15,7 @@ from bunqueue_py._util.thread_pool import ThreadPool
 from bunqueue_py.clock import Clock
 from bunqueue_py.engines.interface import Engine, ManagedWorker, WaitHandle
 from bunqueue_py.engines.runtime.alarms import Alarm
-from bunqueue_py.engines.runtime.context import Context, encode
+from bunqueue_py.engines.runtime.context import Context, encode, encode_data
 from bunqueue_py.engines.runtime.loop import MaintenanceTask, PassResult, RetryPolicy, TaskLoop
 from bunqueue_py.engines.runtime.waiters import LoopWaiter, Waiter
 from bunqueue_py.engines.runtime.worker_registry import WorkerEntry, WorkerStatus
@@ -121,6 +121,9 @@ class EngineBase(EngineThreads):
 
     def encode(self, value: Any, what: str = "the result", /) -> bytes:
         return encode(self.context, value, what)
+
+    def encode_data(self, value: Any, what: str = "data", /) -> bytes:
+        return encode_data(self.context, value, what)
 
     @property
     def max_data_bytes(self) -> int:

@@ -54,7 +54,12 @@ class Engine(Operations):
 
     @abstractmethod
     def encode(self, value: Any, what: str = "the result", /) -> bytes:
-        """Encodes data or a result. Raises `SerializationError`, which calls the value `what`."""
+        """Encodes the result of a job or step. Raises `SerializationError`, which calls the value
+        `what`."""
+
+    @abstractmethod
+    def encode_data(self, value: Any, what: str = "data", /) -> bytes:
+        """Like `encode` for job data or a signal's value, in which JSON accepts fewer values."""
 
     decode: Callable[[bytes], Any]
     """Decodes data or a result."""

@@ -3,18 +3,26 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
+from contextlib import suppress
+from decimal import Decimal
 from inspect import iscoroutinefunction
 from itertools import islice
-from typing import Any, Protocol, cast, get_args
+from numbers import Real
+from typing import Any, Literal, Protocol, cast, get_args
 
+from bunqueue_py._util.numpy_scalars import from_numpy
 from bunqueue_py._util.reprs import shown
 from bunqueue_py.errors import ValidationError
-from bunqueue_py.model.failure import bounded
+from bunqueue_py.model.failure import bounded, describe
 from bunqueue_py.types import LogLevel
 
 MAX_NAME = 256
 """Maximum length of a name, a custom id or a key, in characters."""
 
+_PERCENT_ROUNDING = 0.01
+"""How far progress may lie outside of 0 to 100. Sums of 32-bit floats need such a wide margin."""
+
+AnyCaseLogLevel = Literal[LogLevel, "DEBUG", "INFO", "WARNING", "ERROR", "CRITICAL"]
 LOG_LEVELS: tuple[LogLevel, ...] = get_args(LogLevel)
 MAX_LOG_TEXT = 10_000
 """Maximum length of a line in a job's log, in characters."""
@@ -134,10 +142,26 @@ def checked_bool(value: object, option: str) -> bool:
     return value
 
 
+def checked_percent(percent: object) -> float:
+    """Accepts a number from 0 to 100, and corrects a rounding error beyond these bounds. Returns a
+    plain int or float."""
+    number: Any = percent
+    if type(number) not in (int, float, bool) and isinstance(number, (Real, Decimal)):
+        number = from_numpy(number)
+        with suppress(TypeError, ValueError, OverflowError):
+            number = number if type(number) is int else float(number)
+    is_number = type(number) in (int, float)
+    if not is_number or not -_PERCENT_ROUNDING <= number <= 100 + _PERCENT_ROUNDING:
+        raise ValidationError(f"percent must be a number from 0 to 100, not {shown(percent)}")
+    return cast(float, min(max(number, 0.0), 100.0))
+
+
 def checked_log_line(text: object, level: object) -> tuple[str, str]:
     """Accepts a line for a job's log and its level. Cuts the text if it is too long."""
+    if isinstance(text, BaseException):
+        text = describe(text)[0]
     if not isinstance(text, str):
-        raise ValidationError(f"text must be text, not {shown(text)}")
-    if level not in LOG_LEVELS or not isinstance(level, str):
+        raise ValidationError(f"text must be text or an exception, not {shown(text)}")
+    if not isinstance(level, str) or level.lower() not in LOG_LEVELS:
         raise ValidationError(f"level must be among {', '.join(LOG_LEVELS)}, not {shown(level)}")
-    return bounded(text, MAX_LOG_TEXT), level
+    return bounded(text, MAX_LOG_TEXT), level.lower()

@@ -231,6 +231,10 @@ class RunNote:
         if self.ending is not None:
             raise self.ending
 
+    def forget_errors(self) -> None:
+        """Called when the run's outcome needs its errors no longer. Their tracebacks refer to the
+        job, and that cycle would keep the handler's local variables in memory."""
+
     async def finish_steps(self) -> None:
         """Called when a coroutine handler has raised. Lets the steps that still run beside it
         store their results, so that the next run does not repeat them."""

@@ -133,6 +133,13 @@ class StepRun(RunNote):
         calls = list(self.in_progress)
         return calls if self.rows is None else [call for call in calls if not call.is_finished]
 
+    def forget_errors(self) -> None:
+        self.unstored.clear()
+        for call in self.called.copy().values():
+            call._cause = None
+        if self.ending is not None:
+            self.ending.__traceback__ = self.ending.__context__ = None
+
     async def finish_steps(self) -> None:
         import asyncio
 

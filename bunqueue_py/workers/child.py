@@ -22,11 +22,12 @@ from dataclasses import dataclass
 from datetime import datetime
 from inspect import iscoroutine
 from queue import SimpleQueue
-from typing import TYPE_CHECKING, Any, Literal, NamedTuple, NoReturn, TypeVar
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple, NoReturn, SupportsFloat, TypeVar
 
 from bunqueue_py import errors
 from bunqueue_py._util import logs, windows
 from bunqueue_py._util.durations import ms_to_datetime, to_ms
+from bunqueue_py._util.json_tags import Mode
 from bunqueue_py._util.process_role import child_is_ready
 from bunqueue_py._util.reprs import shown
 from bunqueue_py._util.signals import leave_stopping_to_parent
@@ -43,7 +44,7 @@ from bunqueue_py.errors import (
 )
 from bunqueue_py.job import Job
 from bunqueue_py.model.cancel import CANCELLED, LOCK_LOST, TIMEOUT, Cancellation
-from bunqueue_py.model.checks import checked_log_line
+from bunqueue_py.model.checks import checked_log_line, checked_percent
 from bunqueue_py.model.failure import describe
 from bunqueue_py.model.flow_node import FlowNode
 from bunqueue_py.model.handler_options import checked_hooks
@@ -102,7 +103,7 @@ else:
 T = TypeVar("T")
 
 PROGRESS_MS = 100
-"""Progress is sent to the parent at most this often. The last value is always sent."""
+"""Progress is sent to the parent at most this often. A report that comes sooner is held back."""
 
 
 class ProcessSettings(NamedTuple):
@@ -206,7 +207,8 @@ class ChildRun:
     token: str
     cancellation: Cancellation
     progress: list[Any] | None = None
-    sent_ms: int = 0
+    #: the earliest time at which progress is sent again
+    due_ms: int = 0
     #: the asyncio task of a coroutine handler, unless the handler takes batches
     task: asyncio.Task[Any] | None = None
 
@@ -227,7 +229,9 @@ class HandlerProcess:
         self._serializer = serializer
         self._max_bytes = settings.max_bytes
         self._takes_batches = settings.takes_batches
-        self._lock = make_lock("pipe to the parent", CONNECTION)
+        self._make_send_locks()
+        #: for each held report of progress, its run's token and the time at which it is due
+        self._held_progress: SimpleQueue[tuple[str, int]] = SimpleQueue()
         self._request_lock = make_lock("requests to the parent", MANAGER)
         self._jobs: SimpleQueue[Message] = SimpleQueue()
         self._replies: SimpleQueue[Message] = SimpleQueue()
@@ -236,10 +240,19 @@ class HandlerProcess:
         #: the runs by token. The thread of `_read` adds them, and the main thread removes them
         self.runs: dict[str, ChildRun] = {}
 
+    def _make_send_locks(self) -> None:
+        self._lock = make_lock("pipe to the parent", CONNECTION)
+        # Without this lock, a held report could arrive after a newer one or after the outcome.
+        self._progress_lock = make_lock("progress of the runs", MANAGER)
+
     def serve(self) -> None:
         """Runs jobs until the parent ends this process."""
         spawn("child-reader", self._read)
         spawn("child-watch", self._watch_parent)
+        spawn("child-progress", self._send_held_progress)
+        if sys.platform != "win32":
+            # A handler may fork while that thread is sending, and report from the forked process.
+            os.register_at_fork(after_in_child=self._make_send_locks)
         self.send("ready", [])
         while (message := self._jobs.get()).kind == "jobs":
             self._run(message)
@@ -284,15 +297,30 @@ class HandlerProcess:
 
     def update_progress(self, run: ChildRun, percent: float, message: str | None) -> None:
         """Sends the progress to the parent, now or later; see `PROGRESS_MS`."""
-        now = self.clock.timeline_ms()
-        run.progress = [percent, message]
-        if now - run.sent_ms >= PROGRESS_MS or percent >= 100:
-            run.sent_ms = now
-            self._send_progress(run)
+        with self._progress_lock:
+            was_held = run.progress is not None
+            run.progress = [percent, message]
+            if self.clock.timeline_ms() >= run.due_ms or percent >= 100:
+                self._send_progress(run)
+            elif not was_held:
+                self._held_progress.put((run.token, run.due_ms))
+
+    def _send_held_progress(self) -> None:
+        never_released = threading.Lock()
+        never_released.acquire()
+        while True:
+            token, due_ms = self._held_progress.get()
+            self.clock.wait(never_released, max(0, due_ms - self.clock.timeline_ms()))
+            with self._progress_lock:
+                run = self.runs.get(token)
+                if run is not None and run.due_ms == due_ms:
+                    self._send_progress(run)
 
     def _send_progress(self, run: ChildRun) -> None:
+        """Sends the held report, if there is one. The caller holds `_progress_lock`."""
         progress, run.progress = run.progress, None
         if progress is not None:
+            run.due_ms = self.clock.timeline_ms() + PROGRESS_MS
             self.send("update_progress", [run.token, *progress])
 
     def _watch_parent(self) -> None:
@@ -335,8 +363,7 @@ class HandlerProcess:
         if self._takes_batches:
             jobs[0]._steps = IN_BATCH
         try:
-            result = context.run(self._result, argument)
-            outcomes = self._outcomes(result, len(jobs))
+            outcomes = self._outcomes(context.run(self._result, argument), len(jobs))
         except BaseException as error:  # also SystemExit: it fails the job, not the process
             outcomes = [RunError(error)] * len(jobs)
         if (note := jobs[0]._steps) is not None and note.ending is not None:
@@ -345,9 +372,16 @@ class HandlerProcess:
         for job in jobs:
             run = self.runs.pop(str(job.token), None)
             if run is not None:
-                self._send_progress(run)
+                with self._progress_lock:
+                    self._send_progress(run)
+                run.task = None
         flush_output()
         values, blob = pack_outcomes(outcomes, self._serializer)
+        # An error's traceback refers to this frame. If the frame still referred to the error, the
+        # cycle would keep the handler's local variables until the next full garbage collection.
+        del outcomes
+        if note is not None:
+            note.forget_errors()
         self.send("outcomes", [resident_mib(), *values], blob)
 
     def _result(self, argument: Any) -> Any:
@@ -356,12 +390,17 @@ class HandlerProcess:
         if iscoroutine(result):
             if self._loop is None:
                 self._loop = asyncio.new_event_loop()
-            task = self._loop.create_task(_awaited(result))
+            returned: list[Any] = []
+            raised: list[BaseException] = []
+            task = self._loop.create_task(_awaited(result, returned, raised))
             if not self._takes_batches:
                 run = self.runs[argument.token]
                 run.task = task
                 _cancel_coroutine(run)
-            result = self._loop.run_until_complete(task)
+            self._loop.run_until_complete(task)
+            if raised:
+                raise raised.pop()
+            return returned.pop()
         return result
 
     def _outcomes(self, result: Any, size: int) -> list[RunOutcome]:
@@ -369,9 +408,9 @@ class HandlerProcess:
             return [outcome_of(result, self.encode)]
         return outcomes_of_batch(result, size, self.encode)
 
-    def encode(self, value: Any, what: str = "the result") -> bytes:
+    def encode(self, value: Any, what: str = "the result", mode: Mode = "result") -> bytes:
         """Encodes data or a result. Raises an error if it is larger than `max_data_bytes`."""
-        data = bounded_dumps(self._serializer, self._max_bytes)(value)
+        data = bounded_dumps(self._serializer, self._max_bytes, mode)(value)
         if data.__class__ is not bytes:
             raise SerializationError("the serializer returned no bytes")
         if len(data) > self._max_bytes:
@@ -391,11 +430,18 @@ def _cancel_coroutine(run: ChildRun) -> None:
         run.task.get_loop().call_soon_threadsafe(run.task.cancel)
 
 
-async def _awaited(handler: Coroutine[Any, Any, Any]) -> Any:
-    # If the handler forks, the forked process must exit here. It must not return to the event loop,
-    # whose selector it shares with this process.
-    with ExitForkedChild():
-        return await finishing_steps(handler)
+async def _awaited(
+    handler: Coroutine[Any, Any, Any], returned: list[Any], raised: list[BaseException]
+) -> None:
+    """Adds the handler's result to `returned`, or its error to `raised`. The asyncio task must hold
+    neither: it is part of a cycle, and would keep them until the next full garbage collection."""
+    try:
+        # If the handler forks, the forked process must exit here. It must not return to the event
+        # loop, whose selector it shares with this process.
+        with ExitForkedChild():
+            returned.append(await finishing_steps(handler))
+    except BaseException as error:
+        raised.append(error)
 
 
 class ChildManager:
@@ -410,17 +456,16 @@ class ChildManager:
     def now(self) -> datetime:
         return ms_to_datetime(self._process.clock.timeline_ms())
 
-    def update_progress(self, job: Job, percent: float, message: str | None) -> None:
+    def update_progress(self, job: Job, percent: SupportsFloat, message: str | None) -> None:
         """See `QueueManager.update_progress`. Does not wait for the parent, so it raises
         `LockError` only if this process already knows that the lock is lost."""
-        if percent.__class__ not in (int, float) or not 0 <= percent <= 100:
-            raise ValidationError(f"percent must be a number from 0 to 100, not {shown(percent)}")
+        percent = checked_percent(percent)
         if message is not None and not isinstance(message, str):
             raise ValidationError(f"message must be text, not {shown(message)}")
         run = self._locked_run(job, "its progress was not kept")
         self._process.update_progress(run, percent, message)
 
-    def add_log(self, job: Job, text: str, level: str) -> None:
+    def add_log(self, job: Job, text: str | BaseException, level: str) -> None:
         """See `QueueManager.add_log`. Like `update_progress`, does not wait for the parent."""
         line = checked_log_line(text, level)
         run = self._locked_run(job, "its log was not kept")
@@ -439,7 +484,7 @@ class ChildManager:
         return bool(self._process.request("extend_lock", [job.token, duration_ms]))
 
     def update_data(self, job: Job, data: Any) -> bool:
-        blob = self._process.encode(data)
+        blob = self._process.encode(data, "data", mode="data")
         return bool(self._process.request("update_data", [job.token], blob))
 
     def children_values(self, job: Job, offset: int, limit: int | None) -> dict[str, Any]:

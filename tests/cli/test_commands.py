@@ -46,6 +46,13 @@ def test_job_cuts_long_data_and_results_except_with_json(run, path):
     assert (whole["data"], whole["result"]) == ("d" * 100_000, "r" * 100_000)
 
 
+def test_job_prints_valid_json_for_integer_keys_nan_and_infinity(run, path):
+    with QueueManager(path, background=False) as manager:
+        job = manager.push("q")
+        manager.ack(manager.pull("q"), {7: [float("nan"), float("inf")]})
+    assert json.loads(run("job", job.id, "--json")[1])["result"] == {"7": ["nan", "inf"]}
+
+
 def test_without_a_file_the_error_shows_both_ways_to_specify_one(capsys):
     assert main(["status"]) == 2
     assert "--at FILE, or set BUNQUEUE_DATA_PATH" in capsys.readouterr().err

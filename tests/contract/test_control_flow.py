@@ -116,12 +116,11 @@ def test_a_job_that_delays_itself_by_zero_reruns_at_once_and_uses_no_attempt() -
         assert (first.refresh().state, first.attempts_made) == ("completed", 0)
 
 
-def test_rate_limited_refuses_a_delay_of_zero() -> None:
-    with pytest.raises(ValidationError, match="delay"):
-        RateLimited(0)
+def test_only_delay_job_keeps_a_delay_of_zero() -> None:
+    assert (DelayJob(0).delay_ms, RateLimited(0).delay_ms) == (0, 1000)
 
 
-@pytest.mark.parametrize("delay", [-1, "5", None, float("nan"), 1e300])
+@pytest.mark.parametrize("delay", [False, "5", None, float("nan"), 1e300])
 @pytest.mark.parametrize("error", [DelayJob, RateLimited])
 def test_a_bad_delay_is_refused_where_it_is_given(error: Any, delay: Any) -> None:
     with pytest.raises(ValidationError, match="delay"):

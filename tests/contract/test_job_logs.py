@@ -65,7 +65,7 @@ def test_the_log_continues_over_retries(manager: QueueManager, clock: VirtualClo
     assert (job.logs().total, texts(job)[-1]) == (50, "run 49")
 
 
-@pytest.mark.parametrize("level", ["", "fatal", None, 3, "INFO"])
+@pytest.mark.parametrize("level", ["", "fatal", None, 3, "LOUD"])
 def test_an_unknown_level_is_refused(manager: QueueManager, level: object) -> None:
     job = held(manager)
     with pytest.raises(ValidationError, match="level must be among debug, info"):

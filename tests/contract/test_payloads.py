@@ -241,6 +241,7 @@ UNFIT: dict[str, tuple[Any, str]] = {
     "bare NaN": (math.nan, "$"),
     "bare surrogate": (SURROGATE, "$"),
 }
+FIT_AS_RESULT = {"NaN", "bare NaN", "infinity", "minus infinity", "a key that is not text"}
 
 
 @pytest.mark.parametrize("what", UNFIT)
@@ -267,7 +268,7 @@ def test_data_that_cannot_be_encoded_are_refused_with_the_path_and_change_nothin
     assert books(manager) == before
 
 
-@pytest.mark.parametrize("what", UNFIT)
+@pytest.mark.parametrize("what", [what for what in UNFIT if what not in FIT_AS_RESULT])
 def test_an_unencodable_result_fails_the_job_permanently_and_the_error_has_its_path(
     manager: QueueManager, what: str
 ) -> None:

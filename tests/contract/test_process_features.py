@@ -21,6 +21,7 @@ from bunqueue_py import (
     Recycle,
     Worker,
 )
+from tests.support import data_handlers
 from tests.support import process_handlers as handlers
 from tests.support.processes import SIGKILL, runs
 from tests.support.waiting import TIMEOUT, is_in_handler, until
@@ -280,3 +281,24 @@ def test_a_read_of_children_in_a_process_is_checked(queue: Queue, tmp_path: Path
     with Worker(queue, handlers.sum_children_when_told, executor="process"):
         flow.job.result(TIMEOUT)
     assert (tmp_path / "read ResultExpiredError").exists()
+
+
+def test_the_later_of_two_quick_progress_reports_arrives_during_the_run(
+    queue: Queue, tmp_path: Path
+) -> None:
+    job = queue.add("n", str(tmp_path), attempts=1)
+    with Worker(queue, data_handlers.reports_two_stages, executor="process"):
+        for stage in ("training", "testing"):
+            until(lambda stage=stage: job.refresh().progress_message == stage, "the stage is shown")
+            (tmp_path / stage).touch()
+        job.result(timeout=TIMEOUT)
+
+
+@pytest.mark.not_on("file shared postgres", reason="a worker process has no engine")
+@pytest.mark.parametrize("handler", ["load_table", "load_table_async", "load_table_in_step"])
+def test_a_process_frees_the_locals_of_a_failed_attempt_at_once(queue: Queue, handler: str) -> None:
+    with Worker(queue, getattr(data_handlers, handler), executor="process", concurrency=1):
+        for failure in ("raise", "return what cannot be stored"):
+            with pytest.raises(JobFailedError):
+                queue.add(failure, attempts=1).result(timeout=TIMEOUT)
+            assert queue.add("count").result(timeout=TIMEOUT) == 0, failure

@@ -276,17 +276,19 @@ def test_a_result_that_is_too_long_or_not_json_is_left_out_of_the_request(
     )
     with QueueManager(clock=VirtualClock(), background=False) as manager:
         manager.webhooks.add(URL, "job.completed")
-        for result in (date(2030, 1, 2), {"x": b"\0"}, "x" * 300_000):
+        for result in (date(2030, 1, 2), {"x": b"\0"}, "x" * 300_000, {7: 1}, [float("nan")]):
             manager.push("q")
             job = manager.pull("q")
             assert job is not None
             manager.ack(job, result)
             manager.run_pending()
-    first, second, third = (json.loads(body) for body in posted)
+    first, second, third, keys, nan = (json.loads(body) for body in posted)
     assert first["data"] == "2030-01-02"
     assert "data" in second
     assert third["dataOmitted"] is True
     assert "data" not in third
+    assert keys["data"] == {"7": 1}
+    assert nan["dataOmitted"] is True
 
 
 @pytest.mark.differs_on("postgres", "Clock", reason="the server has one clock")

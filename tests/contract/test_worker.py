@@ -415,7 +415,7 @@ def unencodable() -> dict[str, Any]:
         "circular": circular,
         "closure": lambda: circular,
         "surrogate": {"text": "\ud800"},
-        "nan": float("nan"),
+        "key": {(1, 2): 3},
     }
 
 

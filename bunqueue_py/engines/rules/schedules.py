@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Any, NamedTuple
 
 from bunqueue_py._util.reprs import shown
-from bunqueue_py.engines.runtime.context import Context, encode
+from bunqueue_py.engines.runtime.context import Context, encode_data
 from bunqueue_py.errors import SerializationError, ValidationError
 from bunqueue_py.model.job import JobRecord
 from bunqueue_py.model.options import (
@@ -58,7 +58,7 @@ def define_schedule(
         name = context.options.name(job.name)
         resolved = context.options.resolve(dict(job.options), context.wall)
         parts = option_parts(job.options)
-        data = encode(context, job.data, "data", bound)
+        data = encode_data(context, job.data, "data", bound)
     except ValidationError as error:
         raise ValidationError(f"job: {error}") from error
     except SerializationError as error:

@@ -43,6 +43,7 @@ class Context(_WeaklyReferable):
     new_id: Callable[[], str]
     new_token: Callable[[], str]
     dumps: Callable[[Any], bytes]
+    dumps_result: Callable[[Any], bytes]
     loads: Callable[[bytes], Any]
 
     manager: JobManager | None
@@ -92,6 +93,7 @@ def build_context(
         new_id=ids.job_id,
         new_token=ids.token,
         dumps=bounded_dumps(config.serializer, config.max_data_bytes),
+        dumps_result=bounded_dumps(config.serializer, config.max_data_bytes, "result"),
         loads=config.serializer.loads,
         manager=manager,
         options=OptionsCache(config.max_timeline, persistent=persistent),
@@ -108,10 +110,18 @@ def build_context(
     )
 
 
-def encode(
-    context: Context, data: Any, what: str = "the result", bound: int | None = None
-) -> bytes:
-    """Encodes the value. Refuses more than `max_data_bytes`, or than `bound` if that is less."""
+def encode(context: Context, result: Any, what: str = "the result") -> bytes:
+    """Encodes the result of a job or step. Refuses more than `max_data_bytes`."""
+    encoded = context.dumps_result(result)
+    if encoded.__class__ is not bytes:
+        raise not_bytes_error(context.config.serializer, encoded)
+    if len(encoded) > context.max_data_bytes:
+        raise too_large_error(what, len(encoded), context.max_data_bytes)
+    return encoded
+
+
+def encode_data(context: Context, data: Any, what: str, bound: int | None = None) -> bytes:
+    """Encodes the data. Refuses more than `max_data_bytes`, or than `bound` if that is less."""
     encoded = context.dumps(data)
     if encoded.__class__ is not bytes:
         raise not_bytes_error(context.config.serializer, encoded)
