@@ -11,7 +11,7 @@ import pytest
 from bunqueue_py import ManagerConfig, PostgresStorage, QueueManager
 from bunqueue_py.cli import bulk, commands, progress
 from bunqueue_py.model.failure_calls import ON_FAILURE_TAG
-from tests.support.commands import run_command
+from tests.support.commands import clock_in_the_past, run_command
 from tests.support.old_releases import export_release
 from tests.support.waiting import until
 
@@ -21,6 +21,7 @@ with bunqueue_py.QueueManager(sys.argv[1], share=True):
     print("open", flush=True)
     sys.stdin.read()
 """
+OLDER_OWNER = pytest.param("older_owner", marks=[pytest.mark.slow, pytest.mark.posix])
 
 
 @pytest.fixture(scope="module")
@@ -33,7 +34,7 @@ def older_package(tmp_path_factory):
     params=[
         "closed",
         pytest.param("shared", marks=pytest.mark.slow),
-        pytest.param("older_owner", marks=[pytest.mark.slow, pytest.mark.posix]),
+        OLDER_OWNER,
         pytest.param("database", marks=pytest.mark.slow),
     ]
 )
@@ -188,3 +189,21 @@ def test_completed_jobs_that_only_the_file_keeps_are_removed_but_not_cancelled(r
         assert manager.counts("q").completed < 5
         assert manager.cancel(jobs[0].id) is False
     assert run("remove", "--all", "q", "--state", "completed", "-y")[2].endswith("ed 5 jobs\n")
+
+
+@pytest.fixture
+def jobs_of_two_ages(path):
+    """Three jobs that were added three hours ago. Only the first has been waiting since then."""
+    clock = clock_in_the_past(hours=3)
+    with QueueManager(path, clock=clock, background=False) as manager:
+        jobs = [manager.push("q", delay=hours * 3600) for hours in (0, 2.5, 9)]
+        clock.advance(hours=2.25)
+        jobs[2].promote()
+    return jobs
+
+
+@pytest.mark.parametrize("place", ["closed", OLDER_OWNER], indirect=True)
+def test_older_than_counts_from_the_last_change_of_state(jobs_of_two_ages, run, opened):
+    """The contract has this test for the other places."""
+    assert run("remove", "--all", "q", "--state", "waiting", "--older-than", "1h", "--yes")[0] == 0
+    assert states(opened, jobs_of_two_ages) == ["unknown", "waiting", "waiting"]

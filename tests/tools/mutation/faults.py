@@ -20,6 +20,98 @@ class Mutation(NamedTuple):
     killers: tuple[str, ...] = MEMORY
 
 
+SELECTION = ("tests/contract/test_selection.py",)
+SELECTION_ON_POSTGRES = ("tests/contract/test_selection.py --engine=postgres -m=",)
+AGES = ("tests/cli/test_bulk.py -k older_than -m=",)
+WIRE_FORMAT = ("tests/engines/shared/test_wire_format.py",)
+
+BULK_MUTATIONS = (
+    Mutation(
+        "bulk: a job of exactly that age is kept",
+        "engines/memory/ops/selection.py",
+        "entered_ms <= until_ms",
+        "entered_ms < until_ms",
+        SELECTION,
+    ),
+    Mutation(
+        "bulk: the text is ignored",
+        "engines/memory/ops/selection.py",
+        r"text=wanted\.text",
+        "",
+        SELECTION,
+    ),
+    Mutation(
+        "bulk: jobs of other queues are removed",
+        "engines/memory/ops/selection.py",
+        r"record\.queue is queue and ",
+        "",
+        SELECTION,
+    ),
+    Mutation(
+        "bulk: running jobs are cancelled first",
+        "cli/bulk.py",
+        r"fromkeys\(running, 1\)",
+        "fromkeys(running, 0)",
+        SELECTION,
+    ),
+    Mutation(
+        "bulk: later dead letters are included",
+        "cli/commands.py",
+        r"until or newest\.newest",
+        "until",
+        SELECTION,
+    ),
+    Mutation(
+        "bulk: PostgreSQL counts the age from the add",
+        "engines/postgres/query.py",
+        r"job\.entered_at( <= ms_to_datetime\(until_ms)",
+        r"job.created_at\1",
+        SELECTION_ON_POSTGRES,
+    ),
+    Mutation(
+        "bulk: PostgreSQL ignores the filters",
+        "engines/postgres/query.py",
+        r"and is_selected\(record_of\(job\), wanted\)",
+        "",
+        SELECTION_ON_POSTGRES,
+    ),
+    Mutation(
+        "bulk: PostgreSQL retries cancelled jobs",
+        "engines/postgres/change.py",
+        "limit, CANCELLED_REASONS",
+        "limit",
+        SELECTION_ON_POSTGRES,
+    ),
+    Mutation(
+        "bulk: a closed file counts a delay as age",
+        "engines/readonly.py",
+        "if is_due else record",
+        "if False else record",
+        AGES,
+    ),
+    Mutation(
+        "bulk: an older owner counts the age from the add",
+        "engines/shared/older_owner.py",
+        r"job\.entered_at",
+        "job.created_at",
+        AGES,
+    ),
+    Mutation(
+        "bulk: a filter gets a field that older owners ignore",
+        "model/search.py",
+        r"(    text: str \| None = None\n)",
+        r"\1    tag: str | None = None\n",
+        WIRE_FORMAT,
+    ),
+    Mutation(
+        "bulk: the codec accepts a longer filter",
+        "engines/shared/codec.py",
+        r"len\(items\) != _LENGTHS\.get\(cls\)",
+        "False",
+        WIRE_FORMAT,
+    ),
+)
+
 SCHEDULES = ("ScheduleMachine 60 40",)
 SCHEDULES_ON_DISK = ("SqliteScheduleMachine 60 40",)
 RESTART = "tests/storage/test_schedulers_restart.py"
@@ -649,5 +741,13 @@ MUTATIONS = (
         "if not coordinator.close():",
         ("tests/client/test_interrupted_open_and_close.py",),
     ),
+    Mutation(
+        "an updated payload is replaced by the former one",
+        "engines/memory/ops/payloads.py",
+        r"if record\.data is committed:",
+        "if True:",
+        ("tests/storage/test_payloads_left_on_disk.py",),
+    ),
+    *BULK_MUTATIONS,
     *SCHEDULE_MUTATIONS,
 )

@@ -55,7 +55,7 @@ def mutated(package: Path, mutation: Mutation) -> tuple[Path, str]:
 
 def command_of(killer: str, share: int) -> list[str]:
     """How a killer is run: a machine by its name, a share of its number of runs, and the number
-    of steps; else a test."""
+    of steps; else a test, which options of pytest may follow."""
     if "Machine" in killer:
         machine, whole, steps = killer.split()
         runs = str(int(whole) // share)
@@ -71,7 +71,7 @@ def command_of(killer: str, share: int) -> list[str]:
         "--engine=memory",
         "-p",
         "no:cacheprovider",
-        killer,
+        *killer.split(),
     ]
 
 
