@@ -8,7 +8,7 @@ from functools import partial
 
 import pytest
 
-from bunqueue_py import ManagerConfig, PostgresStorage, QueueManager
+from bunqueue_py import JobState, ManagerConfig, PostgresStorage, QueueManager
 from bunqueue_py.cli import bulk, commands, progress
 from bunqueue_py.model.failure_calls import ON_FAILURE_TAG
 from tests.support.commands import clock_in_the_past, run_command
@@ -189,6 +189,19 @@ def test_completed_jobs_that_only_the_file_keeps_are_removed_but_not_cancelled(r
         assert manager.counts("q").completed < 5
         assert manager.cancel(jobs[0].id) is False
     assert run("remove", "--all", "q", "--state", "completed", "-y")[2].endswith("ed 5 jobs\n")
+
+
+def test_a_selected_job_is_removed_although_it_has_left_memory(path):
+    config = ManagerConfig(keep_completed=None, max_completed_bytes=1 << 20)
+    with QueueManager(path, config=config) as manager:
+        ids = [manager.push("q", "x" * 400_000).id for _ in range(5)]
+        for _ in ids:
+            manager.ack(manager.pull("q"))
+    with QueueManager(path, config=config) as manager:
+        assert manager.counts("q").completed < 5
+        assert manager.backend.remove_jobs("q", ids, [JobState.WAITING]) == 0
+        assert manager.backend.remove_jobs("q", ids, [JobState.COMPLETED]) == 5
+        assert {manager.get_state(job_id) for job_id in ids} == {"unknown"}
 
 
 @pytest.fixture

@@ -78,6 +78,8 @@ def command_of(killer: str, share: int) -> list[str]:
 def run(folder: Path, killer: str, share: int = 1) -> tuple[bool, str]:
     """Whether the killer is content, and the last line that it said, an assertion if possible."""
     environment = {**os.environ, "PYTHONPATH": str(folder), "BUNQUEUE_CHECK_LOCKS": "1"}
+    # The copy has no history, without which the tests of older releases are skipped.
+    environment["GIT_DIR"] = str(ROOT / ".git")
     try:
         done = subprocess.run(
             command_of(killer, share),
