@@ -6,6 +6,7 @@ the time of day, and what happens when the clocks change.
 
 from __future__ import annotations
 
+import os
 import re
 import unicodedata
 from bisect import bisect_left
@@ -137,9 +138,10 @@ def parsed(text: str) -> tuple[list[str], CronSim]:
     try:
         from cronsim import CronSim, CronSimError
     except ImportError as error:
+        # Other processes read this text too, as the problem of a stored schedule.
         raise CronExtraError(
-            "cron expressions need the extra 'cron': pip install 'bunqueue-py[cron]'. every= needs "
-            "no extra",
+            f"cron expressions need the extra 'cron', which process {os.getpid()} lacks: "
+            "pip install 'bunqueue-py[cron]'. every= needs no extra",
             field="cron",
         ) from error
     try:
