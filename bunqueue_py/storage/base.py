@@ -32,12 +32,12 @@ class Recovered(NamedTuple):
 
     `jobs` can be iterated once, before `start`, without holding a lock. Each row has its payload. A
     row that cannot be decoded is replaced by an `UndecodableRowError`. `metadata` has (kind, key,
-    body) of everything but jobs.
+    body) of everything but jobs; the engine empties that list while it restores the rows.
     """
 
     clean: bool
     jobs: Iterable[JobRow | StorageError]
-    metadata: Iterable[tuple[str, str, Any]]
+    metadata: list[tuple[str, str, Any]]
 
 
 class StorageHealth(NamedTuple):

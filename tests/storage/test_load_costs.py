@@ -1,5 +1,7 @@
-"""The work of opening a file with scheduled or grouped jobs, compared with ready jobs."""
+"""The work of opening a file with scheduled or grouped jobs, compared with ready jobs, and the
+memory that opening needs."""
 
+import tracemalloc
 from datetime import datetime, timedelta, timezone
 
 import pytest
@@ -63,3 +65,16 @@ def test_jobs_that_differ_only_in_their_times_keep_them(path):
         for job in jobs:
             loaded = manager.pull("q")
             assert (loaded.name, loaded.created_at) == (job.name, job.created_at)
+
+
+def test_opening_holds_only_one_copy_of_the_steps(path):
+    with open_file(path) as manager:
+        for job in Queue("q", manager).add_bulk([("review", None)] * 100):
+            job.signal("draft", "x" * 200_000)
+    tracemalloc.start()
+    try:
+        open_file(path).close()
+        _, peak = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert 1 < peak / (100 * 200_000) < 1.8

@@ -11,6 +11,7 @@ from itertools import chain
 from typing import Any, NamedTuple
 
 from bunqueue_py._util.display import counted
+from bunqueue_py._util.lists import consume
 from bunqueue_py.engines.memory.ops.cleanup import trim_completed
 from bunqueue_py.engines.memory.ops.counters import begin_counting, restore_minutes
 from bunqueue_py.engines.memory.ops.dependencies import apply_effects, review_all
@@ -85,7 +86,7 @@ def restore(
     remove from the list the runs that continue in another process."""
     now = state.now()
     deferred = _DeferredRows()
-    for kind, key, body in recovered.metadata:
+    for kind, key, body in consume(recovered.metadata):
         with _skip_unreadable(kind, key):
             if not deferred.take(kind, key, body):
                 _restore_row(state, kind, key, body)
