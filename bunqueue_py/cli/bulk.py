@@ -19,6 +19,9 @@ from bunqueue_py.types import JobState
 
 MAX_MATCHES = 1_000_000
 BATCH = 500
+MAX_CANCEL_BATCH = 50
+"""Cancelling a job can copy its data for an `on_failure` call. With long data, a whole `BATCH`
+could take longer than a call may wait for its reply."""
 
 UNFINISHED = (*STATES["later"], *STATES["waiting"], *STATES["running"])
 
@@ -52,7 +55,7 @@ def remove(args: Namespace, ids: Sequence[str]) -> tuple[int, int]:
         return removed
 
     with find_location(args).open_for_writing() as manager:
-        done = _in_batches("removed", ids, remove_batch)
+        done = _in_batches("removed", ids, BATCH, remove_batch)
     return done, missing
 
 
@@ -64,6 +67,7 @@ def cancel(args: Namespace, ids: Sequence[str], reason: str) -> int:
         return _in_batches(
             "cancelled",
             _in_cancel_order(engine, args.all, ids),
+            min(BATCH, MAX_CANCEL_BATCH),
             lambda part: engine.cancel_jobs(args.all, part, states, reason),
         )
 
@@ -84,9 +88,11 @@ def _in_cancel_order(engine: Queries, queue: str, ids: Sequence[str]) -> list[st
     return sorted(oldest_first, key=lambda job_id: ranks.get(job_id, 0))
 
 
-def _in_batches(action: str, ids: Sequence[str], change: Callable[[Sequence[str]], int]) -> int:
+def _in_batches(
+    action: str, ids: Sequence[str], size: int, change: Callable[[Sequence[str]], int]
+) -> int:
     done = 0
     with showing_progress(action, len(ids), lambda: done):
-        for start in range(0, len(ids), BATCH):
-            done += change(ids[start : start + BATCH])
+        for start in range(0, len(ids), size):
+            done += change(ids[start : start + size])
     return done

@@ -10,6 +10,7 @@ import pytest
 
 from bunqueue_py import JobState, ManagerConfig, PostgresStorage, QueueManager
 from bunqueue_py.cli import bulk, commands, progress
+from bunqueue_py.engines.memory.engine import MemoryEngine
 from bunqueue_py.model.failure_calls import ON_FAILURE_TAG
 from tests.support.commands import clock_in_the_past, run_command
 from tests.support.old_releases import export_release
@@ -75,6 +76,21 @@ def run(place, capsys, monkeypatch):
 def states(opened, jobs):
     with opened() as manager:
         return [manager.get_state(job.id) for job in jobs]
+
+
+def test_one_call_cancels_few_jobs_since_each_may_copy_long_data(path, capsys, monkeypatch):
+    sizes = []
+
+    def cancel_jobs(engine, queue, ids, *rest, cancel=MemoryEngine.cancel_jobs):
+        sizes.append(len(ids))
+        return cancel(engine, queue, ids, *rest)
+
+    monkeypatch.setattr(MemoryEngine, "cancel_jobs", cancel_jobs)
+    with QueueManager(path) as manager:
+        manager.push_batch("q", [("scan", None)] * 120)
+    *_, said = run_command(capsys, monkeypatch, "--at", path, "cancel", "--all", "q", "--yes")
+    assert said.endswith("cancelled 120 jobs\n")
+    assert sizes == [50, 50, 20]
 
 
 @pytest.mark.parametrize("command", ["remove", "cancel"])

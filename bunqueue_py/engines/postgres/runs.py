@@ -7,6 +7,7 @@ import threading
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
+from itertools import takewhile
 from queue import Empty, SimpleQueue
 from typing import TYPE_CHECKING, Any, NamedTuple
 
@@ -21,6 +22,7 @@ from bunqueue_py.engines.rules.errors import (
     looked_up_error,
     not_issued_error,
 )
+from bunqueue_py.engines.rules.prefetch import PREFETCH_BYTES
 from bunqueue_py.engines.rules.repeats import next_run
 from bunqueue_py.engines.rules.retries import retry_wait_ms
 from bunqueue_py.engines.rules.stats import time_distributions
@@ -56,6 +58,16 @@ LINGER_S = 0.001
 WORKER_MARK = "w"
 """Ends the token prefix of a claim whose worker calls `start_isolated`. Workers of earlier releases
 call the same SQL function `claim`, so it cannot get another argument."""
+
+_FIRST_JOBS = """
+select id::text, null::text, data, fields from $.shown where id = any(array(
+  select id from (
+    select id, sum(octet_length(data)) over (order by wanted.n) - octet_length(data) bytes_before
+    from unnest($._texts($1)) with ordinality wanted(id, n) join $.shown using (id)
+  ) sized where coalesce(bytes_before, 0) < $2::bigint
+))
+"""
+"""Like the SQL function `get_jobs`, but ends with the job whose data reaches a total size."""
 
 Held = Sequence[tuple[str, "str | None"]]
 Finished = Sequence[tuple[str, "str | None", "bytes | None"]]
@@ -105,6 +117,8 @@ class Runs:
         self._runs: dict[str | None, _Run] = {}
         #: by queue: the position at which the next claim begins, and when that position expires
         self._cursors: LRUCache[str, tuple[int, int]] = LRUCache(1024)
+        #: by queue: how many jobs the next claim may prefetch, if the last one had too much data
+        self._prefetch_limits: LRUCache[str, int] = LRUCache(1024)
         self._acks: list[_Acks] = []
         self._times = RunTimes()
         self._last_batch_size = 0
@@ -121,6 +135,8 @@ class Runs:
         queue, limit, lease_ms, holder, group, prefetch = claim
         with self._lock:
             cursor, until = self._cursors.get(queue, (0, 0))
+            if prefetch:
+                limit = min(limit, self._prefetch_limits.pop(queue, limit))
         if now >= until:
             cursor = 0
             until = now + RESCAN_MS
@@ -134,7 +150,7 @@ class Runs:
         cursor, wait_ms, notes = json.loads(last[3])
         with self._lock:
             self._cursors[queue] = cursor, until
-        jobs = jobs_from(engine.context, self._with_long_jobs(rows), claimed=True)
+        jobs = jobs_from(engine.context, self._with_long_jobs(claim, rows), claimed=True)
         if jobs:
             if isinstance(holder, DeliveryOwner) or engine.context.timings is not None:
                 self._runs.update({job.token: _Run(job._id, holder, job) for job in jobs})
@@ -151,15 +167,30 @@ class Runs:
             self._engine.maintenance.deadlines_due.arm(due_ms)
         return due_ms is not None
 
-    def _with_long_jobs(self, rows: Rows) -> Rows:
+    def _with_long_jobs(self, claim: Claim, rows: Rows) -> Rows:
         """Loads the long jobs, for which a claim returns only id and token. They may be gone by
-        now."""
+        now. Prefetched jobs beyond `PREFETCH_BYTES` are requeued instead."""
         missing = [row[0].decode() for row in rows if row[3] is None]
         if not missing:
             return rows
-        loaded = {row[0]: row[2:] for row in self._engine.db.rows("get_jobs", missing)}
-        whole = [row[:2] + loaded.get(row[0], row[2:]) for row in rows]
-        return [row for row in whole if row[3] is not None]
+        db = self._engine.db
+        if claim.prefetch and len(rows) > 1:
+            rows = _filled(rows, db.select(_FIRST_JOBS, missing, PREFETCH_BYTES))
+            return self._requeue_excess(claim.queue, rows)
+        rows = _filled(rows, db.rows("get_jobs", missing))
+        return [row for row in rows if row[3] is not None]
+
+    def _requeue_excess(self, queue: str, rows: Rows) -> Rows:
+        """Returns the rows before the first one that was not loaded, and requeues all others, so
+        that no short job overtakes a long one."""
+        kept = list(takewhile(lambda row: row[3] is not None, rows))
+        if excess := rows[len(kept) :]:
+            release_unstarted(self._engine, [(row[0].decode(), row[1].decode()) for row in excess])
+            with self._lock:
+                self._cursors.pop(queue, None)
+                # Otherwise each claim in a backlog of long jobs would requeue hundreds of them.
+                self._prefetch_limits[queue] = 2 * len(kept) + 1
+        return kept
 
     # -- acks --------------------------------------------------------------------------------
 
@@ -330,6 +361,12 @@ class Runs:
         if held:
             with suppress(BunqueueError), fail_fast():  # then their leases run out
                 self._engine.db.repeatable("release_runs", held, False)
+
+
+def _filled(claimed: Rows, loaded: Rows) -> Rows:
+    """Gives the claimed rows the data and fields of the loaded rows with the same ids."""
+    by_id = {row[0]: row[2:] for row in loaded}
+    return [row[:2] + by_id.get(row[0], row[2:]) for row in claimed]
 
 
 def _parts(items: Finished) -> Iterator[Finished]:
