@@ -11,13 +11,17 @@ from typing import Any
 from bunqueue_py._util import logs
 from bunqueue_py._util.log_calls import log
 from bunqueue_py._util.service_start import starting_service
-from bunqueue_py._util.signals import stop_requests
+from bunqueue_py._util.signals import StopRequests, stop_requests
+from bunqueue_py._util.threads import spawn
 from bunqueue_py.cli.announcement import log_line, runs_until_line
 from bunqueue_py.cli.app import App, inspect_app
 from bunqueue_py.cli.location import describe_storage
 from bunqueue_py.cli.running import import_target
 from bunqueue_py.client.manager import QueueManager
+from bunqueue_py.clock import elapsed
 from bunqueue_py.engines.memory.engine import MemoryEngine
+from bunqueue_py.engines.memory.ops.workers import has_closing_runs
+from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.shared.keeper.collector import Collector
 from bunqueue_py.errors import StorageLockedError, ValidationError
 from bunqueue_py.storage.sqlite import ownership
@@ -25,6 +29,11 @@ from bunqueue_py.storage.sqlite.storage import SqliteStorage
 
 _log = logging.getLogger("bunqueue_py.share")
 
+STOP_S = 45.0
+"""How long stopping workers are served. This exceeds their default close timeout."""
+_GRACE_S = 1.0
+"""How long a worker has to announce its stop, and to leave after its last outcome."""
+_POLL_S = 0.05
 _RETRY_S = 1.0
 
 
@@ -50,7 +59,47 @@ def keep(path: str | None, arguments: Mapping[str, Any], say: Callable[[str], No
         while not requests.received:
             requests.wait()
         log(_log, logging.INFO, "received %s: closing the file", requests.received[0])
+        if isinstance(engine := manager.backend, MemoryEngine):
+            _serve_stopping_workers(engine.state, requests)
     log(_log, logging.INFO, "the file is closed")
+
+
+def _serve_stopping_workers(state: State, requests: StopRequests) -> None:
+    """A shutdown signals the workers too, and no later owner would get their last outcomes. Workers
+    that keep running report to the next owner, so they do not delay the close."""
+    is_over = threading.Event()
+
+    def wait() -> None:
+        try:
+            _await_outcomes(state, is_over)
+        finally:
+            is_over.set()
+            requests.wake()
+
+    thread = spawn("keep-closer", wait)
+    while not is_over.is_set() and len(requests.received) == 1:
+        requests.wait()
+    is_over.set()
+    thread.join()
+
+
+def _await_outcomes(state: State, is_over: threading.Event) -> None:
+    began = last_needed = elapsed.monotonic()
+    has_logged = False
+    while not is_over.wait(_POLL_S):
+        now = elapsed.monotonic()
+        if has_closing_runs(state):
+            last_needed = now
+            if not has_logged:
+                has_logged = True
+                text = "waiting up to %g s for stopping workers. A second signal ends the wait"
+                log(_log, logging.INFO, text, STOP_S)
+        if now - last_needed >= _GRACE_S:
+            return
+        if now - began >= STOP_S:
+            text = "gave up waiting for stopping workers, so their jobs may run again"
+            log(_log, logging.WARNING, text)
+            return
 
 
 def _load(path: str | None, arguments: Mapping[str, Any]) -> App:

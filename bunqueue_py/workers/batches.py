@@ -144,6 +144,8 @@ class ThreadBatchExecutor(ThreadExecutor):
     def _run_batch(self, slot: Slot, jobs: Sequence[Job]) -> None:
         slot.current = jobs[0]
         jobs[0]._steps = IN_BATCH
+        if self.stopping:  # `stop` has missed the jobs whose claim was still under way.
+            self._announce_closing(jobs)
         self._emit_active(jobs)
         outcomes: list[RunOutcome]
         context = Context()

@@ -449,6 +449,8 @@ class ThreadExecutor(Executor):
         """Calls the handler. Reports a failure at once. Sends the ack of a completed job, or holds
         it back so that it is sent with the acks of the next jobs."""
         slot.current = job
+        if self.stopping:  # `stop` has missed this job if its claim was still under way.
+            self._announce_closing([job])
         if "active" in self.wanted_events:
             self._emit("active", job)
         # Each run gets a new context, so the handler does not see the variables of other jobs.

@@ -2,13 +2,15 @@
 
 import subprocess
 import sys
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
-from bunqueue_py import QueueManager
+from bunqueue_py import CronError, Queue, QueueManager
 from tests.engines.shared.keepers import owner, service, write_app
 from tests.support.commands import COMMAND
+from tests.support.processes import pause_between_signals
 from tests.support.waiting import TIMEOUT, until
 from tests.support.webhook_server import HookServer
 
@@ -119,6 +121,108 @@ def test_it_refuses_memory_and_postgres(storage):
     assert "keep is only for a file" in done.stderr
     assert "secret" not in done.stderr
 
+
+def test_an_owner_without_the_extra_cron_is_named():
+    write_app(APP + "sys.modules['cronsim'] = None")
+    with service(*KEEP) as keep, QueueManager("jobs.db", share="join") as manager:
+        with pytest.raises(CronError, match=f"process {keep.pid}, which owns .* extra") as raised:
+            Queue("q", manager).schedulers.upsert("nightly", cron="@daily")
+        assert isinstance(raised.value, ImportError)
+
+
+# -- stopping --------------------------------------------------------------------------------------
+
+CHARGE = """
+import asyncio
+
+def charge():
+    print("charging", flush=True)
+    while not os.path.exists("go"):
+        time.sleep(0.01)
+
+async def charge_async():
+    await asyncio.to_thread(charge)
+"""
+EXECUTORS = {
+    "thread": "tasks.task(charge)",
+    "coroutine": "tasks.task(name='charge')(charge_async)",
+    "process": "charge = tasks.task(executor='process')(charge)",
+}
+
+
+@contextmanager
+def running_job(executor="thread", setup=""):
+    """Yields `keep`, and a worker whose job runs until the file `go` exists."""
+    write_app(APP + CHARGE + EXECUTORS[executor] + "\n" + setup)
+    with service(*KEEP) as keep, service() as worker:
+        with QueueManager("jobs.db", share="join") as manager:
+            manager.push("default", {}, name="charge")
+        worker.await_log("charging")
+        yield keep, worker
+
+
+def completed():
+    with QueueManager("jobs.db", share=True) as manager:
+        return manager.counts().completed
+
+
+@pytest.mark.parametrize("executor", EXECUTORS)
+def test_a_worker_that_is_signalled_together_with_keep_reports_its_job(executor):
+    with running_job(executor) as (keep, worker):
+        keep.send()
+        worker.send()
+        keep.await_log("for stopping workers")
+        with pytest.raises(subprocess.TimeoutExpired):
+            keep.process.wait(1.5)
+        Path("go").touch()
+        assert (worker.process.wait(TIMEOUT), keep.process.wait(TIMEOUT)) == (0, 0)
+    assert completed() == 1
+    assert "gave up" not in keep.log
+
+
+def test_a_restart_of_keep_alone_does_not_wait_for_a_running_job():
+    with running_job() as (keep, worker):
+        assert keep.stop() == 0
+        assert "stopping workers" not in keep.log
+        with service(*KEEP):
+            Path("go").touch()
+            assert worker.stop() == 0
+    assert completed() == worker.log.count("charging") == 1
+
+
+def test_the_wait_for_stopping_workers_is_limited():
+    setup = "from bunqueue_py.cli import keeping; keeping.STOP_S = 0.5"
+    with running_job(setup=setup) as (keep, worker):
+        worker.send()
+        assert keep.stop() == 0
+    assert "gave up waiting for stopping workers" in keep.log
+
+
+def test_a_second_signal_ends_the_wait_for_stopping_workers():
+    with running_job() as (keep, worker):
+        keep.send()
+        worker.send()
+        keep.await_log("for stopping workers")
+        pause_between_signals()
+        assert keep.stop() == 0
+        assert "gave up" not in keep.log + worker.log
+
+
+@pytest.mark.parametrize("keep_has_left", [False, True])
+def test_an_idle_worker_exits_without_waiting_for_an_owner(keep_has_left):
+    # A worker that waits for an owner would outlast the test.
+    setup = "tasks = Tasks(SqliteStorage('jobs.db', answer_timeout=600), share='join')\n"
+    Path("go").touch()
+    with running_job(setup=setup + EXECUTORS["thread"]) as (keep, worker):
+        until(completed, "the job is completed")
+        keep.send()
+        if keep_has_left:
+            keep.process.wait(TIMEOUT)
+        assert (worker.stop(), keep.process.wait(TIMEOUT)) == (0, 0)
+    assert "unavailable" not in worker.log
+
+
+# -- an owner that is loading ----------------------------------------------------------------------
 
 SLOW_OWNER = """
 import os, time

@@ -78,6 +78,41 @@ def test_handlers_run_in_parallel_up_to_the_concurrency(queue: Queue, concurrenc
     assert queue.counts().completed == 2 * concurrency
 
 
+def test_prefetching_stops_at_4_mib_of_data_and_keeps_the_order(queue: Queue) -> None:
+    long = "x" * 1_500_000
+    jobs = queue.add_bulk([("n", data) for data in [long] * 5 + ["short"] * 2])
+    ran: list[tuple[str, int]] = []
+    held: list[int] = []
+
+    def handler(job: Job) -> None:
+        held.append(queue.counts().active)
+        ran.append((job.id, job.attempt))
+
+    with Worker(queue, handler, prefetch=100):
+        queue.wait_until_empty(timeout=TIMEOUT)
+    assert held[0] <= 3
+    assert ran == [(job.id, 1) for job in jobs]
+
+
+@pytest.mark.parametrize("options", [{}, {"batch": BatchOptions(2)}])
+def test_a_job_whose_claim_overlaps_the_close_is_told_of_it(
+    queue: Queue, monkeypatch: pytest.MonkeyPatch, options: dict[str, BatchOptions]
+) -> None:
+    reasons: list[str | None] = []
+
+    def handler(given: Job | list[Job]) -> None:
+        job = given[0] if isinstance(given, list) else given
+        reasons.append(job.cancelled.reason)
+
+    queue.add("n")
+    worker = Worker(queue, handler, **options)
+    # This is the last call before the executor notes which jobs it has claimed.
+    monkeypatch.setattr(worker._executor, "_count_starts", lambda jobs: worker.close())
+    with worker:
+        queue.wait_until_empty(timeout=TIMEOUT)
+    assert reasons == ["closing"]
+
+
 def test_one_thread_runs_the_jobs_in_order(queue: Queue) -> None:
     ran: list[int] = []
     queue.add_bulk([("n", n) for n in range(300)])

@@ -12,6 +12,7 @@ from bunqueue_py._util.threads import running_loop
 from bunqueue_py.engines.interface import (
     Engine,
 )
+from bunqueue_py.engines.operations import Operations
 from bunqueue_py.engines.rules.errors import looked_up_error
 from bunqueue_py.engines.shared.calls import OwnerCalls
 from bunqueue_py.engines.shared.handlers import PeerRuns
@@ -68,10 +69,12 @@ class Cancellations:
 
     def announce_closing(self, job_id: str, token: str | None) -> None:
         """Sets the run's `Cancellation` in this process, so that the handler sees it even if there
-        is no owner, or if the handler has not read `job.cancelled` before."""
+        is no owner, or if the handler has not read `job.cancelled` before. Also tells the owner,
+        because a stopping `bunqueue-py keep` waits for the outcomes of such runs."""
         self._engine.check_open()
         if MAY_WAIT.get() or running_loop() is None:
             self._cancellation(self._calls.best_effort, job_id, token).set(CLOSING)
+            self._tell_owner_of_closing(job_id, token)
             return
 
         def ask(request: Request[str | None]) -> None:
@@ -83,6 +86,11 @@ class Cancellations:
             self._worker_calls.submit(partial(ask, request))
 
         self._cancellation(ask_later, job_id, token).set(CLOSING)
+        self._worker_calls.submit(partial(self._tell_owner_of_closing, job_id, token))
+
+    def _tell_owner_of_closing(self, job_id: str, token: str | None) -> None:
+        with suppress(LockError):  # The run has ended under an earlier owner.
+            self._calls.best_effort(Request(Operations.announce_closing, job_id, token))
 
     def run_cancelled(self, notice: RunCancelled) -> None:
         if notice.reason != CLOSING:

@@ -50,10 +50,14 @@ class Service:
         until(lambda: self.process.poll() is not None or text in self.log, f"{text!r} is logged")
         assert text in self.log
 
-    def stop(self, number=signal.SIGTERM):
-        """Signals every process of the service, and returns the exit code."""
+    def send(self, number=signal.SIGTERM):
+        """Signals every process of the service."""
         if self.process.poll() is None:
             signal_every_process(self.pid, number)
+
+    def stop(self, number=signal.SIGTERM):
+        """Signals every process of the service, and returns the exit code."""
+        self.send(number)
         return self.process.wait(TIMEOUT)
 
     def stop_main_process(self):

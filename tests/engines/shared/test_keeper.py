@@ -66,6 +66,26 @@ def test_the_keeper_of_run_owns_the_file_and_never_imports_the_application(monke
     assert Path("imported").read_text() == Path("agents").read_text() == f"{worker.pid}\n"
 
 
+@pytest.mark.posix
+def test_a_signal_to_the_worker_and_its_keeper_at_once_loses_no_outcome():
+    write_app("""
+        tasks = Tasks("jobs.db")
+
+        @tasks.task
+        def charge():
+            print("charging", flush=True)
+            current_job().cancelled.wait()
+    """)
+    with service() as worker:
+        assert owner() != worker.pid
+        with QueueManager(FILE, share="join") as manager:
+            job = manager.push("default", {}, name="charge")
+        worker.await_log("charging")
+        assert worker.stop() == 0
+    with QueueManager(FILE) as manager:
+        assert manager.get_state(job.id) == "completed"
+
+
 def test_the_keeper_can_be_turned_off(monkeypatch):
     monkeypatch.setenv("BUNQUEUE_KEEPER", "0")
     with service():

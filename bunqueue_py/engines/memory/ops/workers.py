@@ -354,6 +354,18 @@ def announce_closing(state: State, job_id: str, token: str | None) -> None:
             _cancellation_for(state, delivery).set(CLOSING)
 
 
+def has_closing_runs(state: State) -> bool:
+    """Whether a worker that is closing still runs a job."""
+    for queue in state.queues.copy().values():
+        with queue.lock:
+            deliveries = list(record.delivery for record in queue.active.values())
+        for delivery in deliveries:
+            cancellation: Cancellation | None = getattr(delivery, "cancellation", None)
+            if cancellation is not None and cancellation.reason == CLOSING:
+                return True
+    return False
+
+
 def _cancellation_for(state: State, delivery: Delivery) -> Cancellation:
     cancellation: Cancellation | None = getattr(delivery, "cancellation", None)
     if cancellation is None:
