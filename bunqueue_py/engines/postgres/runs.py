@@ -60,12 +60,10 @@ WORKER_MARK = "w"
 call the same SQL function `claim`, so it cannot get another argument."""
 
 _FIRST_JOBS = """
-select id::text, null::text, data, fields from $.shown where id = any(array(
-  select id from (
-    select id, sum(octet_length(data)) over (order by wanted.n) - octet_length(data) bytes_before
-    from unnest($._texts($1)) with ordinality wanted(id, n) join $.shown using (id)
-  ) sized where coalesce(bytes_before, 0) < $2::bigint
-))
+select id, tag, data, fields from (
+  select *, sum(octet_length(data)) over (order by n) - octet_length(data) bytes_before
+  from $.get_jobs($1) join jsonb_array_elements_text($1) with ordinality wanted(id, n) using (id)
+) sized where bytes_before < $2::bigint
 """
 """Like the SQL function `get_jobs`, but ends with the job whose data reaches a total size."""
 
