@@ -19,7 +19,7 @@ _COMPRESSED_FILES = {
 
 
 def flush_open_files() -> None:
-    """Also closes compressed files, because they are unreadable without their last block."""
+    """Also closes compressed files and ZIP archives, which are unreadable without their end."""
     gc.unfreeze()  # The collector does not list frozen objects.
     objects = gc.get_objects()
     classes = {cls for cls in set(map(type, objects)) if issubclass(cls, io.IOBase)}
@@ -27,8 +27,14 @@ def flush_open_files() -> None:
     compressed = [getattr(sys.modules.get(m), name, None) for m, name in _COMPRESSED_FILES.items()]
     # A compressed file may have a buffer above it, and another one below it.
     _call_each(files, "flush")
+    _call_each(_zip_archives(objects), "close")
     _call_each([file for file in files if type(file) in compressed], "close")
     _call_each(files, "flush")
+
+
+def _zip_archives(objects: list[Any]) -> list[Any]:
+    cls = getattr(sys.modules.get("zipfile"), "ZipFile", None)
+    return [each for each in objects if type(each) is cls and _writes_to_disk(each.fp)]
 
 
 def _writes_to_disk(file: Any) -> bool:

@@ -4,6 +4,7 @@ import gzip
 import signal
 import sqlite3
 import sys
+import zipfile
 from contextlib import closing
 from pathlib import Path
 
@@ -355,10 +356,12 @@ def test_a_handler_that_has_ended_does_not_shorten_the_exit(name, queue, timeout
 
 
 OPEN_FILES = """
-import gc, gzip
+import gc, gzip, zipfile
 files = [open("rows.txt", "w"), gzip.open("rows.gz", "wt")]
 for file in files:
     file.write("a row")
+archive = zipfile.ZipFile("rows.zip", "w")
+archive.writestr("rows", "a row")
 gc.freeze()
 """
 
@@ -372,6 +375,8 @@ def test_a_hard_exit_saves_what_was_written_to_open_files(at_exit):
     assert "exiting without waiting" in worker.log
     assert Path("rows.txt").read_text() == "a row"
     assert gzip.decompress(Path("rows.gz").read_bytes()) == b"a row"
+    with zipfile.ZipFile("rows.zip") as archive:
+        assert archive.read("rows") == b"a row"
 
 
 def test_the_exit_is_regular_if_a_handler_that_was_given_up_has_no_pool():
