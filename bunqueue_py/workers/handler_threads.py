@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 from contextvars import copy_context
 from functools import partial
 from typing import Any
@@ -33,18 +34,14 @@ class HandlerThreads(ThreadPool):
             self._tokens.add(job.token)
             running = asyncio.ensure_future(self(partial(copy_context().run, serve, job)))
             try:
-                return await _uncancelled(running)
+                while not running.done():
+                    with suppress(asyncio.CancelledError):
+                        await asyncio.wait([running])
+                return running.result()
             finally:
                 self._tokens.discard(job.token)
+                # An error's traceback refers to this frame. If the frame still referred to the
+                # error, the cycle would keep the handler's local variables in memory.
+                del running
 
         return call
-
-
-async def _uncancelled(running: asyncio.Future[Any]) -> Any:
-    while True:
-        try:
-            return await asyncio.shield(running)
-        except asyncio.CancelledError:
-            # If `running` is done, the error came from the handler or from the loop's shutdown.
-            if running.done():
-                raise

@@ -1,0 +1,34 @@
+"""The local variables of a handler are freed when its run ends, without a garbage collection."""
+
+import gc
+import logging
+
+import pytest
+
+from bunqueue_py import Queue, QueueManager, Worker
+from tests.support import data_handlers as handlers
+from tests.support.waiting import until
+
+HANDLERS = {
+    "thread": handlers.load_table,
+    "coroutine": handlers.load_table_async,
+    "thread beside coroutines": {"raise": handlers.load_table, "other": handlers.load_table_async},
+}
+
+
+@pytest.fixture
+def queue():
+    handlers.tables.clear()
+    logging.disable()  # pytest keeps the records, and with them the errors.
+    with QueueManager() as manager:
+        yield Queue("q", manager)
+    logging.disable(logging.NOTSET)
+    gc.enable()  # The handlers have disabled the collector.
+
+
+@pytest.mark.parametrize("kind", HANDLERS)
+def test_the_locals_of_a_failed_attempt_are_freed(queue, kind):
+    with Worker(queue, HANDLERS[kind]):
+        job = queue.add("raise", attempts=1)
+        until(lambda: job.refresh().state == "failed", "the job has failed")
+        until(lambda: not handlers.tables, "the table is freed")
