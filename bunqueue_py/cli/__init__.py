@@ -10,14 +10,9 @@ from collections.abc import Sequence
 from bunqueue_py._util.signals import end_on_sigterm_as_process_1
 from bunqueue_py.cli import services
 from bunqueue_py.cli.arguments import parse
-from bunqueue_py.cli.output import (
-    EXIT_NEGATIVE,
-    EXIT_UNAVAILABLE,
-    EXIT_USAGE,
-    say,
-    without_password,
-)
-from bunqueue_py.errors import BunqueueError, SerializationError, StorageError, ValidationError
+from bunqueue_py.cli.ending import exit_code_of
+from bunqueue_py.cli.output import EXIT_USAGE, say, without_password
+from bunqueue_py.errors import BunqueueError, SerializationError, ValidationError
 
 EXIT_INTERRUPTED = 130
 
@@ -43,6 +38,6 @@ def main(arguments: Sequence[str] | None = None) -> int:
         say(f"bunqueue-py: {without_password(str(error))}")
         if isinstance(error, (ValidationError, SerializationError)):
             return EXIT_USAGE
-        return EXIT_UNAVAILABLE if isinstance(error, StorageError) else EXIT_NEGATIVE
+        return exit_code_of(error)
     finally:
         log.setLevel(level)

@@ -15,10 +15,18 @@ from typing import NoReturn
 from bunqueue_py._util.log_calls import log
 from bunqueue_py._util.open_files import flush_open_files
 from bunqueue_py._util.threads import flush_output, spawn
-from bunqueue_py.cli.output import EXIT_NEGATIVE, EXIT_OK, EXIT_UNAVAILABLE, say, without_password
+from bunqueue_py.cli.output import (
+    EXIT_NEGATIVE,
+    EXIT_OK,
+    EXIT_STUCK,
+    EXIT_UNAVAILABLE,
+    say,
+    without_password,
+)
 from bunqueue_py.client.at_exit import EXIT_TIMEOUT, find_activity
 from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.errors import ManagerClosedError, StorageError, WaitTimeoutError
+from bunqueue_py.workers.hung import StuckWorkerError
 from bunqueue_py.workers.open_pools import open_pools_have_tasks
 from bunqueue_py.workers.worker import Ending, Worker
 
@@ -34,6 +42,12 @@ _SIGKILL = 9  # Windows has no name for it.
 # is imported, so that the application's functions can still use their child processes.
 _after_atexit = ExitStack()
 atexit.register(_after_atexit.close)
+
+
+def exit_code_of(error: Exception) -> int:
+    if isinstance(error, StuckWorkerError):
+        return EXIT_STUCK
+    return EXIT_UNAVAILABLE if isinstance(error, StorageError) else EXIT_NEGATIVE
 
 
 def save(manager: QueueManager) -> None:
@@ -124,7 +138,7 @@ def _hard_exit(error: Exception | None) -> NoReturn:
     code = EXIT_OK
     if error is not None:
         say(without_password(f"bunqueue-py: {type(error).__name__}: {error}"))
-        code = EXIT_UNAVAILABLE if isinstance(error, StorageError) else EXIT_NEGATIVE
+        code = exit_code_of(error)
     text = "handlers were given up, and a pool is still working: exiting without waiting for it"
     log(_log, logging.WARNING, text)
 

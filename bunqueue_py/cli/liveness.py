@@ -15,6 +15,7 @@ from pathlib import Path
 
 from bunqueue_py._util.threads import spawn
 from bunqueue_py.errors import ValidationError
+from bunqueue_py.workers.hung import HUNG_AFTER_MS
 from bunqueue_py.workers.worker import Worker
 
 _log = logging.getLogger("bunqueue_py.worker")
@@ -22,8 +23,6 @@ _log = logging.getLogger("bunqueue_py.worker")
 INTERVAL_S = 1.0
 LOOP_S = 5.0
 """An event loop is stuck if it runs nothing for this long."""
-OVERDUE_MS = 1_000
-"""A handler hangs if it still runs this long after its job's timeout."""
 
 
 class AliveFile:
@@ -82,8 +81,9 @@ def _why_stuck(worker: Worker) -> str | None:
         for run in status.running()
         if run.started_ms is not None
         and run.timeout_ms is not None
-        and now > run.started_ms + run.timeout_ms + OVERDUE_MS
+        and now > run.started_ms + run.timeout_ms + HUNG_AFTER_MS
     ]
-    if len(hanging) >= max(status.concurrency, len(status.running())):
+    slots = status.concurrency + (worker._options.max_hung or 0)
+    if len(hanging) >= max(slots, len(status.running())):
         return f"all handlers of queue {worker._queue!r} still run after their timeouts"
     return None

@@ -26,7 +26,7 @@ from bunqueue_py.workers.extensions import Extensions
 from bunqueue_py.workers.worker import Worker
 
 _LOG_LEVELS = ("DEBUG", "INFO", "WARNING", "ERROR", "CRITICAL")
-_WORKER_OPTIONS = ("concurrency", "executor", "close_timeout")
+_WORKER_OPTIONS = ("concurrency", "executor", "close_timeout", "max_hung")
 _DJANGO_APP = "bunqueue_py.django"
 
 
@@ -51,6 +51,12 @@ def add_worker_options(option: Callable[..., object]) -> None:
         type=seconds,
         metavar="TIME",
         help="how long a shutdown waits for running jobs (default: 30 s)",
+    )
+    option(
+        "--max-hung",
+        type=number,
+        metavar="N",
+        help="replace up to N hung threads per queue; exit with 4 if all slots hang even so",
     )
     option("--alive-file", metavar="PATH", help="touch this file while no worker is stuck")
 
@@ -143,6 +149,8 @@ def load_service(path: str | None, arguments: Mapping[str, Any]) -> Service:
                 f"{path} is already configured; worker options apply only to a Tasks object"
             )
     workers = [source] if isinstance(source, Worker) else list(source)
+    for worker in workers:
+        worker._extend(Extensions(closes_when_stuck=True))
     return Service(source, workers, AliveFile(arguments["alive_file"], workers))
 
 

@@ -5,11 +5,14 @@
 from __future__ import annotations
 
 import os
+import threading
 from collections.abc import Callable, Sequence
 from dataclasses import fields
 from functools import partial
+from inspect import iscoroutinefunction
 from typing import Any
 
+from asgiref.sync import async_to_sync
 from django.core import checks
 from django.core.exceptions import ImproperlyConfigured
 from django.db import DEFAULT_DB_ALIAS, connections
@@ -53,6 +56,7 @@ from bunqueue_py.model.options import (
 )
 from bunqueue_py.model.rows import CURRENT_JOB
 from bunqueue_py.tasks import TaskWorkers
+from bunqueue_py.workers.stacks import awaited_for_thread
 from bunqueue_py.workers.worker import Worker
 
 _OPTIONS = "path share config manager job tasks worker on_commit schedules warn_in_tests".split()
@@ -281,6 +285,14 @@ class _BadReturnValue(UnrecoverableError):
         remote_of(self, RemoteError(*describe(cause), (path,)))
 
 
+def _call(task: Any, args: list[Any], kwargs: dict[str, Any]) -> Any:
+    """Like `task.call`, but a timeout can show the stack of an `async def`."""
+    if not iscoroutinefunction(task.func):
+        return task.call(*args, **kwargs)
+    # `async_to_sync` brings the task's queries back to this thread and its connections.
+    return async_to_sync(awaited_for_thread)(threading.get_ident(), task.acall(*args, **kwargs))
+
+
 class _Runner:
     """The worker of one queue, with its handler and the listeners that send `task_finished`."""
 
@@ -301,8 +313,7 @@ class _Runner:
         self._send("task_started", result)
         types = package_of(result.task).types
         context = [types.TaskContext(task_result=result)] if result.task.takes_context else []
-        # `call` brings the queries of an `async def` back to this thread and its connections
-        value = result.task.call(*context, *result.args, **result.kwargs)
+        value = _call(result.task, [*context, *result.args], result.kwargs)
         try:
             return through_json(value, allow_nan=True)
         except (TypeError, ValueError, RecursionError) as error:

@@ -39,6 +39,7 @@ class CommonWorkerOptions(TypedDict, total=False):
     recycle: Recycle | None
     close_timeout: Duration | None
     around: Sequence[Hook]
+    max_hung: int | None
 
 
 class RetryRules(NamedTuple):

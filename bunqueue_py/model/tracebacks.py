@@ -56,12 +56,17 @@ class _Line(NamedTuple):
     text: str
 
 
+def is_caller(frame: FrameType) -> bool:
+    """Whether the frame belongs to a module through which a worker calls a handler."""
+    return _CALLERS.match(str(frame.f_globals.get("__name__"))) is not None
+
+
 def application_frames(trace: TracebackType | None) -> list[tuple[FrameType, int]]:
     """Returns the frames and their line numbers, beginning at the application's code. If the
     traceback has no such code, returns only the frame that has raised the exception."""
     frames = list(walk_tb(trace))
     for index, (frame, _) in enumerate(frames):
-        if not _CALLERS.match(str(frame.f_globals.get("__name__"))):
+        if not is_caller(frame):
             return frames[index:][-_MAX_FRAMES:]
     return frames[-1:]
 

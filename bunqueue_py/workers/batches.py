@@ -11,7 +11,6 @@ from bunqueue_py.errors import (
 )
 from bunqueue_py.job import Job
 from bunqueue_py.model.import_path import Handler
-from bunqueue_py.model.rows import CURRENT_JOB
 from bunqueue_py.model.steps import IN_BATCH
 from bunqueue_py.types import FailureReason
 from bunqueue_py.workers.executor import (
@@ -27,9 +26,8 @@ from bunqueue_py.workers.outcomes import (
     outcomes_of_batch,
     with_interruptions,
 )
+from bunqueue_py.workers.runs import is_in_handler
 from bunqueue_py.workers.threads import ThreadExecutor
-
-_set_current_job = CURRENT_JOB.set
 
 
 class ThreadBatchExecutor(ThreadExecutor):
@@ -149,9 +147,12 @@ class ThreadBatchExecutor(ThreadExecutor):
         self._emit_active(jobs)
         outcomes: list[RunOutcome]
         context = Context()
-        context.run(_set_current_job, jobs[0])
+        context.run(self._runs.start_all, jobs)
         try:
-            results = context.run(self._handler, list(jobs))
+            try:
+                results = context.run(self._handler, list(jobs))
+            finally:
+                self._runs.all_handlers_ended(jobs)
         except BaseException as error:  # also SystemExit: it fails the jobs, not the worker
             outcomes = [RunError(error)] * len(jobs)
         else:
@@ -181,6 +182,9 @@ class ThreadBatchExecutor(ThreadExecutor):
             if job is not None:
                 return job
         return None
+
+    def _jobs_in(self, slot: Slot) -> Sequence[Job]:
+        return list(filter(is_in_handler, self._unfinished[slot].copy().values()))
 
     def _started_jobs(self) -> list[Job]:
         return [

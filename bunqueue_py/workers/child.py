@@ -94,6 +94,7 @@ from bunqueue_py.workers.outcomes import (
     with_interruptions,
 )
 from bunqueue_py.workers.process_groups import exit_as_orphan, own_process_group
+from bunqueue_py.workers.stacks import awaited_for_thread, stack_of_thread
 
 if sys.platform == "win32":
     from multiprocessing.connection import PipeConnection as Connection
@@ -259,7 +260,7 @@ class HandlerProcess:
 
     def send(
         self,
-        kind: Literal["ready", "outcomes"] | Notification | Request,
+        kind: Literal["ready", "outcomes", "stack"] | Notification | Request,
         values: list[Any],
         blob: bytes = NO_BLOB,
     ) -> None:
@@ -345,6 +346,8 @@ class HandlerProcess:
                 if run is not None:
                     run.cancellation.set(reason)
                     _cancel_coroutine(run)
+            elif message.kind == "stack":
+                self.send("stack", list(stack_of_thread(threading.main_thread().ident)))
             elif message.kind == "reply":
                 self._replies.put(message)
             else:
@@ -439,7 +442,9 @@ async def _awaited(
         # If the handler forks, the forked process must exit here. It must not return to the event
         # loop, whose selector it shares with this process.
         with ExitForkedChild():
-            returned.append(await finishing_steps(handler))
+            returned.append(
+                await finishing_steps(awaited_for_thread(threading.get_ident(), handler))
+            )
     except BaseException as error:
         raised.append(error)
 

@@ -7,7 +7,7 @@ import asyncio
 import contextlib
 import threading
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextvars import Context, copy_context
 from functools import partial
 from typing import Any
@@ -21,7 +21,6 @@ from bunqueue_py.job import Job
 from bunqueue_py.model.cancel import CLOSING
 from bunqueue_py.model.fail_fast import fail_fast
 from bunqueue_py.model.no_waiting import without_waiting
-from bunqueue_py.model.rows import CURRENT_JOB
 from bunqueue_py.model.steps import IN_BATCH
 from bunqueue_py.workers.event_loop import GRACE_MS, LoopThread, SharedLoop
 from bunqueue_py.workers.executor import (
@@ -44,6 +43,7 @@ from bunqueue_py.workers.outcomes import (
     outcomes_of_batch,
     with_interruptions,
 )
+from bunqueue_py.workers.stacks import Stack, stack_of_coroutine, stack_of_thread
 
 MAX_CLAIM = 256
 """Maximum number of jobs claimed at once."""
@@ -78,10 +78,12 @@ class AsyncExecutorStatus(ExecutorStatus):
         super().__init__(setup)
         self._calls = calls
         self._done = done
+        #: the calls that hang and have given up their places. Only the loop changes this
+        self.replaced: set[HandlerCall] = set()
 
     @property
     def busy(self) -> int:
-        return len(self._calls)
+        return len(self._calls) - len(self.replaced)
 
     @property
     def alive(self) -> bool:
@@ -127,7 +129,9 @@ class AsyncExecutor(Executor):
         self._interrupts: deque[tuple[str, str]] = deque()
         self._throttle = LogThrottle("bunqueue_py.worker", setup.engine.clock.timeline_ms)
         self._done = threading.Event()
-        self.status = AsyncExecutorStatus(setup, self._running_calls, self._done)
+        self.status: AsyncExecutorStatus = AsyncExecutorStatus(
+            setup, self._running_calls, self._done
+        )
         self.status.count_active = lambda: len(self._calls)
         self.status.window = self._window
         #: when the heartbeat pinged the loop; `None` once the loop has answered
@@ -289,7 +293,12 @@ class AsyncExecutor(Executor):
             self._flush()
         self._changed.set()
 
+    def _report_all_abandoned(self) -> None:
+        for call in self._running_calls.copy():
+            self._report_abandoned(call.jobs, self._stack_in(call))
+
     def _cancel_all(self) -> None:
+        self._report_all_abandoned()
         for call in set(self._calls.copy().values()):
             self._cancel(call, CLOSING)
 
@@ -297,6 +306,7 @@ class AsyncExecutor(Executor):
         """Requeues all unfinished jobs and ends the executor. Called if the loop does not run any
         more, or a handler does not end."""
         self.stopping = True
+        self._report_all_abandoned()
         for call in set(self._calls.copy().values()):
             call.reason = call.reason or CLOSING
             self._release_all(call)
@@ -382,7 +392,7 @@ class AsyncExecutor(Executor):
 
     async def _round(self) -> None:
         """Claims as many jobs as can run now, and starts them."""
-        capacity = self._options.concurrency - len(self._running_calls)
+        capacity = self._options.concurrency - self.status.busy
         if self.status.paused and self._isolated:
             await self._engine.off_loop(self._requeue_isolated)
             return
@@ -530,7 +540,6 @@ class AsyncExecutor(Executor):
         if self.stopping:
             self._announce_closing(list(call.unfinished.values()))
         context = self._context.copy()
-        context.run(CURRENT_JOB.set, call.jobs[0])
         call.task = context.run(self._loop.create_task, self._run(call))
         for token in call.unfinished if self._end_reasons else ():
             if reason := self._end_reasons.get(token):
@@ -545,6 +554,7 @@ class AsyncExecutor(Executor):
         collected = False
         # `_launch` sets `call.task` too, but an eager task runs before `create_task` returns.
         call.task = asyncio.current_task()
+        self._runs.start_all(call.jobs)
         try:
             with ExitForkedChild():
                 if self._batch is None:
@@ -555,12 +565,12 @@ class AsyncExecutor(Executor):
                     call.jobs[0]._steps = IN_BATCH
                     result = await self._handler(list(call.jobs))
         except BaseException as error:  # also SystemExit: it fails the job, not the loop
-            call.returned = True
+            self._note_return(call)
             collected = issubclass(type(error), GeneratorExit) and not _is_current(call.task)
             if not collected:
                 await self._raised(call, error)
         else:
-            call.returned = True
+            self._note_return(call)
             collected = self._loop.is_closed()
             if not collected:
                 await self._returned(call, result)
@@ -573,7 +583,12 @@ class AsyncExecutor(Executor):
                     self._take_unfinished(call, token)
                 self._end_call(call)
 
+    def _note_return(self, call: HandlerCall) -> None:
+        call.returned = True
+        self._runs.all_handlers_ended(call.jobs)
+
     def _end_call(self, call: HandlerCall) -> None:
+        self.status.replaced.discard(call)
         self._running_calls.discard(call)
         if self._isolation.tokens:
             self._flush()
@@ -734,7 +749,7 @@ class AsyncExecutor(Executor):
 
     def _flush_and_claim(self) -> None:
         """`_flush`, which also fills the free places if the engine can do both in one call."""
-        capacity = min(self._options.concurrency - len(self._running_calls), MAX_CLAIM)
+        capacity = min(self._options.concurrency - self.status.busy, MAX_CLAIM)
         # A claim that is under way has asked for the free places already.
         has_room = capacity > 0 and not self._is_claiming and self._batch is None
         if not (self._unacked and has_room and self._may_claim_with_acks()):
@@ -803,9 +818,13 @@ class AsyncExecutor(Executor):
         call = self._calls.get(token)
         if call is None:
             return None
-        super()._run_ended(job_id, token, reason)
+        after = super()._run_ended(job_id, token, reason)
         self._interrupts.append((token, reason))
-        return lambda: self._call_soon(self._handle_interrupts)
+        return after
+
+    def _after_run_ended(self, job: Job, reason: str, stack: Stack) -> None:
+        super()._after_run_ended(job, reason, stack)
+        self._call_soon(self._handle_interrupts)
 
     def _handle_interrupts(self) -> None:
         while self._interrupts:
@@ -824,6 +843,35 @@ class AsyncExecutor(Executor):
         if loop is not None:
             with contextlib.suppress(RuntimeError):  # the loop is closed
                 loop.call_soon_threadsafe(fn)
+
+    # -- handlers that hang --------------------------------------------------------------------
+
+    def _stack_of(self, job: Job) -> Stack:
+        call = self._calls.get(str(job.token))
+        return () if call is None else self._stack_in(call)
+
+    def _stack_in(self, call: HandlerCall) -> Stack:
+        if self._threads is not None and self._threads.runs(call.jobs[0]):
+            return stack_of_thread(self._threads.thread_id_of(call.jobs[0]))
+        return stack_of_coroutine(call.task and call.task.get_coro(), self._loop_thread_id)
+
+    def handlers_that_may_hang(self) -> Mapping[HandlerCall, Sequence[Job]]:
+        return {call: call.jobs for call in self._running_calls.copy() if not call.returned}
+
+    def free_slot_of(self, runner: HandlerCall) -> bool:
+        def free() -> None:
+            if runner in self._running_calls:
+                self.status.replaced.add(runner)
+                self._isolation.leave(runner)
+                self._changed.set()
+
+        self._call_soon(free)
+        return True
+
+    def blocks_all_slots(self, runner: HandlerCall) -> bool:
+        # The loop would have cancelled the call by now, if the loop had run since the timeout.
+        coroutine = runner.task and runner.task.get_coro()
+        return runner.reason is None and getattr(coroutine, "cr_running", False)
 
     # -- heartbeats ----------------------------------------------------------------------------
 

@@ -6,11 +6,11 @@ from __future__ import annotations
 import logging
 import threading
 from collections import OrderedDict, deque
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from bunqueue_py._util.log_calls import log
 from bunqueue_py._util.sync import LEAF, make_lock
@@ -30,7 +30,7 @@ from bunqueue_py.errors import (
     WaitForChildren,
 )
 from bunqueue_py.job import Job
-from bunqueue_py.model.cancel import CANCELLED, STALLED, TIMEOUT, DeliveryOwner
+from bunqueue_py.model.cancel import CANCELLED, LOCK_LOST, STALLED, TIMEOUT, DeliveryOwner
 from bunqueue_py.model.failure import (
     describe,
     is_instance_of,
@@ -46,8 +46,11 @@ from bunqueue_py.model.rows import with_start
 from bunqueue_py.model.steps import Suspension
 from bunqueue_py.types import FailureReason, Outcome
 from bunqueue_py.workers.extensions import Extensions
+from bunqueue_py.workers.hung import HUNG_AFTER_MS, HungHandlers
 from bunqueue_py.workers.isolation import process_isolation
 from bunqueue_py.workers.options import WorkerOptions
+from bunqueue_py.workers.runs import COMPLETED, RunEnd, RunReporter, is_in_handler
+from bunqueue_py.workers.stacks import Stack, stack_lines
 from bunqueue_py.workers.stop_errors import BrokenPools, is_caused_by_stop, is_interpreter_shutdown
 
 if TYPE_CHECKING:
@@ -107,6 +110,8 @@ class Slot:
     claimed_ms: int = 0
     has_claim_lock: bool = False
     thread: threading.Thread | None = None
+    #: A spare slot takes no jobs. When a handler hangs, its slot changes places with a spare one
+    is_spare: bool = False
 
     @property
     def has_jobs(self) -> bool:
@@ -152,7 +157,7 @@ class ExecutorStatus:
 
     @property
     def busy(self) -> int:
-        return sum(slot.current is not None for slot in self._slots)
+        return sum(slot.current is not None and not slot.is_spare for slot in self._slots)
 
     def opens_ms(self, now: int) -> int | None:
         return None if self.window is None else self.window.opens_ms(now)
@@ -162,7 +167,8 @@ class ExecutorStatus:
         if self.lost:
             return False
         # in the testing kit, slots have no threads
-        return any(slot.thread is None or slot.thread.is_alive() for slot in self._slots)
+        threads = [slot.thread for slot in self._slots if not slot.is_spare]
+        return any(thread is None or thread.is_alive() for thread in threads)
 
     @property
     def last_seen_ms(self) -> int:
@@ -197,6 +203,7 @@ class ExecutorSetup:
     `emit` calls the listeners of an event. `report` logs an error of the worker itself. `ended` is
     called when the executor has ended. `close_for_error` closes the worker because of an error that
     it cannot recover from. `extensions` is a function because they are added to the worker later.
+    `on_stuck` is called when all slots hang.
     """
 
     engine: Engine
@@ -209,6 +216,8 @@ class ExecutorSetup:
     report: Callable[[BaseException], None]
     ended: Callable[[], None]
     close_for_error: Callable[[BaseException], None]
+    runs: RunReporter
+    on_stuck: Callable[[], None]
 
 
 class Executor:
@@ -224,6 +233,7 @@ class Executor:
         self._emit = setup.emit
         self._report = setup.report
         self._ended = setup.ended
+        self._runs = setup.runs
         #: the lock owner of the jobs that this executor claims
         self._holder = DeliveryOwner(setup.name)
         self._holder.on_end = self._note_run_end
@@ -232,6 +242,7 @@ class Executor:
         #: report such an end before the claim has returned, so a starting run looks here
         self._end_reasons: OrderedDict[str, str] = OrderedDict()
         self._max_end_reasons = MAX_END_REASONS
+        self.hung = HungHandlers(setup.queue, setup.options, self._end_reasons, setup.on_stuck)
         #: set by the subclass
         self.status: ExecutorStatus
         #: the events that have listeners
@@ -281,14 +292,35 @@ class Executor:
         return self._run_ended(job_id, token, reason)
 
     def _run_ended(self, job_id: str, token: str, reason: str) -> Callable[[], None] | None:
-        """Counts the ended run and emits its event. Subclasses also stop the handler."""
+        """Counts the ended run and emits its event. Returns what must be done without the lock."""
         if reason in (STALLED, TIMEOUT):
             # Count the failure here, because the handler's own outcome will be refused.
             self.status.count(0, 1)
+        job = self._job_of(token)
+        if job is None:
+            return None
         event = _EVENTS.get(reason)
-        if event in self.wanted_events and (job := self._job_of(token)) is not None:
+        if event in self.wanted_events:
             self._emit(event, job)
-        return None
+        stack = self._stack_of(job) if reason == TIMEOUT and is_in_handler(job) else ()
+        return partial(self._after_run_ended, job, reason, stack)
+
+    def _after_run_ended(self, job: Job, reason: str, stack: Stack) -> None:
+        """Reports a run that the engine has ended. Subclasses also stop the handler."""
+        if is_in_handler(job):
+            self._engine.beat_at(self._engine.clock.timeline_ms())  # The handler may hang.
+        elif reason == LOCK_LOST:
+            return  # The engine gives this reason for a failure that the worker has sent, too.
+        self._runs.interrupt(job, RunEnd(cast(Any, reason), stack=stack_lines(stack)))
+
+    def _report_abandoned(self, jobs: Sequence[Job], stack: Stack) -> None:
+        """Called when a shutdown stops waiting for the handler of those jobs."""
+        for job in filter(is_in_handler, jobs):
+            self._runs.interrupt(job, RunEnd("abandoned", stack=stack_lines(stack)))
+
+    def _stack_of(self, job: Job) -> Stack:
+        """Where the job's handler is now. May be called under a shard lock."""
+        raise NotImplementedError
 
     def _progress_reported(self, job_id: str, token: str) -> None:
         job = self._job_of(token)
@@ -370,7 +402,10 @@ class Executor:
         self, batch: Sequence[Finished], outcomes: Sequence[Outcome], problem: StorageError | None
     ) -> None:
         """Counts the jobs that were acked, and emits their events."""
-        self.status.count(sum([outcome.applied for outcome in outcomes]))
+        completed = [job for (job, _), each in zip(batch, outcomes, strict=True) if each.applied]
+        if completed:
+            self.status.count(len(completed))
+            self._runs.end(completed, COMPLETED)
         if problem is not None:
             self._report(problem)
         if "completed" in self.wanted_events:
@@ -467,14 +502,11 @@ class Executor:
     ) -> None:
         if job._steps is not None and job._steps.ending is not None:
             error = job._steps.ending
-        if not work_done and self._postpone(job, _postponing_member(error)):
-            return
-        if job._was_interrupted:
-            self._release_run(job)
-            return
-        delay_of_unknown = self._extensions().delay_of_unknown
-        if delay_of_unknown is not None and (delay_ms := delay_of_unknown(job)) is not None:
-            self._release_run(job, delay_ms)
+        has_ended = job.token in self._end_reasons
+        request = _postponing_member(error)
+        if (not work_done and self._postpone(job, request)) or self._requeue_blameless(job):
+            if not has_ended:
+                self._runs.end([job], RunEnd("postponed", request))
             return
         unrecoverable = work_done or not self._is_retryable(job, error)
         try:
@@ -499,7 +531,20 @@ class Executor:
             self._report(problem)
         if outcome.applied:
             self.status.count(0, 1)
+            self._runs.end([job], RunEnd("failed" if cause is None else "lost", error, will_retry))
             self._emit("failed", job, error, will_retry)
+
+    def _requeue_blameless(self, job: Job) -> bool:
+        """Requeues a job that a shutdown has interrupted, or whose task belongs to another release.
+        Returns whether the job was requeued."""
+        if job._was_interrupted:
+            self._release_run(job)
+            return True
+        delay_of_unknown = self._extensions().delay_of_unknown
+        if delay_of_unknown is not None and (delay_ms := delay_of_unknown(job)) is not None:
+            self._release_run(job, delay_ms)
+            return True
+        return False
 
     def _postpone(self, job: Job, error: BaseException) -> bool:
         """Postpones the job if the error asks for that. Returns whether it was postponed."""
@@ -643,6 +688,28 @@ class Executor:
         # A closing worker does not retry during an outage. It lets the jobs' locks expire.
         self._send_or_keep(() if self.stopping else jobs, send)
 
+    # -- handlers that hang; see `Runners` -----------------------------------------------------
+
+    def handlers_that_may_hang(self) -> Mapping[Any, Sequence[Job]]:
+        raise NotImplementedError
+
+    def free_slot_of(self, runner: Any) -> bool:
+        raise NotImplementedError
+
+    def blocks_all_slots(self, runner: Any) -> bool:
+        return False
+
+    def _check_hung(self) -> int | None:
+        """Returns when to check again."""
+        if self.stopping:
+            return None
+        now = self._engine.clock.timeline_ms()
+        due = self.hung.check(self, now)
+        if self.hung.is_watching and self._engine.runs_threads:
+            # Nothing announces that a hung handler has returned.
+            return _earliest(due, now + HUNG_AFTER_MS)
+        return due
+
     # -- heartbeats ----------------------------------------------------------------------------
 
     def _held_jobs(self) -> list[Job]:
@@ -655,6 +722,13 @@ class Executor:
         if self.status.next_beat_ms <= now:
             self.status.next_beat_ms = now + self._options.beat_ms
         self._engine.beat_at(self.status.next_beat_ms)
+
+    def on_heartbeat_thread(self) -> tuple[int, int | None]:
+        """Does all the timed work of the worker, and returns the same as `beat`."""
+        # These come first, because `beat` raises while the storage is unavailable.
+        others_due = _earliest(self._check_hung(), self._runs.beat())
+        renewed, due = self.beat()
+        return renewed, _earliest(due, others_due)
 
     def beat(self) -> tuple[int, int | None]:
         """Sends heartbeats if they are due. Called on the manager's heartbeat thread. Returns how
@@ -676,6 +750,10 @@ class Executor:
         if self._unsent:
             self._resend()
         return renewed, self.status.next_beat_ms
+
+
+def _earliest(*times_ms: int | None) -> int | None:
+    return min((ms for ms in times_ms if ms is not None), default=None)
 
 
 def next_pause(pause_ms: int) -> int:

@@ -38,6 +38,8 @@ class Extensions(NamedTuple):
     is_announced: bool = False
     #: what the command prints in place of the names of the handlers
     announced_names: Sequence[str] = ()
+    #: whether a worker with `max_hung` closes with `StuckWorkerError` when all its slots hang
+    closes_when_stuck: bool = False
 
     def merged_with(self, added: Extensions) -> Extensions:
         """Returns a copy in which the fields that `added` sets are replaced."""

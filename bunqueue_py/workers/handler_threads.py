@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import threading
 from contextlib import suppress
 from contextvars import copy_context
 from functools import partial
@@ -15,23 +16,28 @@ from bunqueue_py.model.import_path import Handler
 
 
 class HandlerThreads(ThreadPool):
-    def __init__(self, worker_name: str, concurrency: int) -> None:
-        super().__init__(f"{worker_name}-hand", concurrency, serves_application=False)
-        self._tokens: set[str | None] = set()
+    def __init__(self, worker_name: str, limit: int) -> None:
+        super().__init__(f"{worker_name}-hand", limit, serves_application=False)
+        #: the thread of each run, by token; `None` until the thread has begun
+        self._thread_ids: dict[str | None, int | None] = {}
 
     def runs(self, job: Job) -> bool:
-        return job.token in self._tokens
+        return job.token in self._thread_ids
+
+    def thread_id_of(self, job: Job) -> int | None:
+        return self._thread_ids.get(job.token)
 
     def as_coroutine_function(self, fn: Handler) -> Handler:
         """The result calls `fn` on a thread, with the same context variables. It ignores
         cancellation until `fn` returns, so the job keeps counting against `concurrency`."""
 
         def serve(job: Job) -> Any:
+            self._thread_ids[job.token] = threading.get_ident()
             with ExitForkedChild():
                 return fn(job)
 
         async def call(job: Job) -> Any:
-            self._tokens.add(job.token)
+            self._thread_ids[job.token] = None
             running = asyncio.ensure_future(self(partial(copy_context().run, serve, job)))
             try:
                 while not running.done():
@@ -39,7 +45,7 @@ class HandlerThreads(ThreadPool):
                         await asyncio.wait([running])
                 return running.result()
             finally:
-                self._tokens.discard(job.token)
+                del self._thread_ids[job.token]
                 # An error's traceback refers to this frame. If the frame still referred to the
                 # error, the cycle would keep the handler's local variables in memory.
                 del running

@@ -210,6 +210,11 @@ class WorkerOptions:
     recycle: Recycle | None
     close_timeout_ms: int | None
     hooks: tuple[Hook, ...]
+    max_hung: int | None
+
+
+def checked_max_hung(max_hung: object) -> int | None:
+    return None if max_hung is None else checked_int(max_hung, "max_hung", 0, MAX_CONCURRENCY)
 
 
 def checked_prefetch(prefetch: Any) -> int | None:

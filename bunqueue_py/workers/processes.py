@@ -13,7 +13,9 @@ import socket
 import sys
 import weakref
 from collections.abc import Callable, Mapping, Sequence
+from contextvars import Context
 from functools import partial
+from queue import Empty, SimpleQueue
 from typing import Any, NamedTuple, cast, get_args
 
 from typing_extensions import assert_never
@@ -22,11 +24,12 @@ from bunqueue_py._util.log_calls import log
 from bunqueue_py._util.process_role import CHILD_NAME
 from bunqueue_py._util.reprs import shown
 from bunqueue_py._util.sync import CONNECTION, make_lock
+from bunqueue_py._util.threads import spawn
 from bunqueue_py.client.default_manager import declared_files
 from bunqueue_py.engines.interface import Engine
 from bunqueue_py.errors import BunqueueError, LockError, ManagerClosedError, ValidationError
 from bunqueue_py.job import Job, RunManager
-from bunqueue_py.model.cancel import CANCELLED, CLOSING
+from bunqueue_py.model.cancel import CANCELLED, CLOSING, TIMEOUT
 from bunqueue_py.model.failure import HandlerError, RemoteError, remote_of
 from bunqueue_py.model.import_path import Handler, import_path, is_out_of_reach
 from bunqueue_py.model.rows import CURRENT_JOB
@@ -52,6 +55,7 @@ from bunqueue_py.workers.messages import (
 )
 from bunqueue_py.workers.outcomes import RunError, RunOutcome
 from bunqueue_py.workers.process_groups import kill_group
+from bunqueue_py.workers.stacks import Stack
 from bunqueue_py.workers.threads import ThreadExecutor
 
 _log = logging.getLogger("bunqueue_py.worker")
@@ -60,6 +64,9 @@ KILL_S = 5.0
 """How long to wait for the end of a process that was killed."""
 NOTIFY_S = 0.1
 """How long `ChildProcess.notify` waits while another thread sends a message."""
+STACK_S = 0.15
+"""How long a kill waits for the handler's stack. The answer usually takes a millisecond, and never
+comes if the handler holds the GIL."""
 _STOP_S = 1.0
 """How long a process may take to stop before it is killed."""
 _CHECK_S = 0.25
@@ -81,6 +88,8 @@ class ChildProcess:
         self.needs_recycling = False
         #: `RunError.work_done` of its last run
         self.work_done = False
+        #: the answers to `read_stack`, which the slot's thread receives
+        self.stacks: SimpleQueue[Stack] = SimpleQueue()
         # The process is not a daemon, because a daemon's handlers could not start processes.
         self._process = context.Process(
             target=run_process, args=(child_end, settings), name=name, daemon=False
@@ -151,6 +160,14 @@ class ChildProcess:
             return receive(self._pipe)
         except OSError as error:
             raise EOFError from error
+
+    def read_stack(self) -> Stack:
+        """Asks where the handler is. The stack is empty if the process does not answer at once."""
+        self.notify("stack", [])
+        try:
+            return self.stacks.get(timeout=STACK_S)
+        except Empty:
+            return ()
 
     def shut_pipe(self) -> None:
         """Shuts down the pipe of a child that has died. If a fork of the child keeps the other end
@@ -510,7 +527,7 @@ class ProcessExecutor(ThreadExecutor):
             child = self._children[slot]
             self._emit_active([job])
             try:
-                (data,) = self._calls[slot]((job,))
+                (data,) = self._call_handler(slot, (job,))
             except ChildDied as death:
                 slot.current = None
                 self._child_died(slot, child, [job], death)
@@ -521,6 +538,13 @@ class ProcessExecutor(ThreadExecutor):
         finally:
             self._kill_at.pop(slot, None)
             slot.current = None
+
+    def _call_handler(self, slot: Slot, jobs: Sequence[Job]) -> Any:
+        Context().run(self._runs.start_all, jobs)
+        try:
+            return self._calls[slot](jobs)
+        finally:
+            self._runs.all_handlers_ended(jobs)
 
     def _run_in_child(self, slot: Slot, jobs: Sequence[Job]) -> list[RunOutcome]:
         """Runs the jobs in the slot's process, and returns their outcomes. Raises the error of
@@ -559,8 +583,9 @@ class ProcessExecutor(ThreadExecutor):
                 raise ChildDied from None
             if message.kind == "outcomes":
                 return message
-            reply = handle_call(self._engine, jobs, message)
-            if reply is not None:
+            if message.kind == "stack":
+                child.stacks.put(message.values)
+            elif (reply := handle_call(self._engine, jobs, message)) is not None:
                 child.send("reply", *reply)
 
     def _completed(self, slot: Slot, job: Job, data: bytes | None) -> None:
@@ -606,12 +631,35 @@ class ProcessExecutor(ThreadExecutor):
         job = slot.current
         return [] if job is None else [str(job.token)]
 
-    def _run_ended(self, job_id: str, token: str, reason: str) -> Callable[[], None] | None:
-        super()._run_ended(job_id, token, reason)
-        for slot in self.slots:
-            if token in self._tokens(slot):
-                return lambda: self._interrupt(slot, token, reason)
-        return None
+    def _after_run_ended(self, job: Job, reason: str, stack: Stack) -> None:
+        token = str(job.token)
+        slot = next((slot for slot in self.slots if token in self._tokens(slot)), None)
+        child = None if slot is None else self._children.get(slot)
+        if reason == TIMEOUT and child is not None and child.killed_for is None:
+            child.killed_for = reason  # The process must get no other job before the kill.
+            # The engine's thread must not wait for the stack, since other timeouts may be due.
+            with contextlib.suppress(RuntimeError):  # The system refuses another thread.
+                spawn(f"{self._name}-timeout", partial(self._kill_after_timeout, child, job))
+                return
+            child.kill(reason)
+        super()._after_run_ended(job, reason, stack)
+        if slot is not None and reason != TIMEOUT:
+            self._interrupt(slot, token, reason)
+
+    def _kill_after_timeout(self, child: ChildProcess, job: Job) -> None:
+        stack = child.read_stack()
+        child.kill(TIMEOUT)
+        super()._after_run_ended(job, TIMEOUT, stack)
+
+    def _stack_of(self, job: Job) -> Stack:
+        return ()  # A process cannot be asked under a lock; see `_kill_after_timeout`.
+
+    def _stack_in(self, slot: Slot) -> Stack:
+        child = self._children.get(slot)
+        return child.read_stack() if child is not None and self._jobs_in(slot) else ()
+
+    def handlers_that_may_hang(self) -> Mapping[Slot, Sequence[Job]]:
+        return {}  # A timeout kills the process.
 
     def _interrupt(self, slot: Slot, token: str, reason: str) -> None:
         """Stops the handler of a run that has ended. A cancelled job does not run again, so its
@@ -716,7 +764,7 @@ class ProcessBatchExecutor(ProcessExecutor, ThreadBatchExecutor):
         self._emit_active(jobs)
         outcomes: list[RunOutcome]
         try:
-            outcomes = self._calls[slot](list(jobs))
+            outcomes = self._call_handler(slot, list(jobs))
         except ChildDied as death:
             slot.current = None
             unfinished = self._unfinished[slot]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import threading
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from contextvars import Context
 from functools import partial
@@ -24,7 +25,7 @@ from bunqueue_py.model.cancel import CLOSING
 from bunqueue_py.model.fail_fast import fail_fast
 from bunqueue_py.model.import_path import Handler
 from bunqueue_py.model.limits import RateWindow
-from bunqueue_py.model.rows import CURRENT_JOB, OPTIONS
+from bunqueue_py.model.rows import OPTIONS
 from bunqueue_py.workers.acks import PendingAcks
 from bunqueue_py.workers.claims import KEEP_CLAIM_LOCK_AT, ClaimLock, JointClaims, PrefetchTuner
 from bunqueue_py.workers.executor import (
@@ -43,10 +44,10 @@ from bunqueue_py.workers.outcomes import (
     RunError,
     outcome_of,
 )
+from bunqueue_py.workers.runs import is_in_handler
+from bunqueue_py.workers.stacks import Stack, stack_of_thread
 
 LET_OTHERS_RUN_MS = 1
-
-_set_current_job = CURRENT_JOB.set
 
 
 class ThreadExecutor(Executor):
@@ -84,7 +85,8 @@ class ThreadExecutor(Executor):
         self._stop_signal = threading.Lock()
         self._stop_signal.acquire()
         self.slots = [
-            Slot(Source(engine, engine.wait_handle())) for _ in range(options.concurrency)
+            Slot(Source(engine, engine.wait_handle()), is_spare=number >= options.concurrency)
+            for number in range(options.concurrency + (options.max_hung or 0))
         ]
         self.status = ExecutorStatus(setup, self.slots)
         self.status.window = self._window
@@ -122,7 +124,7 @@ class ThreadExecutor(Executor):
     def start(self) -> None:
         # Hold the claim lock, or the jobs of the first threads would delay the start of the others.
         with self._claim_lock.lock:
-            for i, slot in enumerate(self.slots):
+            for i, slot in enumerate(self.slots[: self._options.concurrency]):
                 self._start_slot(i, slot)
 
     def _start_slot(self, number: int, slot: Slot) -> None:
@@ -191,6 +193,7 @@ class ThreadExecutor(Executor):
         late = self.join(deadline)
         requeued: list[str] = []
         for slot in late:
+            self._report_abandoned(self._jobs_in(slot), self._stack_in(slot))
             try:
                 requeued += self.abandon(slot)
             except BunqueueError as error:
@@ -237,12 +240,51 @@ class ThreadExecutor(Executor):
         me = threading.current_thread()
         return any(slot.thread is me for slot in self.slots)
 
+    # -- handlers that hang --------------------------------------------------------------------
+
+    def _jobs_in(self, slot: Slot) -> Sequence[Job]:
+        """The jobs of the handler that the slot is running."""
+        job = slot.current
+        return [job] if job is not None and is_in_handler(job) else []
+
+    def _slot_of(self, job: Job) -> Slot | None:
+        # Jobs are equal if their ids are, and a retry may run beside its hung attempt.
+        slots = (slot for slot in self.slots for each in self._jobs_in(slot) if each is job)
+        return next(slots, None)
+
+    def _stack_in(self, slot: Slot) -> Stack:
+        return () if slot.thread is None else stack_of_thread(slot.thread.ident)
+
+    def _stack_of(self, job: Job) -> Stack:
+        slot = self._slot_of(job)
+        return () if slot is None else self._stack_in(slot)
+
+    def handlers_that_may_hang(self) -> Mapping[Slot, Sequence[Job]]:
+        return {slot: jobs for slot in self.slots if (jobs := self._jobs_in(slot))}
+
+    def free_slot_of(self, runner: Slot) -> bool:
+        """Starts a thread for a spare slot. The hung thread ends when its handler returns."""
+        spare = next((slot for slot in self.slots if slot.is_spare and _is_unused(slot)), None)
+        if spare is None or runner.is_spare or not self._jobs_in(runner):
+            return False
+        runner.is_spare = True
+        spare.is_spare = False
+        try:
+            self._start_slot(self.slots.index(spare), spare)
+        except RuntimeError as error:  # The system refuses another thread.
+            runner.is_spare = False
+            spare.is_spare = True
+            self._report(error)
+            return False
+        self._isolation.leave(runner)
+        return True
+
     # -- a slot's thread -----------------------------------------------------------------------
 
     def _serve(self, slot: Slot) -> None:
         pause_ms = 0
         try:
-            while not self.stopping:
+            while not (self.stopping or slot.is_spare):
                 try:
                     self._round(slot)
                     pause_ms = 0
@@ -455,9 +497,12 @@ class ThreadExecutor(Executor):
             self._emit("active", job)
         # Each run gets a new context, so the handler does not see the variables of other jobs.
         context = Context()
-        context.run(_set_current_job, job)
+        context.run(self._runs.start, job)
         try:
-            result = context.run(self._handler, job)
+            try:
+                result = context.run(self._handler, job)
+            finally:
+                self._runs.handler_ended(job)
             if job._steps is not None:
                 job._steps.raise_ending()
             if self.stopping and job._was_interrupted:
@@ -486,7 +531,7 @@ class ThreadExecutor(Executor):
     def _may_claim_with_ack_of(self, slot: Slot, completed: Job) -> bool:
         """Whether the slot claims its next jobs together with the ack of its last one. Very short
         jobs go through the claim lock instead: they save little, and should run on one thread."""
-        if not self._may_claim_with_acks():
+        if not self._may_claim_with_acks() or slot.is_spare:
             return False
         return self._tuner.jobs_at_once < KEEP_CLAIM_LOCK_AT or completed._options.forbids_prefetch
 
@@ -588,3 +633,7 @@ class ThreadExecutor(Executor):
 
     def _has_awaited_outcome(self, slot: Slot) -> bool:
         return any(job.id in self._watched for job in self._acks.jobs_of(slot))
+
+
+def _is_unused(slot: Slot) -> bool:
+    return slot.current is None and (slot.thread is None or not slot.thread.is_alive())

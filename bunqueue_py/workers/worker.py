@@ -41,7 +41,9 @@ from bunqueue_py.workers.django_support import closing_connections
 from bunqueue_py.workers.executor import ExecutorSetup, Shutdown
 from bunqueue_py.workers.extensions import Extensions
 from bunqueue_py.workers.hooks import with_hooks
+from bunqueue_py.workers.hung import StuckWorkerError
 from bunqueue_py.workers.lifespan import Lifespan
+from bunqueue_py.workers.observers import observers_of
 from bunqueue_py.workers.options import (
     MAX_CONCURRENCY,
     CheckedHandler,
@@ -51,11 +53,13 @@ from bunqueue_py.workers.options import (
     checked_batch,
     checked_beat,
     checked_handler,
+    checked_max_hung,
     checked_prefetch,
     checked_recycle,
     parse_paths,
 )
 from bunqueue_py.workers.running import LISTENERS_S, run_until_closed
+from bunqueue_py.workers.runs import RunReporter
 from bunqueue_py.workers.signatures import (
     JobHandler,
     TakesBatchOrJob,
@@ -115,6 +119,8 @@ class Worker(WorkerEmitter):
     - `retry_on`: only errors of these classes are retried. `no_retry_on`: errors of these classes
       are not retried.
     - `recycle`: when a worker process is replaced by a new one.
+    - `max_hung`: a handler that still runs a second after its job's `timeout` gives its slot to a
+      new thread, up to this many at a time. By default, a hung handler keeps its slot.
     - `close_timeout`: how long `close()` waits for handlers by default.
     - `around`: hooks that run around each call of the handler, the first one outermost. A hook is a
       generator function that takes the job and yields once. It sees the handler's exception and
@@ -173,6 +179,7 @@ class Worker(WorkerEmitter):
         recycle: Recycle | None = None,
         close_timeout: Duration | None = 30,
         around: Sequence[Hook] = (),
+        max_hung: int | None = None,
     ) -> None:
         if executor == "process":
             handler = parse_paths(handler)
@@ -195,6 +202,7 @@ class Worker(WorkerEmitter):
             recycle=checked_recycle(recycle),
             close_timeout_ms=timeout_to_ms(close_timeout, "close_timeout"),
             hooks=checked_hooks(around),
+            max_hung=checked_max_hung(max_hung),
         )
         if name is not None:
             checked_name(name, "name")
@@ -238,6 +246,8 @@ class Worker(WorkerEmitter):
         self._has_coroutines = checked.is_async and self._options.executor != "process"
         self._lifespan: Lifespan | None = None
         self._handler_names = _names_of(handler)
+        observers = observers_of(self._queue, lambda: self._engine)
+        self._runs = RunReporter(observers, engine.clock, self._report)
         self._executor = _make_executor(
             ExecutorSetup(
                 engine=engine,
@@ -250,6 +260,8 @@ class Worker(WorkerEmitter):
                 report=self._report,
                 ended=self._finish,
                 close_for_error=self._close_for_error,
+                runs=self._runs,
+                on_stuck=self._close_if_stuck,
             ),
             handler,
             checked,
@@ -294,7 +306,7 @@ class Worker(WorkerEmitter):
             engine.set_worker_group_concurrency(self._queue, self._executor, bound)
             if self._ended.is_set():  # another thread has closed it meanwhile
                 engine.set_worker_group_concurrency(self._queue, self._executor, None)
-        engine.attach(self, self._executor.beat, self._queue, self._executor.status)
+        engine.attach(self, self._executor.on_heartbeat_thread, self._queue, self._executor.status)
 
     def __repr__(self) -> str:
         return f"<Worker {self.name!r} of {self._queue!r}>"
@@ -435,6 +447,19 @@ class Worker(WorkerEmitter):
             self._report(error)
             spawn(f"{self.name}-closer", self._close_in_background)
 
+    @property
+    def _needs_restart(self) -> bool:
+        """Whether this is the worker of a command, and all its slots hang despite `max_hung`."""
+        is_wanted = self._extensions.closes_when_stuck and self._options.max_hung is not None
+        return is_wanted and self._executor.hung.is_stuck
+
+    def _close_if_stuck(self) -> None:
+        if self._needs_restart:
+            self._fatal_error = StuckWorkerError(
+                f"all slots of queue {self._queue!r} hang, so this process must be restarted"
+            )
+            spawn(f"{self.name}-closer", self._close_in_background)
+
     def _close_in_background(self) -> None:
         with contextlib.suppress(BunqueueError):
             self.close()
@@ -503,7 +528,8 @@ class Worker(WorkerEmitter):
         now = self._engine.clock.timeline_ms
         deadline = None if timeout_ms is None else now() + timeout_ms
         self._close_deadline = deadline
-        returned = self._close_until(deadline)
+        # Waiting for handlers that are known to hang would only delay the restart.
+        returned = self._close_until(now() if self._needs_restart else deadline)
         if self._lifespan is not None and not self._executor.runs_caller:
             self._lifespan.worker_ended(self)
             remaining = None if deadline is None else (deadline - now()) / 1000
@@ -543,7 +569,7 @@ class Worker(WorkerEmitter):
         now = self._engine.clock.timeline_ms
         lifespan_runs = self._lifespan is not None and not self._lifespan.ended.done()
         return Ending(
-            is_still_busy=bool(executor.status.busy or lifespan_runs),
+            is_still_busy=bool(executor.status.running() or lifespan_runs),
             has_cancelled_coroutine=executor.has_cancelled_coroutine,
             seconds_left=None if deadline is None else max(0, deadline - now()) / 1000,
             unsaved_error=executor.unsaved_error,
@@ -588,6 +614,7 @@ class Worker(WorkerEmitter):
         if unsubscribe is not None:
             unsubscribe()
         if self._started:
+            self._runs.close()
             status = self._executor.status
             text = "%r is closed: %s jobs completed, %s attempts failed"
             log(_log, logging.INFO, text, self, f"{status.processed:,}", f"{status.failed:,}")
@@ -668,7 +695,7 @@ def _make_executor(
 
     threads = None
     if isinstance(call, HandlersByName) and call.are_mixed:
-        threads = HandlerThreads(setup.name, options.concurrency)
+        threads = HandlerThreads(setup.name, options.concurrency + (options.max_hung or 0))
         call = call.as_coroutine_functions(threads.as_coroutine_function)
     return AsyncExecutor(setup, setup.tracing.wrap(call), threads)
 

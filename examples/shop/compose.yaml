@@ -10,7 +10,7 @@ services:
     stop_grace_period: 60s
   worker:
     build: .
-    command: ["bunqueue-py", "run", "shop:tasks", "--concurrency", "4"]
+    command: ["bunqueue-py", "run", "shop:tasks", "--concurrency", "4", "--max-hung", "8"]
     volumes: ["data:/data"]
     init: true
     restart: unless-stopped

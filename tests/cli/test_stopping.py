@@ -400,3 +400,16 @@ def test_atexit_functions_can_use_their_children_after_a_handler_was_given_up(co
         start_job(worker, name)
         assert worker.stop_main_process() == 0
     assert "sold 42" in worker.log
+
+
+@each_command
+@pytest.mark.parametrize("name", ["wait", "in_thread_pool"])
+def test_the_exit_code_is_4_if_all_slots_hang_despite_max_hung(command, name):
+    write_app(APP + ASYNC_TASKS)
+    with service(*command, "--max-hung", "1", "--close-timeout", "600") as worker:
+        other = start_job(worker, "cooperate_beside_coroutines", "async")
+        for _ in range(2):
+            start_job(worker, name, timeout=0.5)
+        assert worker.process.wait(TIMEOUT) == 4
+    assert "atexit has run" in worker.log
+    assert outcome(other) == ("waiting", 0)

@@ -1,0 +1,131 @@
+"""Finds the handlers that hang, and decides which of them give up their slots (`max_hung`)."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Container, Mapping, Sequence
+from typing import Any, Protocol
+
+from bunqueue_py._util.log_calls import log
+from bunqueue_py.errors import BunqueueError
+from bunqueue_py.job import Job
+from bunqueue_py.workers.options import WorkerOptions
+
+_log = logging.getLogger("bunqueue_py.worker")
+
+HUNG_AFTER_MS = 1_000
+"""A handler hangs if it still runs this long after its job's timeout."""
+
+
+class StuckWorkerError(BunqueueError):
+    """Ends a command whose worker has no slot left, so that its supervisor restarts it."""
+
+
+class Runners(Protocol):
+    """An executor. A runner is whatever calls a handler: a slot, or the call of a coroutine."""
+
+    def handlers_that_may_hang(self) -> Mapping[Any, Sequence[Job]]:
+        """The jobs of each runner whose handler has not returned."""
+
+    def free_slot_of(self, runner: Any) -> bool:
+        """Lets another job run beside that runner. Returns False if that is not possible yet."""
+
+    def blocks_all_slots(self, runner: Any) -> bool:
+        """Whether the runner blocks the event loop."""
+
+
+class HungHandlers:
+    """Only the heartbeat thread calls `check`. `ended_tokens` has the runs that the engine has
+    ended recently. The clock alone would not do, since a freeze of the process extends timeouts."""
+
+    def __init__(
+        self,
+        queue: str,
+        options: WorkerOptions,
+        ended_tokens: Container[str | None],
+        on_stuck: Callable[[], None],
+    ) -> None:
+        self._queue = queue
+        self._options = options
+        self._ended_tokens = ended_tokens
+        self._on_stuck = on_stuck
+        #: from when a handler counts as hung, by the token of its first job
+        self._hung_from_ms: dict[str | None, int] = {}
+        #: the tokens of the hung handlers that have given up their slots
+        self._replaced: set[str | None] = set()
+        #: whether all slots hung at the last check
+        self.is_stuck = False
+
+    def check(self, runners: Runners, now: int) -> int | None:
+        """Returns when the next handler will count as hung."""
+        running = runners.handlers_that_may_hang() if self._ended_tokens else {}
+        self._note_ended_runs(running, now)
+        hung = {
+            runner: jobs[0]
+            for runner, jobs in running.items()
+            if self._hung_from_ms.get(jobs[0].token, now + 1) <= now
+        }
+        self._replaced &= {job.token for job in hung.values()}
+        max_hung = self._options.max_hung or 0
+        is_blocked = any(map(runners.blocks_all_slots, hung))
+        for runner, job in hung.items():
+            has_room = len(self._replaced) < max_hung and not is_blocked
+            if has_room and job.token not in self._replaced and runners.free_slot_of(runner):
+                self._replaced.add(job.token)
+                self._log_replacement(job)
+        was_stuck = self.is_stuck
+        self.is_stuck = is_blocked or len(hung) >= self._options.concurrency + max_hung
+        if self.is_stuck and not was_stuck:
+            self._log_stuck(is_blocked)
+            self._on_stuck()
+        return min((ms for ms in self._hung_from_ms.values() if ms > now), default=None)
+
+    @property
+    def is_watching(self) -> bool:
+        """Whether a handler had outlived its run at the last check."""
+        return bool(self._hung_from_ms)
+
+    def _note_ended_runs(self, running: Mapping[Any, Sequence[Job]], now: int) -> None:
+        known = self._hung_from_ms
+        self._hung_from_ms = {}
+        for jobs in running.values():
+            token = jobs[0].token
+            if hung_from_ms := known.get(token) or self._hung_from(jobs, now):
+                self._hung_from_ms[token] = hung_from_ms
+
+    def _hung_from(self, jobs: Sequence[Job], now: int) -> int | None:
+        latest_ms = now
+        for job in jobs:
+            timeout_ms = job._options.timeout_ms
+            if timeout_ms is None or job.token not in self._ended_tokens:
+                return None
+            # A cancellation ends the run before its timeout.
+            latest_ms = max(latest_ms, (job._started_ms or now) + timeout_ms)
+        return latest_ms + HUNG_AFTER_MS
+
+    def _log_replacement(self, job: Job) -> None:
+        log(
+            _log,
+            logging.WARNING,
+            "queue %r: job %r (%s) still runs after its timeout, so other jobs get its slot "
+            "(%d of max_hung=%d)",
+            self._queue,
+            job.name,
+            job.id,
+            len(self._replaced),
+            self._options.max_hung,
+            extra={"queue": self._queue, "job_id": job.id},
+        )
+
+    def _log_stuck(self, is_blocked: bool) -> None:
+        if is_blocked:
+            advice = (
+                "A handler blocks the event loop: make it a plain function, and set max_hung "
+                "(--max-hung)"
+            )
+        elif self._options.max_hung is None:
+            advice = 'Set max_hung (--max-hung) to replace hung threads, or use executor="process"'
+        else:
+            advice = f"max_hung={self._options.max_hung} is used up, so the process needs a restart"
+        text = "queue %r: all slots of a worker hang after their timeouts, and it starts no job. %s"
+        log(_log, logging.ERROR, text, self._queue, advice)

@@ -1,0 +1,16 @@
+"""Chooses the observers of a worker's runs; see `runs.py`."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from bunqueue_py.engines.interface import Engine
+from bunqueue_py.workers.runs import RunObserver
+from bunqueue_py.workers.stack_log import StackLog
+
+
+def observers_of(queue: str, engine: Callable[[], Engine]) -> list[RunObserver]:
+    """`engine` returns the worker's engine, which changes when the process takes over a file."""
+    return [
+        StackLog(engine().clock),
+    ]

@@ -1,0 +1,145 @@
+"""The one place where a worker reports the start and the end of each run.
+
+Executors call a `RunReporter`, which calls each `RunObserver`. Logs, metrics and error trackers are
+observers, and no executor knows any of them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Literal, NamedTuple
+
+from bunqueue_py.clock import Clock
+from bunqueue_py.job import Job
+from bunqueue_py.model.rows import CURRENT_JOB
+
+
+class RunEnd(NamedTuple):
+    """How a run has ended. The outcomes:
+
+    - `completed`, `failed`: the engine has accepted the handler's result, or its error.
+    - `lost`: the handler's process has died.
+    - `postponed`: the job runs again without using an attempt, as after `DelayJob`.
+    - `timeout`, `stalled`, `cancelled`, `lock_lost`: the engine has ended the run. The handler may
+      still be running, and its own outcome is not reported.
+    - `abandoned`: a shutdown has stopped waiting for the handler. Only this outcome can follow
+      another one for the same run.
+    """
+
+    outcome: Literal[
+        "completed",
+        "failed",
+        "lost",
+        "postponed",
+        "timeout",
+        "stalled",
+        "cancelled",
+        "lock_lost",
+        "abandoned",
+    ]
+    error: BaseException | None = None
+    #: for `failed` and `lost`: whether the job gets another attempt
+    will_retry: bool = False
+    #: for `timeout` and `abandoned`: where the handler was, as lines; empty if that is unknown
+    stack: Sequence[str] = ()
+
+
+COMPLETED = RunEnd("completed")
+
+
+class RunObserver:
+    """The methods are called on any thread or event loop, without a lock, and must not block."""
+
+    def started(self, job: Job) -> None:
+        """Called before the handler, in the handler's context. For a handler in a worker process,
+        this is called in the parent."""
+
+    def ended(self, jobs: Sequence[Job], end: RunEnd) -> None:
+        """Completed jobs come in batches, so that short jobs cost little. See `run_seconds`."""
+
+    def beat(self) -> int | None:
+        """Called with each heartbeat, and at the time (timeline ms) that the last call returned."""
+        return None
+
+    def closed(self) -> None:
+        """Called when the worker has closed."""
+
+
+def run_seconds(job: Job) -> float:
+    """How long the handler ran, without the time that the job was prefetched or its ack held."""
+    return job._ran_ns / 1e9
+
+
+def is_in_handler(job: Job) -> bool:
+    """Whether the handler of the job has started and has not returned."""
+    return getattr(job, "_handler_since_ns", None) is not None
+
+
+class RunReporter:
+    """Times the handlers of one worker, and calls its observers. `report_error` gets the errors of
+    observers, which must not affect a job."""
+
+    def __init__(
+        self,
+        observers: Sequence[RunObserver],
+        clock: Clock,
+        report_error: Callable[[BaseException], None],
+    ) -> None:
+        self._observers = observers
+        # Every job comes through `start`, so it skips the observers that would do nothing.
+        self._at_start = [
+            each.started for each in observers if type(each).started is not RunObserver.started
+        ]
+        self._now_ns = clock.elapsed_ns
+        self._report_error = report_error
+        self._abandoned: set[str | None] = set()
+
+    def start(self, job: Job) -> None:
+        """Called in the new context of a run, just before the handler."""
+        CURRENT_JOB.set(job)
+        for started in self._at_start:
+            try:
+                started(job)
+            except Exception as error:
+                self._report_error(error)
+        job._handler_since_ns = self._now_ns()
+
+    def start_all(self, jobs: Sequence[Job]) -> None:
+        for job in jobs:
+            self.start(job)
+        CURRENT_JOB.set(jobs[0])
+
+    def handler_ended(self, job: Job) -> None:
+        """Called as soon as the handler has returned or raised."""
+        since_ns = job._handler_since_ns
+        job._ran_ns = 0 if since_ns is None else self._now_ns() - since_ns
+        job._handler_since_ns = None
+
+    def all_handlers_ended(self, jobs: Sequence[Job]) -> None:
+        for job in jobs:
+            self.handler_ended(job)
+
+    def end(self, jobs: Sequence[Job], end: RunEnd) -> None:
+        """Reports the outcome of handlers that have ended."""
+        for observer in self._observers:
+            try:
+                observer.ended(jobs, end)
+            except Exception as error:
+                self._report_error(error)
+
+    def interrupt(self, job: Job, end: RunEnd) -> None:
+        """Reports an end that the handler has not caused. The handler may not even have started."""
+        since_ns = getattr(job, "_handler_since_ns", None)
+        job._ran_ns = getattr(job, "_ran_ns", 0) if since_ns is None else self._now_ns() - since_ns
+        if job.token in self._abandoned:
+            return  # The job is being requeued, or the worker is closed a second time.
+        if end.outcome == "abandoned":
+            self._abandoned.add(job.token)
+        self.end([job], end)
+
+    def beat(self) -> int | None:
+        return min(filter(None, [observer.beat() for observer in self._observers]), default=None)
+
+    def close(self) -> None:
+        for observer in self._observers:
+            observer.closed()

@@ -1,0 +1,54 @@
+"""Logs where a handler was when its job timed out, or when a shutdown gave it up."""
+
+from __future__ import annotations
+
+import logging
+from collections import Counter
+from collections.abc import Sequence
+
+from bunqueue_py._util.log_calls import PERIOD_MS, log
+from bunqueue_py._util.sync import LEAF, make_lock
+from bunqueue_py.clock import Clock
+from bunqueue_py.job import Job
+from bunqueue_py.workers.runs import RunEnd, RunObserver
+
+_log = logging.getLogger("bunqueue_py.worker")
+
+STACKS_OF_TASK = 10
+STACKS_IN_ALL = 100
+"""The limits for a minute. When a server hangs, thousands of jobs may time out at the same line."""
+
+
+class StackLog(RunObserver):
+    def __init__(self, clock: Clock) -> None:
+        self._now = clock.timeline_ms
+        self._lock = make_lock("stack log", LEAF)
+        self._period_ends_ms = 0
+        self._shown: Counter[tuple[str, str]] = Counter()
+
+    def ended(self, jobs: Sequence[Job], end: RunEnd) -> None:
+        job = jobs[0]
+        if not end.stack or not self._is_within_limit((job.name, end.outcome)):
+            return
+        log(
+            _log,
+            logging.WARNING,
+            "queue %r: job %r (%s) was here when %s (most recent call last):\n%s",
+            job.queue,
+            job.name,
+            job.id,
+            "it timed out" if end.outcome == "timeout" else "the shutdown stopped waiting",
+            "\n".join(end.stack),
+            extra={"queue": job.queue, "job_id": job.id},
+        )
+
+    def _is_within_limit(self, kind: tuple[str, str]) -> bool:
+        now = self._now()
+        with self._lock:
+            if now >= self._period_ends_ms:
+                self._period_ends_ms = now + PERIOD_MS
+                self._shown.clear()
+            if self._shown[kind] >= STACKS_OF_TASK or self._shown.total() >= STACKS_IN_ALL:
+                return False
+            self._shown[kind] += 1
+            return True

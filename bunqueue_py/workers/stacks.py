@@ -1,0 +1,77 @@
+"""Reads where a running handler is.
+
+Reading a stack only accesses memory, so it may be done under a lock, and before the handler reacts
+to its timeout. A stack has no frames and no local values.
+"""
+
+from __future__ import annotations
+
+import sys
+import threading
+from collections.abc import Awaitable, Sequence
+from itertools import dropwhile
+from traceback import format_list
+from types import FrameType
+from typing import Any
+
+from bunqueue_py.model.tracebacks import is_caller
+
+Stack = Sequence[tuple[str, int, str]]
+"""The file, line and function of each call, the outermost first."""
+
+_MAX_FRAMES = 100
+
+_awaited: dict[int | None, tuple[Awaitable[Any], int]] = {}
+"""For each thread that waits for an async handler: the handler, and the thread of its loop."""
+
+
+async def awaited_for_thread(thread_id: int, handler: Awaitable[Any]) -> Any:
+    """Awaits the handler, and meanwhile shows its stack in place of the waiting thread's."""
+    _awaited[thread_id] = handler, threading.get_ident()
+    try:
+        return await handler
+    finally:
+        del _awaited[thread_id]
+
+
+def stack_of_thread(thread_id: int | None) -> Stack:
+    awaited = _awaited.get(thread_id)
+    return _calls_on(thread_id) if awaited is None else stack_of_coroutine(*awaited)
+
+
+def _calls_on(thread_id: int | None) -> Stack:
+    frames = []
+    frame = sys._current_frames().get(thread_id or 0)
+    while frame is not None:
+        frames.append(frame)
+        frame = frame.f_back
+    # The outermost frames have started the thread, the process or the event loop.
+    return _from_application(list(dropwhile(_is_outside_worker, reversed(frames))))
+
+
+def _is_outside_worker(frame: FrameType) -> bool:
+    return not str(frame.f_globals.get("__name__")).startswith("bunqueue_py.workers.")
+
+
+def stack_of_coroutine(coroutine: Any, loop_thread_id: int | None) -> Stack:
+    """Follows the chain of `await`, unless the coroutine is blocking its event loop."""
+    if getattr(coroutine, "cr_running", False):
+        return _calls_on(loop_thread_id)
+    frames = []
+    while frame := getattr(coroutine, "cr_frame", None) or getattr(coroutine, "gi_frame", None):
+        frames.append(frame)
+        coroutine = getattr(coroutine, "cr_await", None) or getattr(coroutine, "gi_yieldfrom", None)
+    return _from_application(frames)
+
+
+def _from_application(frames: list[FrameType]) -> Stack:
+    return [
+        (frame.f_code.co_filename, frame.f_lineno or 0, frame.f_code.co_name)
+        for frame in list(dropwhile(is_caller, frames))[-_MAX_FRAMES:]
+    ]
+
+
+def stack_lines(stack: Stack) -> list[str]:
+    """Formats the stack like a traceback. This reads source files, so no lock may be held."""
+    calls = [(file, line, function, None) for file, line, function in stack]
+    return "".join(format_list(calls)).splitlines()
