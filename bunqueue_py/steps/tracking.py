@@ -137,8 +137,6 @@ class StepRun(RunNote):
         self.unstored.clear()
         for call in self.called.copy().values():
             call._cause = None
-        if self.ending is not None:
-            self.ending.__traceback__ = self.ending.__context__ = None
 
     async def finish_steps(self) -> None:
         import asyncio
@@ -497,7 +495,10 @@ class StepCall:
             self.run.failed += [key for key in (self.key, *nested) if key not in self.run.failed]
         error = StepFailedError(self.name, reason)
         steps_to_redo(error, self.run.failed)
-        raise error from self._cause
+        try:
+            raise error from self._cause
+        finally:
+            del error  # The error's traceback refers to this frame; see `forget_errors`.
 
 
 class _InFunction:

@@ -385,6 +385,8 @@ class HandlerProcess:
         del outcomes
         if note is not None:
             note.forget_errors()
+            if note.ending is not None:
+                note.ending.__traceback__ = note.ending.__context__ = None
         self.send("outcomes", [resident_mib(), *values], blob)
 
     def _result(self, argument: Any) -> Any:

@@ -581,6 +581,8 @@ class AsyncExecutor(Executor):
             if not collected:
                 for token in list(call.unfinished):
                     self._take_unfinished(call, token)
+                if (note := call.jobs[0]._steps) is not None:
+                    note.forget_errors()
                 self._end_call(call)
 
     def _note_return(self, call: HandlerCall) -> None:

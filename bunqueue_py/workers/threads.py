@@ -526,6 +526,8 @@ class ThreadExecutor(Executor):
                     if self._contended():
                         self._let_others_run()
                     self._acks.send(slot)
+        if job._steps is not None:
+            job._steps.forget_errors()
         slot.current = None
 
     def _may_claim_with_ack_of(self, slot: Slot, completed: Job) -> bool:

@@ -5,11 +5,29 @@ import logging
 
 import pytest
 
-from bunqueue_py import Queue, QueueManager, Worker
+from bunqueue_py import Queue, QueueManager, UnrecoverableError, Worker, steps
 from tests.support import data_handlers as handlers
 from tests.support.waiting import until
 
+
+async def in_async_step(job):
+    await steps.aio.run("load", handlers.load_table_async, job)
+
+
+def in_step_that_fails_permanently(job):
+    def load():
+        try:
+            handlers.load_table(job)
+        except ValueError as error:
+            raise UnrecoverableError("no table") from error
+
+    steps.run("load", load)
+
+
 HANDLERS = {
+    "step": handlers.load_table_in_step,
+    "async step": in_async_step,
+    "stored failure": in_step_that_fails_permanently,
     "thread": handlers.load_table,
     "coroutine": handlers.load_table_async,
     "thread beside coroutines": {"raise": handlers.load_table, "other": handlers.load_table_async},
