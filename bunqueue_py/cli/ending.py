@@ -25,6 +25,7 @@ from bunqueue_py.cli.output import (
 )
 from bunqueue_py.client.at_exit import EXIT_TIMEOUT, find_activity
 from bunqueue_py.client.manager import QueueManager
+from bunqueue_py.engines.shared.engine import SharedEngine
 from bunqueue_py.errors import ManagerClosedError, StorageError, WaitTimeoutError
 from bunqueue_py.workers.hung import StuckWorkerError
 from bunqueue_py.workers.open_pools import open_pools_have_tasks
@@ -55,7 +56,11 @@ def save(manager: QueueManager) -> None:
     error could not set the exit code. After a successful write the manager stays open, because the
     application's threads and `atexit` functions may still use it."""
     try:
-        manager.flush(EXIT_TIMEOUT)
+        if isinstance(engine := manager.backend, SharedEngine):
+            # This waits for no next owner. After a shutdown has stopped the owner, none may come.
+            engine.calls.flush_at_exit(EXIT_TIMEOUT)
+        else:
+            manager.flush(EXIT_TIMEOUT)
     except ManagerClosedError:
         pass  # The application has closed the manager, and has got any error itself.
     except (StorageError, WaitTimeoutError):

@@ -16,10 +16,8 @@ from bunqueue_py.cli.app import import_from_here, search_current_folder
 from bunqueue_py.cli.ending import end_abandoned_work, save
 from bunqueue_py.cli.inputs import number, seconds
 from bunqueue_py.cli.liveness import AliveFile
-from bunqueue_py.client.at_exit import EXIT_TIMEOUT
 from bunqueue_py.client.manager import QueueManager
-from bunqueue_py.engines.shared.engine import SharedEngine
-from bunqueue_py.errors import StorageError, ValidationError, WaitTimeoutError
+from bunqueue_py.errors import ValidationError
 from bunqueue_py.tasks import Tasks, TaskWorkers
 from bunqueue_py.workers.django_support import set_up_django
 from bunqueue_py.workers.extensions import Extensions
@@ -108,23 +106,10 @@ class Service(NamedTuple):
             try:
                 self.target.run()
             finally:
-                _save(cast(QueueManager, self.workers[0]._manager))
+                save(cast(QueueManager, self.workers[0]._manager))
         for worker in self.workers:
             if (error := worker._ending().unsaved_error) is not None:
                 raise error
-
-
-def _save(manager: QueueManager) -> None:
-    """Like `save`, but waits for a file's next owner only if a call is unanswered. After a
-    shutdown has stopped the owner, no other may come."""
-    engine = manager.backend
-    if not isinstance(engine, SharedEngine):
-        save(manager)
-        return
-    try:
-        engine.calls.flush_at_exit(EXIT_TIMEOUT)
-    except (StorageError, WaitTimeoutError):
-        manager.close(EXIT_TIMEOUT)
 
 
 def load_service(path: str | None, arguments: Mapping[str, Any]) -> Service:
