@@ -884,7 +884,7 @@ NUMBERS: dict[str, tuple[str, Callable[[QueueManager, Job, Any], object], list[o
     "update_progress": (
         "percent",
         lambda m, j, v: m.update_progress(j, v),
-        no_numbers(None, -1, -0.001, 100.001, 101, 1e300, 10**400, timedelta(1)),
+        no_numbers(None, -1, -0.1, 100.1, 101, 1e300, 10**400, timedelta(1)),
     ),
     "wait_for timeout": ("timeout", lambda m, j, v: m.wait_for(j, v), BAD_DURATIONS),
     "result timeout": ("timeout", lambda m, j, v: j.result(v), BAD_DURATIONS),

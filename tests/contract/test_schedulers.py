@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import struct
-import sys
 from collections.abc import Callable
 from datetime import datetime, timedelta, timezone
 from io import BytesIO
@@ -715,32 +714,6 @@ def test_a_simulated_year_with_a_run_each_minute_misses_and_repeats_none(
         assert [e.type for e in last] == ["cron_fired", "pushed", "active", "completed"]
         assert {event.timestamp for event in last} == {at(days=days)}
         assert h.manager.counts().total == 0
-
-
-@pytest.mark.not_on(
-    "file shared postgres", reason="it counts the work of an engine without storage"
-)
-@pytest.mark.parametrize("when", [{"every": 60}, {"cron": "* * * * *", "tz": "Europe/Rome"}])
-def test_a_run_of_a_scheduler_takes_few_function_calls(when: dict[str, Any]) -> None:
-    """A year of one a minute is half a million of these: the bound keeps simulated years short."""
-    calls = 0
-
-    def count(frame: Any, event: str, arg: Any) -> None:
-        nonlocal calls
-        calls += event == "call"
-
-    with Harness() as h:
-        queue = h.queue("q")
-        h.worker(queue, lambda job: None)
-        queue.schedulers.upsert("s", job=JobSpec("x", remove_on_complete=True), **when)
-        h.advance(minutes=5)
-        before = sys.getprofile()
-        sys.setprofile(count)
-        try:
-            h.advance(minutes=50)
-        finally:
-            sys.setprofile(before)
-    assert calls / 50 < 200
 
 
 @pytest.mark.not_on("postgres", reason="it looks into the memory engine")

@@ -69,6 +69,7 @@ EXTRAS: Mapping[str, str] = {
     "jinja2": "web.render",
     "cronsim": "model.cron",
     "PyInstaller": "_pyinstaller",
+    "asgiref": "django",
     "django": "django",  # the whole package: Django wants a file for an app, and for a command
 }
 
