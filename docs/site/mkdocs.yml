@@ -149,6 +149,7 @@ nav:
           - internals/decisions/packages.md
           - internals/decisions/stack-frames.md
           - internals/decisions/repair-after-exceptions.md
+          - internals/decisions/runs.md
           - internals/decisions/shared-files.md
           - internals/decisions/sqlite-file-access.md
           - internals/decisions/steps.md
