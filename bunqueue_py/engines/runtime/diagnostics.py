@@ -14,6 +14,7 @@ from bunqueue_py.model.failure import CANCELLED_REASONS, Failure, one_line
 from bunqueue_py.model.figures import Distribution, Histogram, distribution
 from bunqueue_py.model.job import JobRecord
 from bunqueue_py.model.tracebacks import as_text, group_members
+from bunqueue_py.types import FailureReason
 
 LINES_OF_QUEUE = 10
 """Maximum number of lines in a period about one queue's retries, and about its final failures."""
@@ -22,6 +23,11 @@ LINES_IN_ALL = 100
 _QUEUES_NAMED = 5
 
 _log = logging.getLogger("bunqueue_py.jobs")
+
+
+def _has_exception(failure: Failure) -> bool:
+    """The death of a worker process comes with an exception too, but not with a handler's."""
+    return bool(failure.stack) and failure.reason is not FailureReason.WORKER_LOST
 
 
 class FailureLog:
@@ -78,7 +84,15 @@ class FailureLog:
             which,
             text,
             after,
-            extra={"queue": queue, "job_id": job_id},
+            # A keeper forwards and saves only attributes of plain types.
+            extra={
+                "queue": queue,
+                "job_id": job_id,
+                "job_name": name,
+                "failure_reason": failure.reason.value,
+                "has_exception": _has_exception(failure),
+                "is_worker_copy": False,
+            },
         )
 
     def _has_room(self, queue: str, final: bool) -> bool:
