@@ -35,6 +35,7 @@ from bunqueue_py import (
     current_job,
 )
 from bunqueue_py.testing import Harness
+from tests.support.waiting import until
 
 seen = []
 
@@ -556,6 +557,24 @@ class OnCommit(TransactionTestCase):
             result = echo.enqueue()
             assert cursor.execute("select count(*) from bunqueue_outbox").fetchone() == (1,)
         assert echo.get_result(result.id).status == "READY"
+
+
+@task
+async def hangs():
+    while not seen:
+        await asyncio.sleep(0.01)
+
+
+class WithTimeout(TestCase):
+    def test_the_log_shows_where_an_async_task_hangs(self):
+        seen.clear()
+        manager = self.enterContext(QueueManager())
+        self.enterContext(configured(manager=manager, job={"timeout": 1}))
+        with self.assertLogs("bunqueue_py.worker", "WARNING") as logged, backend.workers():
+            hangs.enqueue()
+            until(lambda: logged.output, "the stack is logged")
+            seen.append("go")
+        assert "in hangs" in logged.output[0]
 
 
 class OnTheRealQueue(TestCase):

@@ -285,6 +285,7 @@ def run_cases(executor, task, printed):
     handler = logging.Handler()
     handler.emit = records.append
     logging.getLogger("bunqueue_py.jobs").handlers = [handler]
+    logging.getLogger("bunqueue_py.worker").setLevel(logging.ERROR)  # Stacks differ by executor.
 
     def cancel_when_asked(job):
         if job.data == {"name": "cancel"} and not state["harness"]:

@@ -7,6 +7,7 @@ nothing hangs, and on a file the next process finds it.
 from __future__ import annotations
 
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -115,6 +116,7 @@ def test_a_worker_closed_at_exit_releases_its_job(
         assert out == "False\n"
     if way != "raise":
         expected = ("gave up waiting, and requeued 1 running job", "as a second signal")
+        err = re.sub(r".* was here when the shutdown stopped waiting.*\n(  .*\n)+", "", err)
         assert all(any(text in line for text in expected) for line in err.splitlines()), err
     if storage == "sqlite":
         with QueueManager(tmp_path / "jobs.db") as manager:
