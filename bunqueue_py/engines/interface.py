@@ -135,6 +135,11 @@ class Engine(Operations):
         the job's custom back-off in this process anyway."""
         return None
 
+    def logs_failure_here(self, token: str | None, *, timed_out: bool) -> bool:
+        """Whether this process gets the engine's log line about a run of its own that has just
+        failed or timed out. If not, the worker logs a copy."""
+        return True
+
     may_block: bool
     """Whether a call may have to wait for a disk, or for another process."""
 

@@ -22,6 +22,10 @@ class Failure(NamedTuple):
     stack: tuple[str, ...] = ()
 
 
+def timeout_failure(timeout_ms: int) -> Failure:
+    return Failure(FailureReason.TIMEOUT, f"ran longer than its timeout of {timeout_ms / 1000:g} s")
+
+
 class RemoteError(NamedTuple):
     """An exception that was raised in another process: its text, the lines of its traceback, and
     the import paths of its class and base classes, `module:name`."""

@@ -25,6 +25,10 @@ _CALLERS = re.compile(
 
 _FRAME = '  File "'
 _LIBRARY_FRAME = _FRAME + os.path.dirname(os.path.dirname(__file__)) + os.sep
+_PLACE = re.compile(r'  File "(?P<file>.*)", line (?P<line>\d+), in (?P<function>.*)')
+# These go by the names of folders, because the lines may come from another installation of Python.
+_INSTALLED = re.compile(r"[/\\](site|dist)-packages[/\\]")
+_STANDARD = re.compile(r"^<|/lib(64)?/(python|pypy)3\.\d+t?/|\\Lib\\")
 #: what Python puts before each line of an exception group
 _MARGIN = re.compile(r"^(?: {2})+[|+] ?")
 _GROUP = ("  + ", "  | ", "  +-")
@@ -166,6 +170,21 @@ def group_members(stack: Sequence[str]) -> list[str]:
         for kind, margin, text in _parse(stack)
         if kind is _Kind.EXCEPTION and margin > _OUTERMOST_MARGIN
     ]
+
+
+def place_of(stack: Sequence[str]) -> str | None:
+    """The file, line and function of the application's innermost frame. The application may be an
+    installed package itself, so the next choice is the innermost frame of any such package."""
+    frames = [
+        frame
+        for kind, _, text in _parse(stack)
+        if kind is _Kind.FRAME and (frame := _PLACE.fullmatch(text))
+    ]
+    if not frames:
+        return None
+    installed = [frame for frame in frames if _INSTALLED.search(frame["file"])]
+    own = [each for each in frames if each not in installed and not _STANDARD.search(each["file"])]
+    return "{file}:{line} in {function}".format_map((own or installed or frames)[-1])
 
 
 def _parse(stack: Sequence[str]) -> Iterator[_Line]:

@@ -32,6 +32,7 @@ from bunqueue_py.errors import (
 from bunqueue_py.job import Job
 from bunqueue_py.model.cancel import CANCELLED, LOCK_LOST, STALLED, TIMEOUT, DeliveryOwner
 from bunqueue_py.model.failure import (
+    Failure,
     describe,
     is_instance_of,
     members_of,
@@ -509,11 +510,14 @@ class Executor:
                 self._runs.end([job], RunEnd("postponed", request))
             return
         unrecoverable = work_done or not self._is_retryable(job, error)
+        reason = FailureReason.UNRECOVERABLE if unrecoverable else cause or FailureReason.UNKNOWN
+        failure = Failure(reason, *describe(error))
         try:
             outcome, will_retry = self._engine.fail(
                 job.id,
                 job.token,
-                *describe(error),
+                failure.error,
+                failure.stack,
                 error,
                 unrecoverable=unrecoverable,
                 work_done=work_done,
@@ -531,7 +535,8 @@ class Executor:
             self._report(problem)
         if outcome.applied:
             self.status.count(0, 1)
-            self._runs.end([job], RunEnd("failed" if cause is None else "lost", error, will_retry))
+            end = RunEnd("failed" if cause is None else "lost", error, will_retry, failure=failure)
+            self._runs.end([job], end)
             self._emit("failed", job, error, will_retry)
 
     def _requeue_blameless(self, job: Job) -> bool:

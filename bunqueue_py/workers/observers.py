@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from bunqueue_py.engines.interface import Engine
+from bunqueue_py.workers.failure_log import WorkerFailureLog
 from bunqueue_py.workers.rate_limit_log import RateLimitLog
 from bunqueue_py.workers.runs import RunObserver
 from bunqueue_py.workers.stack_log import StackLog
@@ -14,5 +15,6 @@ def observers_of(queue: str, engine: Callable[[], Engine]) -> list[RunObserver]:
     """`engine` returns the worker's engine, which changes when the process takes over a file."""
     return [
         RateLimitLog(),
+        WorkerFailureLog(engine),
         StackLog(engine().clock),
     ]

@@ -11,6 +11,7 @@ from typing import Literal, NamedTuple
 
 from bunqueue_py.clock import Clock
 from bunqueue_py.job import Job
+from bunqueue_py.model.failure import Failure
 from bunqueue_py.model.rows import CURRENT_JOB
 
 
@@ -42,6 +43,8 @@ class RunEnd(NamedTuple):
     will_retry: bool = False
     #: for `timeout` and `abandoned`: where the handler was, as lines; empty if that is unknown
     stack: Sequence[str] = ()
+    #: for `failed` and `lost`: the error as the worker has described it to the engine
+    failure: Failure | None = None
 
 
 COMPLETED = RunEnd("completed")

@@ -50,7 +50,7 @@ with QueueManager() as manager:
     first, second, *trace = done.stderr.splitlines()
     assert re.fullmatch(
         r"queue 'payments': job 'charge' \(\S+\) failed, attempt 1 of 2: "
-        r"ConnectionError: refused; runs again in 0\.01 s",
+        r"ConnectionError: refused \(at <string>:5 in charge\); runs again in 0\.01 s",
         first,
     )
     assert second.endswith("failed permanently, attempt 2 of 2: ConnectionError: refused")
@@ -81,7 +81,8 @@ def test_a_failed_attempt_logs_one_line_and_the_last_attempt_logs_a_traceback(
     h.run_until_idle()
     assert messages(caplog) == [
         f"queue 'payments': job 'charge' ({job.id}) failed, attempt 1 of 2: "
-        "ConnectionError: the bank did not answer; runs again in 30 s"
+        "ConnectionError: the bank did not answer "
+        f"(at {__file__}:{fail.__code__.co_firstlineno + 1} in fail); runs again in 30 s"
     ]
     caplog.clear()
     h.advance(seconds=30)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 import threading
+from collections import deque
 from collections.abc import Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from dataclasses import replace
@@ -47,6 +48,9 @@ _log = logging.getLogger("bunqueue_py.postgres")
 _inherited: list[PostgresEngine] = []
 """Keeps the engines inherited from a parent process alive. If they were collected, their pools
 would wait for threads that exist only in the parent."""
+
+_timeouts_applied_here: deque[str] = deque(maxlen=1_000)
+"""The notes of the latest timeouts that any manager of this process has applied, and so logged."""
 
 
 class PostgresManager(JobManager, Protocol):
@@ -272,9 +276,14 @@ class PostgresEngine(EngineBase, PostgresOperations):
         yield
         getattr(self.context.timings, operation).end(began_ns)
 
+    def logs_failure_here(self, token: str | None, *, timed_out: bool) -> bool:
+        return not timed_out or f"timeout {token}" in _timeouts_applied_here.copy()
+
     def _take_notes(self, notes: Sequence[Note]) -> None:
         signals: list[Signal] = []
         for kind, subject in notes:
+            if kind == "ended" and subject.startswith("timeout "):
+                _timeouts_applied_here.append(subject)
             if kind in ("ready", "outcome", "events") or (
                 kind == "ended" and not self._run_ended(subject)
             ):

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Callable
 
 from bunqueue_py._util.display import time_span
@@ -13,36 +13,61 @@ from bunqueue_py.engines.runtime.alarms import DueTime
 from bunqueue_py.model.failure import CANCELLED_REASONS, Failure, one_line
 from bunqueue_py.model.figures import Distribution, Histogram, distribution
 from bunqueue_py.model.job import JobRecord
-from bunqueue_py.model.tracebacks import as_text, group_members
-from bunqueue_py.types import FailureReason
+from bunqueue_py.model.tracebacks import as_text, group_members, place_of
 
-LINES_OF_QUEUE = 10
-"""Maximum number of lines in a period about one queue's retries, and about its final failures."""
+LINES_OF_TASK = 10
+"""Maximum number of lines in a period about one task's retries, and about its final failures."""
 LINES_IN_ALL = 100
-"""The same for all queues together. Retries take no line from final failures."""
+"""The same for all tasks together. Retries take no line from final failures."""
 _QUEUES_NAMED = 5
+UNKNOWN_WAIT = -1
+"""The job runs again, but only the process that has chosen the back-off knows when."""
 
 _log = logging.getLogger("bunqueue_py.jobs")
 
 
-def _has_exception(failure: Failure) -> bool:
-    """The death of a worker process comes with an exception too, but not with a handler's."""
-    return bool(failure.stack) and failure.reason is not FailureReason.WORKER_LOST
+_IDENTIFYING_ARGUMENTS = 5
+"""This many arguments of a failure's log record name the job and the attempt."""
+_worker_copies: deque[tuple[object, ...]] = deque(maxlen=1_000)
+
+
+def _is_new_here(record: logging.LogRecord) -> bool:
+    """A new owner replays the records that a keeper could not deliver to its dead parent. This
+    filter drops those of which a worker in this process has logged a copy."""
+    attempt = tuple(record.args or ())[:_IDENTIFYING_ARGUMENTS]
+    if getattr(record, "is_worker_copy", False):
+        _worker_copies.append(attempt)
+    is_replayed = getattr(record, "is_replayed", False)
+    return not (is_replayed and attempt and attempt in _worker_copies.copy())
+
+
+_log.addFilter(_is_new_here)
+
+
+def _when(wait_ms: int) -> str:
+    if wait_ms == UNKNOWN_WAIT:
+        return "after its back-off"
+    if wait_ms <= 0:
+        return "at once"
+    return f"in {wait_ms / 1000:g} s" if wait_ms < 60_000 else f"in {time_span(wait_ms / 1000)}"
 
 
 class FailureLog:
     """Logs each failed run: a warning if the job runs again, else an error with the traceback.
 
-    Of each kind it logs the first 10 failures in a minute. At the end of the minute, when `due` is
-    due, it logs how many more there were. Call it without a lock.
+    Of each kind and task it logs the first 10 failures in a minute. At the end of the minute, when
+    `due` is due, it logs how many more there were. Call it without a lock.
     """
 
-    def __init__(self, due: DueTime, timeline_ms: Callable[[], int]) -> None:
+    def __init__(
+        self, due: DueTime, timeline_ms: Callable[[], int], *, is_worker_copy: bool = False
+    ) -> None:
         self.due = due
+        self._is_worker_copy = is_worker_copy
         self._now = timeline_ms
         self._lock = make_lock("failures", LEAF)
         self._ends_ms = 0
-        self._shown: Counter[tuple[str, bool]] = Counter()
+        self._shown: Counter[tuple[str, str, bool]] = Counter()
         self._lines = [0, 0]  # about retries, and about final failures
         self._more: Counter[tuple[str, bool]] = Counter()
 
@@ -61,18 +86,19 @@ class FailureLog:
         level = logging.ERROR if final else logging.WARNING
         if failure.reason in CANCELLED_REASONS or not _log.isEnabledFor(level):
             return
-        if not self._has_room(queue, final):
+        if not self._has_room(queue, name, final):
             return
         which = "" if attempt is None else ", attempt {} of {}".format(*attempt)
         text = one_line(failure.error)
         if wait_ms is None:
             after = f"\n{as_text(failure.stack)}" if failure.stack else ""
         else:
+            if place := place_of(failure.stack):
+                text += f" (at {place})"
             # the message of an exception group does not say what went wrong
             if members := group_members(failure.stack):
                 text += f" [{one_line('; '.join(members))}]"
-            wait = f"{wait_ms / 1000:g} s" if wait_ms < 60_000 else time_span(wait_ms / 1000)
-            after = f"; runs again {f'in {wait}' if wait_ms > 0 else 'at once'}"
+            after = f"; runs again {_when(wait_ms)}"
         log(
             _log,
             level,
@@ -90,25 +116,25 @@ class FailureLog:
                 "job_id": job_id,
                 "job_name": name,
                 "failure_reason": failure.reason.value,
-                "has_exception": _has_exception(failure),
-                "is_worker_copy": False,
+                "has_exception": bool(failure.stack),
+                "is_worker_copy": self._is_worker_copy,
             },
         )
 
-    def _has_room(self, queue: str, final: bool) -> bool:
+    def _has_room(self, queue: str, name: str, final: bool) -> bool:
         """Whether the failure gets a line of its own; otherwise it is counted."""
         now = self._now()
-        kind = (queue, final)
+        kind = (queue, name, final)
         if now >= self._ends_ms:
             self.sum_up()
         with self._lock:
             if not self._shown:
                 self._ends_ms = now + PERIOD_MS
-            if self._shown[kind] < LINES_OF_QUEUE and self._lines[final] < LINES_IN_ALL:
+            if self._shown[kind] < LINES_OF_TASK and self._lines[final] < LINES_IN_ALL:
                 self._shown[kind] += 1
                 self._lines[final] += 1
                 return True
-            self._more[kind] += 1
+            self._more[queue, final] += 1
             ends_ms = self._ends_ms
         self.due.arm(ends_ms)
         return False
@@ -136,6 +162,7 @@ class FailureLog:
             f"{number:,}",
             f"{final:,}" if final else "none",
             ", ".join(named),
+            extra={"is_worker_copy": self._is_worker_copy},
         )
         return number
 

@@ -331,6 +331,8 @@ def test_the_next_owner_logs_the_job_that_killed_the_worker(next_has_keeper, mon
     (record,) = [each for each in caplog.records if each.name == "bunqueue_py.jobs"]
     assert (record.levelname, record.job_id) == ("ERROR", job.id)
     assert "has died" in record.getMessage()
+    assert (record.job_name, record.failure_reason) == ("crash", "worker_lost")
+    assert (record.has_exception, record.is_worker_copy) == (False, False)
 
 
 @pytest.mark.posix

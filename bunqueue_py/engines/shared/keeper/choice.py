@@ -74,6 +74,11 @@ class KeeperChoice:
         """Whether this manager's keeper is still looking for the owner or opening the file."""
         return self._keeper is not None and self._keeper.is_starting
 
+    @property
+    def owns_file(self) -> bool:
+        """Whether this manager's keeper is the owner."""
+        return self._keeper is not None and self._keeper.owns_file
+
     def start_for_service(self) -> None:
         """A service starts its keeper even if the file has an owner. The keeper then stands by, so
         that a takeover need not wait for its start."""

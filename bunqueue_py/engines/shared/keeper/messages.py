@@ -69,6 +69,10 @@ class Opened(NamedTuple):
     """The keeper owns the file, or is connected to its owner."""
 
 
+class Owns(NamedTuple):
+    """The keeper has loaded the file, so the parent gets the owner's log records from now on."""
+
+
 class CannotOpen(NamedTuple):
     reason: str
 

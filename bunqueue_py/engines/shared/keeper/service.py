@@ -104,6 +104,7 @@ class Service:
         self._owned = MemoryEngine(
             None, config, self._clock, SystemIds(), storage, before_recovery=before_recovery
         )
+        self._parent.send(messages.Owns())
         return self._owned
 
     def _switch_engine(self, engine: Engine) -> None:

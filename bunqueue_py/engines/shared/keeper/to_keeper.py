@@ -63,6 +63,7 @@ class Keeper:
         self._serializer = config.serializer
         self._on_started = on_started
         self.is_starting = True
+        self.owns_file = False
         self._has_ended = False
         self._exited_at: float | None = None
         self._is_closing = False
@@ -135,6 +136,8 @@ class Keeper:
                 case messages.Opened():
                     has_opened = True
                     self._end_start()
+                case messages.Owns():
+                    self.owns_file = True
                 case messages.CannotOpen():
                     reason = message.reason
                 case messages.Logged():
@@ -160,6 +163,7 @@ class Keeper:
 
     def _note_end(self) -> None:
         self._has_ended = True
+        self.owns_file = False
         self._end_start()
         self._unsent.put(messages.Pulse())  # This wakes the sender, so that it ends.
 

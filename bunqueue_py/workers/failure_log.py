@@ -1,0 +1,55 @@
+"""Logs the failures of a worker's own runs if the engine logs them in another process."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+from bunqueue_py.engines.interface import Engine
+from bunqueue_py.engines.runtime.alarms import NEVER, Alarm, DueTime
+from bunqueue_py.engines.runtime.diagnostics import UNKNOWN_WAIT, FailureLog
+from bunqueue_py.job import Job
+from bunqueue_py.model.failure import timeout_failure, undecodable_of
+from bunqueue_py.types import FailureReason
+from bunqueue_py.workers.runs import RunEnd, RunObserver
+
+
+class WorkerFailureLog(RunObserver):
+    def __init__(self, engine: Callable[[], Engine]) -> None:
+        self._engine = engine
+        self._now = engine().clock.timeline_ms
+        # No thread waits for this alarm, because the heartbeat thread changes with the engine.
+        self._summary = DueTime(Alarm())
+        self._log = FailureLog(self._summary, self._now, is_worker_copy=True)
+
+    def ended(self, jobs: Sequence[Job], end: RunEnd) -> None:
+        timed_out = end.outcome == "timeout"
+        if end.failure is None and not timed_out:
+            return
+        engine = self._engine()
+        for job in jobs:
+            if not engine.logs_failure_here(job.token, timed_out=timed_out):
+                self._log_failure(job, end)
+                engine.beat_at(self._summary.due_ms)
+
+    def _log_failure(self, job: Job, end: RunEnd) -> None:
+        attempt = job.attempts_made + 1
+        failure = end.failure
+        will_retry = end.will_retry
+        if failure is None:
+            failure = timeout_failure(job._options.timeout_ms or 0)
+            will_retry = attempt < job.max_attempts
+        elif end.error is not None and undecodable_of(end.error) == job.id:
+            failure = failure._replace(reason=FailureReason.UNDECODABLE)
+        elif failure.reason is FailureReason.UNKNOWN and not will_retry:
+            failure = failure._replace(reason=FailureReason.MAX_ATTEMPTS_EXCEEDED)
+        wait_ms = UNKNOWN_WAIT if will_retry else None
+        self._log.failed(job.queue, job.name, job.id, (attempt, job.max_attempts), failure, wait_ms)
+
+    def beat(self) -> int | None:
+        if self._summary.take(self._now()) is not None:
+            self._log.sum_up()
+        due_ms = self._summary.due_ms
+        return None if due_ms == NEVER else due_ms
+
+    def closed(self) -> None:
+        self._log.sum_up()
