@@ -49,6 +49,7 @@ from bunqueue_py.types import FailureReason, Outcome
 from bunqueue_py.workers.extensions import Extensions
 from bunqueue_py.workers.hung import HUNG_AFTER_MS, HungHandlers
 from bunqueue_py.workers.isolation import process_isolation
+from bunqueue_py.workers.late_timeouts import LateTimeouts
 from bunqueue_py.workers.options import WorkerOptions
 from bunqueue_py.workers.runs import COMPLETED, RunEnd, RunReporter, is_in_handler
 from bunqueue_py.workers.stacks import Stack, stack_lines
@@ -243,6 +244,7 @@ class Executor:
         #: report such an end before the claim has returned, so a starting run looks here
         self._end_reasons: OrderedDict[str, str] = OrderedDict()
         self._max_end_reasons = MAX_END_REASONS
+        self._late_timeouts = LateTimeouts()
         self.hung = HungHandlers(setup.queue, setup.options, self._end_reasons, setup.on_stuck)
         #: set by the subclass
         self.status: ExecutorStatus
@@ -297,7 +299,7 @@ class Executor:
         if reason in (STALLED, TIMEOUT):
             # Count the failure here, because the handler's own outcome will be refused.
             self.status.count(0, 1)
-        job = self._job_of(token)
+        job = self._late_timeouts.note_end(token, self._job_of(token), timed_out=reason == TIMEOUT)
         if job is None:
             return None
         event = _EVENTS.get(reason)
@@ -313,6 +315,10 @@ class Executor:
         elif reason == LOCK_LOST:
             return  # The engine gives this reason for a failure that the worker has sent, too.
         self._runs.interrupt(job, RunEnd(cast(Any, reason), stack=stack_lines(stack)))
+
+    def _note_refusal(self, job: Job) -> None:
+        if self._late_timeouts.note_refusal(job):
+            self._runs.interrupt(job, RunEnd("timeout"))
 
     def _report_abandoned(self, jobs: Sequence[Job], stack: Stack) -> None:
         """Called when a shutdown stops waiting for the handler of those jobs."""
@@ -407,6 +413,10 @@ class Executor:
         if completed:
             self.status.count(len(completed))
             self._runs.end(completed, COMPLETED)
+        if len(completed) < len(batch):
+            for (job, _), outcome in zip(batch, outcomes, strict=True):
+                if not outcome.applied:
+                    self._note_refusal(job)
         if problem is not None:
             self._report(problem)
         if "completed" in self.wanted_events:
@@ -538,6 +548,8 @@ class Executor:
             end = RunEnd("failed" if cause is None else "lost", error, will_retry, failure=failure)
             self._runs.end([job], end)
             self._emit("failed", job, error, will_retry)
+        else:
+            self._note_refusal(job)
 
     def _requeue_blameless(self, job: Job) -> bool:
         """Requeues a job that a shutdown has interrupted, or whose task belongs to another release.

@@ -2,10 +2,12 @@
 
 import asyncio
 import os
+import threading
 
 import pytest
 
 from bunqueue_py import Backoff, Queue, QueueManager, Worker
+from bunqueue_py.engines.shared.claims import Claims
 from tests.engines.shared.programs import OWNER, program
 from tests.support.waiting import TIMEOUT, until
 
@@ -60,6 +62,30 @@ def test_a_worker_logs_its_failures_although_another_process_owns_the_file(path,
         assert (final.levelname, final.queue, final.failure_reason) == ("ERROR", "q", reason)
         assert final.is_worker_copy
         assert final.has_exception == ("in handle" in final.getMessage()) == (name == "raises")
+
+
+@pytest.mark.parametrize("raises", [False, True])
+def test_a_timeout_is_logged_if_the_handler_ends_before_the_owners_notice_arrives(
+    path, caplog, monkeypatch, raises
+):
+    has_moved_on = threading.Event()
+    run_revoked = Claims.run_revoked
+
+    def deliver_late(claims, notice):
+        has_moved_on.wait(TIMEOUT)
+        run_revoked(claims, notice)
+
+    def handler(job):
+        if job.name == "next":
+            has_moved_on.set()
+            until(lambda: lines(caplog), "the timeout is logged")
+        elif job.cancelled.wait(TIMEOUT) and raises:
+            raise ValueError("stopped")
+
+    monkeypatch.setattr(Claims, "run_revoked", deliver_late)
+    with program(path, OWNER), QueueManager(path, share="join") as manager:
+        fail_jobs(manager, ["hangs", "next"], handler)
+    assert [each.failure_reason for each in lines(caplog)] == ["timeout"]
 
 
 def test_the_copies_are_limited_and_summarized(path, caplog):
