@@ -62,7 +62,11 @@ class _Line(NamedTuple):
 
 def is_caller(frame: FrameType) -> bool:
     """Whether the frame belongs to a module through which a worker calls a handler."""
-    return _CALLERS.match(str(frame.f_globals.get("__name__"))) is not None
+    return is_caller_module(str(frame.f_globals.get("__name__")))
+
+
+def is_caller_module(name: str) -> bool:
+    return _CALLERS.match(name) is not None
 
 
 def application_frames(trace: TracebackType | None) -> list[tuple[FrameType, int]]:

@@ -20,6 +20,7 @@ from contextlib import suppress
 from contextvars import Context
 from dataclasses import dataclass
 from datetime import datetime
+from functools import partial
 from inspect import iscoroutine
 from queue import SimpleQueue
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, NoReturn, SupportsFloat, TypeVar
@@ -28,6 +29,7 @@ from bunqueue_py import errors
 from bunqueue_py._util import logs, windows
 from bunqueue_py._util.durations import ms_to_datetime, to_ms
 from bunqueue_py._util.json_tags import Mode
+from bunqueue_py._util.log_calls import LogThrottle
 from bunqueue_py._util.process_role import child_is_ready
 from bunqueue_py._util.reprs import shown
 from bunqueue_py._util.signals import leave_stopping_to_parent
@@ -49,7 +51,6 @@ from bunqueue_py.model.failure import describe
 from bunqueue_py.model.flow_node import FlowNode
 from bunqueue_py.model.handler_options import checked_hooks
 from bunqueue_py.model.import_path import import_object
-from bunqueue_py.model.rows import CURRENT_JOB
 from bunqueue_py.model.steps import (
     IN_BATCH,
     Step,
@@ -67,6 +68,7 @@ from bunqueue_py.serializers import (
     too_large_error,
 )
 from bunqueue_py.types import Duration
+from bunqueue_py.workers.attached import ATTACHED
 from bunqueue_py.workers.django_support import closing_connections, set_up_django
 from bunqueue_py.workers.django_tests import Databases, enter_django_test
 from bunqueue_py.workers.hooks import with_hooks
@@ -94,6 +96,7 @@ from bunqueue_py.workers.outcomes import (
     with_interruptions,
 )
 from bunqueue_py.workers.process_groups import exit_as_orphan, own_process_group
+from bunqueue_py.workers.runs import RunReporter
 from bunqueue_py.workers.stacks import awaited_for_thread, stack_of_thread
 
 if sys.platform == "win32":
@@ -238,6 +241,9 @@ class HandlerProcess:
         self._replies: SimpleQueue[Message] = SimpleQueue()
         self._loop: asyncio.AbstractEventLoop | None = None
         self.clock: Clock = SystemClock()
+        throttle = LogThrottle("bunqueue_py.worker", self.clock.timeline_ms)
+        self._report = partial(throttle.error, "an observer in a worker process")
+        self._reporter = RunReporter([ATTACHED], self.clock, self._report)
         #: the runs by token. The thread of `_read` adds them, and the main thread removes them
         self.runs: dict[str, ChildRun] = {}
 
@@ -362,7 +368,7 @@ class HandlerProcess:
         argument = jobs if self._takes_batches else jobs[0]
         # Each run gets a new context, so that it does not see the variables of earlier runs.
         context = Context()
-        context.run(CURRENT_JOB.set, jobs[0])
+        context.run(self._reporter.start_all, jobs)
         if self._takes_batches:
             jobs[0]._steps = IN_BATCH
         try:
@@ -380,6 +386,7 @@ class HandlerProcess:
                 run.task = None
         flush_output()
         values, blob = pack_outcomes(outcomes, self._serializer)
+        observed = self._pack_failures(jobs, outcomes)
         # An error's traceback refers to this frame. If the frame still referred to the error, the
         # cycle would keep the handler's local variables until the next full garbage collection.
         del outcomes
@@ -387,7 +394,19 @@ class HandlerProcess:
             note.forget_errors()
             if note.ending is not None:
                 note.ending.__traceback__ = note.ending.__context__ = None
-        self.send("outcomes", [resident_mib(), *values], blob)
+        self.send("outcomes", [resident_mib(), observed, *values], blob)
+
+    def _pack_failures(self, jobs: list[Job], outcomes: list[RunOutcome]) -> list[tuple[int, Any]]:
+        """What the observers have to tell the parent, with the index of each failed outcome."""
+        try:
+            return [
+                (index, ATTACHED.pack_failure(jobs[index], outcome.error))
+                for index, outcome in enumerate(outcomes)
+                if isinstance(outcome, RunError)
+            ]
+        except Exception as error:  # An observer must not affect a job.
+            self._report(error)
+            return []
 
     def _result(self, argument: Any) -> Any:
         with ExitForkedChild():

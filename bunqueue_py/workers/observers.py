@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from bunqueue_py.engines.interface import Engine
+from bunqueue_py.workers.attached import ATTACHED
 from bunqueue_py.workers.failure_log import WorkerFailureLog
 from bunqueue_py.workers.rate_limit_log import RateLimitLog
 from bunqueue_py.workers.runs import RunObserver
@@ -14,6 +15,7 @@ from bunqueue_py.workers.stack_log import StackLog
 def observers_of(queue: str, engine: Callable[[], Engine]) -> list[RunObserver]:
     """`engine` returns the worker's engine, which changes when the process takes over a file."""
     return [
+        ATTACHED,
         RateLimitLog(),
         WorkerFailureLog(engine),
         StackLog(engine().clock),

@@ -35,6 +35,7 @@ from bunqueue_py.model.import_path import Handler, import_path, is_out_of_reach
 from bunqueue_py.model.rows import CURRENT_JOB
 from bunqueue_py.model.steps import read_key
 from bunqueue_py.types import FailureReason, Recycle
+from bunqueue_py.workers.attached import ATTACHED
 from bunqueue_py.workers.batches import ThreadBatchExecutor
 from bunqueue_py.workers.child import ProcessSettings, run_process
 from bunqueue_py.workers.django_tests import databases_of_test
@@ -563,9 +564,14 @@ class ProcessExecutor(ThreadExecutor):
         # The handler has returned, so `_interrupt` must no longer kill the process for these runs.
         slot.current = None
         self._kill_at.pop(slot, None)
-        mib, *values = message.values
+        mib, observed, *values = message.values
         child.count_runs(len(jobs), mib, self._recycle)
         outcomes = unpack_outcomes(values, message.blob, self._engine.serializer)
+        try:
+            for index, packed in observed:
+                ATTACHED.unpack_failure(jobs[index], cast(RunError, outcomes[index]).error, packed)
+        except Exception as error:  # An observer must not affect a job.
+            self._report(error)
         if len(outcomes) == 1 and isinstance(outcomes[0], RunError):
             # Raise the error instead of returning it, so that tracing records it.
             child.work_done = outcomes[0].work_done

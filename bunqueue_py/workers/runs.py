@@ -7,7 +7,7 @@ observers, and no executor knows any of them.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Literal, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 from bunqueue_py.clock import Clock
 from bunqueue_py.job import Job
@@ -55,10 +55,18 @@ class RunObserver:
 
     def started(self, job: Job) -> None:
         """Called before the handler, in the handler's context. For a handler in a worker process,
-        this is called in the parent."""
+        this is called in the parent, and also for the observers that are attached in the child."""
 
     def ended(self, jobs: Sequence[Job], end: RunEnd) -> None:
         """Completed jobs come in batches, so that short jobs cost little. See `run_seconds`."""
+
+    def pack_failure(self, job: Job, error: BaseException) -> Any:
+        """Called in a worker process whose handler has failed; see `attached.py`. Only the parent
+        learns the outcome, so this returns what the parent needs to know, as JSON values."""
+        return None
+
+    def unpack_failure(self, job: Job, error: BaseException, packed: Any) -> None:
+        """Called in the parent before `ended`, with the result of `pack_failure`."""
 
     def beat(self) -> int | None:
         """Called with each heartbeat, and at the time (timeline ms) that the last call returned."""
@@ -71,6 +79,14 @@ class RunObserver:
 def run_seconds(job: Job) -> float:
     """How long the handler ran, without the time that the job was prefetched or its ack held."""
     return job._ran_ns / 1e9
+
+
+def call_notes(job: Job) -> dict[str, Any]:
+    """Where observers keep their state for one call of a handler. The jobs of a batch share it.
+    It is freed with the job, even if the end of the run is never reported."""
+    if not hasattr(job, "_call_notes"):
+        job._call_notes = {}
+    return job._call_notes
 
 
 def is_in_handler(job: Job) -> bool:
@@ -108,6 +124,8 @@ class RunReporter:
         job._handler_since_ns = self._now_ns()
 
     def start_all(self, jobs: Sequence[Job]) -> None:
+        for job in jobs[1:]:
+            job._call_notes = call_notes(jobs[0])
         for job in jobs:
             self.start(job)
         CURRENT_JOB.set(jobs[0])

@@ -45,6 +45,7 @@ SPECIAL_METHODS = {
 def unavailable_modules():
     """The public modules that cannot be imported here, because an optional package is missing."""
     installed = {
+        "bunqueue_py.sentry": find_spec("sentry_sdk"),
         "bunqueue_py.web": find_spec("jinja2"),
         "bunqueue_py.django": find_spec("django") and find_spec("django.tasks"),
     }

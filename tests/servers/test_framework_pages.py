@@ -154,14 +154,19 @@ json.dump(events, sys.stdout)
 def test_sentry(manual: Path, tmp_path: Path) -> None:
     write_page(manual, "sentry", tmp_path)
     events = json.loads(python(tmp_path, "-c", WITH_A_TRANSPORT_THAT_PRINTS))
-    charge, export = sorted(events, key=lambda event: event["tags"]["job"])
-    assert charge["tags"] == {"queue": "bills", "job": "charge"}
+    charge, export = sorted(events, key=lambda event: "message" in event)
+    if "BunqueueIntegration" in (tmp_path / "shop.py").read_text(encoding="utf-8"):
+        assert charge["tags"].pop("job_id")
+        assert charge["tags"] == {"queue": "bills", "task": "charge", "bank": "north"}
+        assert (export["tags"]["task"], export["tags"]["failure_reason"]) == ("export", "timeout")
+    else:  # The pages of earlier releases use listeners.
+        assert charge["tags"] == {"queue": "bills", "job": "charge"}
+        assert export["message"] == "export has failed: timeout"
     assert charge["contexts"]["job"]["attempt"] == 3
     (exception,) = charge["exception"]["values"]
     frame = exception["stacktrace"]["frames"][-1]
     assert (exception["type"], frame["function"]) == ("ConnectionError", "charge")
     assert "vars" not in frame
-    assert export["message"] == "export has failed: timeout"
 
 
 @needs("structlog")

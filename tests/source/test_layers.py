@@ -28,7 +28,7 @@ PACKAGE = "bunqueue_py"
 # From the top down. A module imports only from its own entry and from the lines below. Entries in
 # one line are peers, which do not import each other. The longest matching entry counts.
 LAYERS = [
-    "__main__  django  testing  _pyinstaller",
+    "__main__  django  sentry  testing  _pyinstaller",
     "cli",
     "web",
     "__init__",
@@ -69,6 +69,7 @@ EXTRAS: Mapping[str, str] = {
     "jinja2": "web.render",
     "cronsim": "model.cron",
     "PyInstaller": "_pyinstaller",
+    "sentry_sdk": "sentry",
     "asgiref": "django",
     "django": "django",  # the whole package: Django wants a file for an app, and for a command
 }
