@@ -41,7 +41,8 @@ class BunqueueIntegration(Integration):
         ATTACHED.attach(_NAME, _Observer())
         add_global_event_processor(_process_event)
         # A handler would be removed by `dictConfig`, and would silence logging's last resort.
-        logging.getLogger(_FAILURE_LOGGER).addFilter(_watch_record)
+        # The filter comes first, since another drops the owner's record after a worker's copy.
+        logging.getLogger(_FAILURE_LOGGER).filters.insert(0, _watch_record)
 
 
 def _program_scope() -> Scope | None:

@@ -65,11 +65,11 @@ def fail(job):
 
 
 def run_jobs(handler, count=1, **options):
-    with Harness() as h:
-        queue = h.queue("q")
+    with QueueManager() as manager:
+        queue = Queue("q", manager)
         jobs = [queue.add("a", SECRET, attempts=1) for _ in range(count)]
-        h.worker(queue, handler, **options)
-        h.drain(raise_errors=False)
+        with Worker(queue, handler, concurrency=1, **options):
+            queue.wait_until_empty(timeout=60)
     return [job.id for job in jobs]
 
 
