@@ -161,7 +161,7 @@ def cancel():
 def timeout():
     print("started")
     if state["harness"]:
-        state["harness"].advance(seconds=5)
+        state["harness"].advance(seconds=1.5)  # A second after its timeout, a handler hangs.
 
 
 INTERRUPTED = ("cancel", "timeout")
