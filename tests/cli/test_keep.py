@@ -258,3 +258,26 @@ def test_a_worker_waits_for_an_owner_that_is_loading_and_the_owner_points_to_kee
         Path("loaded").touch()
         worker.await_log("runs until SIGTERM")
         slow.await_log("bunqueue-py keep")
+
+
+LOAD_ENDS_WHEN_NOTICED = """
+import pathlib, time
+from bunqueue_py.engines.shared import sharing
+
+def let_the_load_end(path):
+    pathlib.Path("loaded").touch()
+    while not pathlib.Path("opened").exists():
+        time.sleep(0.01)
+    return True
+
+sharing.SLOW_LOAD_MS = 100
+sharing.is_locked = let_the_load_end
+"""
+
+
+def test_a_worker_does_not_warn_of_a_load_that_may_only_just_have_begun():
+    write_app(APP + LOAD_ENDS_WHEN_NOTICED)
+    owner = SLOW_OWNER.replace("time.sleep(600)", "os.mkdir('opened'); time.sleep(600)")
+    with service(sys.executable, "-c", owner, ready="loading"), service() as worker:
+        assert worker.stop() == 0
+    assert "still loading" not in worker.log
