@@ -473,6 +473,19 @@ def test_a_wall_clock_ten_years_ahead_causes_at_most_one_run(
     assert runs(queue) == 1 + catch_up
 
 
+@pytest.mark.differs_on("postgres", "Clock", reason="the server has one clock")
+def test_one_warning_names_the_schedulers_that_have_missed_runs(
+    queue: Queue, clock: VirtualClock, caplog: pytest.LogCaptureFixture
+) -> None:
+    for n in range(22):
+        queue.schedulers.upsert(f"s{n}", cron="0 9 * * *")
+    clock.set_wall_clock(at(hours=10))
+    step(queue, seconds=1)
+    (warning,) = caplog.messages
+    assert warning.count("since 2030-01-01 09:00:00 UTC") == 20
+    assert "and 2 other schedules" in warning
+
+
 def test_an_interval_scheduler_ignores_the_wall_clock(manager: QueueManager, queue: Queue) -> None:
     """The timeline never jumps."""
     clock: Any = manager.backend.clock

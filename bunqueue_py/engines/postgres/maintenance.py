@@ -242,6 +242,7 @@ class Maintenance:
                     f"scheduler {due.id!r} of queue {due.queue!r} does not run here: {error}"
                 )
         firings.send()
+        firings.missed_runs.warn()
         self.schedule_problems = problems
         return self._result(firings.done, "planned_ms", "schedule")
 

@@ -10,8 +10,10 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from bunqueue_py._util.durations import ms_to_datetime
 from bunqueue_py.engines.postgres.push import Units
+from bunqueue_py.engines.rules.missed_runs import MissedRuns
 from bunqueue_py.engines.rules.schedules import (
     MAX_COUNTED,
+    Firing,
     changed_progress,
     define_schedule,
     first_progress,
@@ -45,9 +47,10 @@ FIRINGS_PER_CALL = 50
 """Each is a subtransaction, and more than 64 in one transaction slow the whole server down."""
 FIRING_BYTES = 1024 * 1024
 _FIRE_ALL = (
-    "select count(*) filter (where $.fire_schedule("
-    "c->>0, (c->>1)::bigint, c->2, c->3, substr($4::bytea, (c->>4)::int, (c->>5)::int)))"
-    " from jsonb_array_elements($3::jsonb) c"
+    "select array_agg($.fire_schedule("
+    "c->>0, (c->>1)::bigint, c->2, c->3, substr($4::bytea, (c->>4)::int, (c->>5)::int))"
+    " order by n)"
+    " from jsonb_array_elements($3::jsonb) with ordinality calls (c, n)"
 )
 
 
@@ -190,7 +193,9 @@ class Firings:
     def __init__(self, engine: PostgresEngine) -> None:
         self._engine = engine
         self._calls: list[tuple[Any, ...]] = []
+        self._plans: list[tuple[Stored, Firing]] = []
         self._payloads = bytearray()
+        self.missed_runs = MissedRuns()
         #: how many were fired here, and not by another process that was first
         self.done = 0
 
@@ -212,14 +217,22 @@ class Firings:
         payload = new.payloads()
         start = len(self._payloads) + 1
         self._calls.append((due.id, due.version, firing, new.units, start, len(payload)))
+        self._plans.append((due, plan))
         self._payloads += payload
         if len(self._calls) >= FIRINGS_PER_CALL or len(self._payloads) >= FIRING_BYTES:
             self.send()
 
     def send(self) -> None:
         calls = self._calls
+        plans = self._plans
         payloads = bytes(self._payloads)
         self._calls = []
+        self._plans = []
         self._payloads = bytearray()
-        if calls:
-            self.done += self._engine.db.repeatable_query(_FIRE_ALL, calls, payloads)
+        if not calls:
+            return
+        answers = self._engine.db.repeatable_query(_FIRE_ALL, calls, payloads)
+        for (due, plan), was_fired_here in zip(plans, answers, strict=True):
+            if was_fired_here:
+                self.done += 1
+                self.missed_runs.note(due.queue, due.id, plan)

@@ -89,13 +89,16 @@ def test_each_scheduled_time_creates_one_job(machine, clock):
     assert managers[0].counts("q").waiting == 4
 
 
-def test_a_missed_scheduled_time_runs_only_with_catch_up(machine, clock):
+def test_a_missed_scheduled_time_runs_only_with_catch_up(machine, clock, caplog):
     first = machine()
     Queue("plain", first).schedulers.upsert("s", every=3600)
     Queue("eager", first).schedulers.upsert("s", every=3600, catch_up=True)
     clock.advance(hours=3, minutes=5)
     machine().run_pending()
     assert [first.counts(name).waiting for name in ("plain", "eager")] == [0, 1]
+    first.run_pending()
+    (warning,) = caplog.messages
+    assert "`bunqueue-py schedules run plain/s`" in warning
 
 
 def test_all_machines_get_the_same_events_with_the_same_numbers(machine):

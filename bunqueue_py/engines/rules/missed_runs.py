@@ -1,0 +1,50 @@
+"""The warning about scheduled runs that were missed and get no job."""
+
+from __future__ import annotations
+
+import logging
+import shlex
+
+from bunqueue_py._util.display import counted
+from bunqueue_py._util.durations import ms_to_datetime
+from bunqueue_py._util.log_calls import log
+from bunqueue_py.engines.rules.schedules import LATE_MS, Firing
+
+_log = logging.getLogger("bunqueue_py.schedules")
+
+MAX_NAMED = 20
+
+
+class MissedRuns:
+    """Collects the missed runs of one maintenance pass, so that an outage of a service with
+    thousands of schedulers does not flood the log."""
+
+    def __init__(self) -> None:
+        self._first_missed_ms: dict[str, int] = {}
+
+    def note(self, queue: str, schedule_id: str, firing: Firing) -> None:
+        if firing.fires:
+            return
+        # A frequent scheduler misses a run in every restart, and its next run soon replaces it.
+        if firing.next_ms is None or firing.next_ms - firing.planned_ms > LATE_MS:
+            self._first_missed_ms[f"{queue}/{schedule_id}"] = firing.planned_ms
+
+    def warn(self) -> None:
+        if not self._first_missed_ms:
+            return
+        missed = list(self._first_missed_ms.items())
+        named = [
+            f"{name!r} since {ms_to_datetime(first_ms):%Y-%m-%d %H:%M:%S} UTC"
+            for name, first_ms in missed[:MAX_NAMED]
+        ]
+        if len(missed) > MAX_NAMED:
+            named.append(f"and {counted(len(missed) - MAX_NAMED, 'other schedule')}")
+        log(
+            _log,
+            logging.WARNING,
+            "scheduled runs were missed, because no process was running at their time: %s. Make "
+            "up for a run with `bunqueue-py schedules run %s`, or set catch_up=True to do so "
+            "automatically",
+            ", ".join(named),
+            shlex.quote(missed[0][0]) if len(missed) == 1 else "QUEUE/ID",
+        )
