@@ -68,7 +68,7 @@ class Parameters:
 
     def by_name(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
         """Returns the arguments of a call, without defaults. Raises `TypeError`."""
-        data = dict(zip(self._positional, args, strict=False), **kwargs)
+        data = dict(zip(self._positional, args, strict=False), **kwargs) if args else dict(**kwargs)
         if not (
             len(data) == len(args) + len(kwargs)
             and data.keys() >= self._required

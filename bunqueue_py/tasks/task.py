@@ -377,7 +377,9 @@ class Task(Generic[P, R, Called]):
     # -- running a job, in a worker ------------------------------------------------------------
 
     def _arguments(self, job: Job) -> dict[str, Any]:
-        data = {} if job.data is None else job.data
+        data = job.data
+        if data is None:
+            data = {}
         try:
             if not isinstance(data, dict):
                 raise TypeError(f"its data is a {type(data).__name__}, not a dict of arguments")

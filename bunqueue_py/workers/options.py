@@ -94,7 +94,7 @@ class HandlersByName:
         self._default = functions.get("*")
 
     def __call__(self, job: Job) -> Any:
-        fn = self._functions.get(job.name, self._default)
+        fn = self._functions.get(job._name, self._default)
         if fn is None:
             raise UnrecoverableError(
                 f"no handler for jobs named {job.name!r}; this worker has "
