@@ -14,6 +14,7 @@ _CHILDREN = (
     "manager",
     "postgres",
     "recover",
+    "runs",
     "schedules",
     "share",
     "storage",

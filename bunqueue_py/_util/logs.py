@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import copy
 import logging
 import os
 import sys
 from typing import Any
 
+from bunqueue_py._util import job_context
 from bunqueue_py._util.display import visible_lines
 
 _LEVEL = "_BUNQUEUE_RUN_LOG_LEVEL"
@@ -14,10 +16,18 @@ _LEVEL = "_BUNQUEUE_RUN_LOG_LEVEL"
 
 
 class Formatter(logging.Formatter):
-    """Adds a timestamp, and escapes what could control a terminal."""
+    """Adds a timestamp and the current job, and escapes what could control a terminal."""
 
     def __init__(self) -> None:
         super().__init__("%(asctime)s %(levelname)s %(name)s: %(message)s")
+
+    def formatMessage(self, record: logging.LogRecord) -> str:
+        job = job_context.JOB.get()
+        is_about_a_job = record.name.startswith("bunqueue_py.") and hasattr(record, "job_id")
+        if job is not None and not is_about_a_job:
+            record = copy.copy(record)  # Other log handlers get the same record.
+            record.message = f"[{job.name} {job.id}] {record.message}"
+        return super().formatMessage(record)
 
     def format(self, record: logging.LogRecord) -> str:
         # indented, so that a line break in a job's text cannot pass for another record

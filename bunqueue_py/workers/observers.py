@@ -8,6 +8,7 @@ from bunqueue_py.engines.interface import Engine
 from bunqueue_py.workers.attached import ATTACHED
 from bunqueue_py.workers.failure_log import WorkerFailureLog
 from bunqueue_py.workers.rate_limit_log import RateLimitLog
+from bunqueue_py.workers.run_log import RunLog
 from bunqueue_py.workers.runs import RunObserver
 from bunqueue_py.workers.stack_log import StackLog
 
@@ -18,5 +19,6 @@ def observers_of(queue: str, engine: Callable[[], Engine]) -> list[RunObserver]:
         ATTACHED,
         RateLimitLog(),
         WorkerFailureLog(engine),
+        RunLog(queue, engine),
         StackLog(engine().clock),
     ]

@@ -195,11 +195,15 @@ def test_run_names_its_storage_and_shows_the_log_with_timestamps(options, has_de
         QueueManager("jobs.db", share=True) as manager,
         running(*COMMAND, "run", *options, stderr=subprocess.PIPE, text=True) as process,
     ):
-        manager.push("default", name="talk").result(TIMEOUT)
+        job = manager.push("default", name="talk")
+        job.result(TIMEOUT)
         process.terminate()
         log = process.communicate(timeout=TIMEOUT)[1]
     assert f"in the file {Path('jobs.db').absolute()}" in log
-    assert re.search(r"(?m)^[\d-]{10} [\d:,]{12} INFO shop: a line \\x1b\[2J of the task$", log)
+    line = rf"INFO shop: \[talk {job.id}\] a line \\x1b\[2J of the task$"
+    assert re.search(r"(?m)^[\d-]{10} [\d:,]{12} " + line, log)
+    assert log.count(f"INFO bunqueue_py.runs: queue 'default': job 'talk' ({job.id}) comp") == 1
+    assert log.count("[talk ") == 1 + has_detail
     assert ("a detail" in log, "WARNING" in log) == (has_detail, False)
 
 

@@ -287,7 +287,9 @@ def test_a_worker_logs_its_start_and_a_summary_at_its_end(caplog: pytest.LogCapt
         with Worker(queue, lambda job: sum(job.data), name="adder", concurrency=2):
             queue.wait_until_empty(timeout=10)
         Worker(queue, lambda job: None, name="never started").close()
-    assert messages(caplog, logging.INFO) == [
+    started, first, second, closed = messages(caplog, logging.INFO)
+    assert all("completed in" in line for line in (first, second))
+    assert [started, closed] == [
         "<Worker 'adder' of 'sums'> has started and runs up to 2 jobs at once",
         "<Worker 'adder' of 'sums'> is closed: 2 jobs completed, 1 attempts failed",
     ]

@@ -108,7 +108,7 @@ def test_both_commands_take_workers_find_the_tasks_of_apps_and_show_the_log(
         settings.write(LOGGING)
     with serve(project, *command, "shop.service:workers") as server:
         server.read_until("queue 'reports', concurrency 1 in processes: count_users")
-        server.read_until("INFO shop.sms: a line for the command's handler")
+        server.read_until(r"INFO shop.sms: \[\S+ \S+\] a line for the command's handler")
         assert len(server.read_until("a line for the project's handler")) == 1
 
 

@@ -1,0 +1,135 @@
+"""Logs completed jobs at INFO, and every start and end of a run at DEBUG. Job data, results and
+the texts of errors are never logged here."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Sequence
+from logging import DEBUG, INFO
+
+from bunqueue_py._util.display import counted, time_span
+from bunqueue_py._util.log_calls import log
+from bunqueue_py._util.sync import LEAF, make_lock
+from bunqueue_py.engines.interface import Engine
+from bunqueue_py.job import Job
+from bunqueue_py.model.rows import NAME, RUN_AT, STARTED
+from bunqueue_py.workers.runs import RunEnd, RunObserver, run_seconds
+
+_log = logging.getLogger("bunqueue_py.runs")
+
+PERIOD_MS = 1_000
+LINES_IN_PERIOD = 20
+"""Further jobs of a period are summarized, because a line costs more than a short job."""
+TASKS_IN_SUMMARY = 20
+"""An application may give each job a name of its own."""
+
+_ENDINGS = {
+    "failed": "failed",
+    "lost": "lost its process",
+    "postponed": "was postponed",
+    "timeout": "timed out",
+    "stalled": "stalled",
+    "cancelled": "was cancelled",
+    "lock_lost": "lost its lock",
+    "abandoned": "was given up by the shutdown",
+}
+
+_Durations = dict[str, list[int]]
+"""For each task, the nanoseconds that its handlers took."""
+
+
+class RunLog(RunObserver):
+    def __init__(self, queue: str, engine: Callable[[], Engine]) -> None:
+        self._queue = queue
+        self._engine = engine
+        self._now = engine().clock.timeline_ms
+        self._lock = make_lock("run log", LEAF)
+        self._period_ends_ms = 0
+        self._lines_left = 0
+        self._unlogged: _Durations = {}
+
+    def started(self, job: Job) -> None:
+        if _log.isEnabledFor(DEBUG):
+            _log_job(DEBUG, job, "started attempt %d", job.attempts_made + 1)
+
+    def ended(self, jobs: Sequence[Job], end: RunEnd) -> None:
+        if not _log.isEnabledFor(INFO):
+            return
+        if end.outcome == "completed":
+            self._completed(jobs)
+        elif _log.isEnabledFor(DEBUG):
+            cause = "" if end.error is None else f" ({type(end.error).__name__})"
+            for job in jobs:
+                took = _duration(run_seconds(job))
+                _log_job(DEBUG, job, "%s after %s%s", _ENDINGS[end.outcome], took, cause)
+
+    def _completed(self, jobs: Sequence[Job]) -> None:
+        now = self._now()
+        if now >= self._period_ends_ms:
+            self._log_summary()
+        with self._lock:
+            if now >= self._period_ends_ms:
+                self._period_ends_ms = now + PERIOD_MS
+                self._lines_left = LINES_IN_PERIOD
+            shown = jobs[: self._lines_left]
+            others = jobs[self._lines_left :]
+            self._lines_left -= len(shown)
+            unlogged = self._unlogged
+            begins_summary = bool(others) and not unlogged
+            for job in others:
+                try:
+                    unlogged[job._row[NAME]].append(job._ran_ns)
+                except KeyError:
+                    unlogged[job._row[NAME]] = [job._ran_ns]
+        for job in shown:
+            _log_completed(INFO, job)
+        if _log.isEnabledFor(DEBUG):
+            for job in others:
+                _log_completed(DEBUG, job)
+        if begins_summary:
+            # The summary must also appear if no further job completes.
+            self._engine().beat_at(self._period_ends_ms)
+
+    def beat(self) -> int | None:
+        if self._now() >= self._period_ends_ms:
+            self._log_summary()
+        return self._period_ends_ms if self._unlogged else None
+
+    def closed(self) -> None:
+        self._log_summary()
+
+    def _log_summary(self) -> None:
+        with self._lock:
+            unlogged, self._unlogged = self._unlogged, {}
+        if unlogged:
+            jobs = counted(sum(map(len, unlogged.values())), "more job")
+            text = "queue %r: %s completed: %s"
+            extra = {"queue": self._queue, "job_id": "-"}
+            log(_log, INFO, text, self._queue, jobs, _by_task(unlogged), extra=extra)
+
+
+def _by_task(durations: _Durations) -> str:
+    busiest_first = sorted(durations.items(), key=lambda item: -len(item[1]))
+    parts = []
+    for name, times_ns in busiest_first[:TASKS_IN_SUMMARY]:
+        mean = _duration(sum(times_ns) / len(times_ns) / 1e9)
+        parts.append(f"{len(times_ns):,} of {name!r} (mean {mean})")
+    if len(durations) > TASKS_IN_SUMMARY:
+        parts.append(f"and {counted(len(durations) - TASKS_IN_SUMMARY, 'other task')}")
+    return ", ".join(parts)
+
+
+def _log_completed(level: int, job: Job) -> None:
+    waited_ms = max(0, (job._row[STARTED] or 0) - job._row[RUN_AT])
+    took = _duration(run_seconds(job))
+    _log_job(level, job, "completed in %s, after waiting %s", took, _duration(waited_ms / 1000))
+
+
+def _log_job(level: int, job: Job, event: str, *args: object) -> None:
+    text = "queue %r: job %r (%s) " + event
+    extra = {"queue": job.queue, "job_id": job.id}
+    log(_log, level, text, job.queue, job.name, job.id, *args, extra=extra)
+
+
+def _duration(seconds: float) -> str:
+    return f"{round(seconds * 1000, 1):g} ms" if seconds < 1 else time_span(seconds)
