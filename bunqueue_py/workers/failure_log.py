@@ -14,6 +14,8 @@ from bunqueue_py.workers.runs import RunEnd, RunObserver
 
 
 class WorkerFailureLog(RunObserver):
+    wants_completed = False
+
     def __init__(self, engine: Callable[[], Engine]) -> None:
         self._engine = engine
         self._now = engine().clock.timeline_ms

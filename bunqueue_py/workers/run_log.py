@@ -64,6 +64,30 @@ class RunLog(RunObserver):
                 _log_job(DEBUG, job, "%s after %s%s", _ENDINGS[end.outcome], took, cause)
 
     def _completed(self, jobs: Sequence[Job]) -> None:
+        if self._lines_left or self._now() >= self._period_ends_ms:
+            lines = self._take_lines(len(jobs))
+            for job in jobs[:lines]:
+                _log_completed(INFO, job)
+            jobs = jobs[lines:]
+            if not jobs:
+                return
+        with self._lock:
+            unlogged = self._unlogged
+            begins_summary = not unlogged
+            for job in jobs:
+                try:
+                    unlogged[job._row[NAME]].append(job._ran_ns)
+                except KeyError:
+                    unlogged[job._row[NAME]] = [job._ran_ns]
+        if _log.isEnabledFor(DEBUG):
+            for job in jobs:
+                _log_completed(DEBUG, job)
+        if begins_summary:
+            # The summary must also appear if no further job completes.
+            self._engine().beat_at(self._period_ends_ms)
+
+    def _take_lines(self, wanted: int) -> int:
+        """Returns how many lines the limit allows. Begins a new period if the last has ended."""
         now = self._now()
         if now >= self._period_ends_ms:
             self._log_summary()
@@ -71,24 +95,9 @@ class RunLog(RunObserver):
             if now >= self._period_ends_ms:
                 self._period_ends_ms = now + PERIOD_MS
                 self._lines_left = LINES_IN_PERIOD
-            shown = jobs[: self._lines_left]
-            others = jobs[self._lines_left :]
-            self._lines_left -= len(shown)
-            unlogged = self._unlogged
-            begins_summary = bool(others) and not unlogged
-            for job in others:
-                try:
-                    unlogged[job._row[NAME]].append(job._ran_ns)
-                except KeyError:
-                    unlogged[job._row[NAME]] = [job._ran_ns]
-        for job in shown:
-            _log_completed(INFO, job)
-        if _log.isEnabledFor(DEBUG):
-            for job in others:
-                _log_completed(DEBUG, job)
-        if begins_summary:
-            # The summary must also appear if no further job completes.
-            self._engine().beat_at(self._period_ends_ms)
+            lines = min(wanted, self._lines_left)
+            self._lines_left -= lines
+        return lines
 
     def beat(self) -> int | None:
         if self._now() >= self._period_ends_ms:

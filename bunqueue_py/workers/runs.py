@@ -53,6 +53,9 @@ COMPLETED = RunEnd("completed")
 class RunObserver:
     """The methods are called on any thread or event loop, without a lock, and must not block."""
 
+    #: False spares each completed job a call of `ended`
+    wants_completed = True
+
     def started(self, job: Job) -> None:
         """Called before the handler, in the handler's context. For a handler in a worker process,
         this is called in the parent, and also for the observers that are attached in the child."""
@@ -109,6 +112,8 @@ class RunReporter:
         self._at_start = [
             each.started for each in observers if type(each).started is not RunObserver.started
         ]
+        self._at_end = [each.ended for each in observers]
+        self._at_completion = [each.ended for each in observers if each.wants_completed]
         self._now_ns = clock.elapsed_ns
         self._report_error = report_error
         self._abandoned: set[str | None] = set()
@@ -124,6 +129,9 @@ class RunReporter:
         job._handler_since_ns = self._now_ns()
 
     def start_all(self, jobs: Sequence[Job]) -> None:
+        if len(jobs) == 1:
+            self.start(jobs[0])
+            return
         for job in jobs[1:]:
             job._call_notes = call_notes(jobs[0])
         for job in jobs:
@@ -142,9 +150,9 @@ class RunReporter:
 
     def end(self, jobs: Sequence[Job], end: RunEnd) -> None:
         """Reports the outcome of handlers that have ended."""
-        for observer in self._observers:
+        for ended in self._at_completion if end is COMPLETED else self._at_end:
             try:
-                observer.ended(jobs, end)
+                ended(jobs, end)
             except Exception as error:
                 self._report_error(error)
 

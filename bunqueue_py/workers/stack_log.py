@@ -20,6 +20,8 @@ STACKS_IN_ALL = 100
 
 
 class StackLog(RunObserver):
+    wants_completed = False
+
     def __init__(self, clock: Clock) -> None:
         self._now = clock.timeline_ms
         self._lock = make_lock("stack log", LEAF)
