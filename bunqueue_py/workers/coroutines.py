@@ -817,11 +817,9 @@ class AsyncExecutor(Executor):
     # -- runs that are ended from outside, as by `Worker.cancel` -------------------------------
 
     def _run_ended(self, job_id: str, token: str, reason: str) -> Callable[[], None] | None:
-        call = self._calls.get(token)
-        if call is None:
-            return None
         after = super()._run_ended(job_id, token, reason)
-        self._interrupts.append((token, reason))
+        if after is not None:
+            self._interrupts.append((token, reason))
         return after
 
     def _after_run_ended(self, job: Job, reason: str, stack: Stack) -> None:

@@ -64,9 +64,10 @@ def test_a_worker_logs_its_failures_although_another_process_owns_the_file(path,
         assert final.has_exception == ("in handle" in final.getMessage()) == (name == "raises")
 
 
+@pytest.mark.parametrize("others", [{}, {"other": handle_async}], ids=["threads", "event loop"])
 @pytest.mark.parametrize("raises", [False, True])
 def test_a_timeout_is_logged_if_the_handler_ends_before_the_owners_notice_arrives(
-    path, caplog, monkeypatch, raises
+    path, caplog, monkeypatch, raises, others
 ):
     has_moved_on = threading.Event()
     run_revoked = Claims.run_revoked
@@ -84,7 +85,7 @@ def test_a_timeout_is_logged_if_the_handler_ends_before_the_owners_notice_arrive
 
     monkeypatch.setattr(Claims, "run_revoked", deliver_late)
     with program(path, OWNER), QueueManager(path, share="join") as manager:
-        fail_jobs(manager, ["hangs", "next"], handler)
+        fail_jobs(manager, ["hangs", "next"], {"*": handler, **others})
     assert [each.failure_reason for each in lines(caplog)] == ["timeout"]
 
 
