@@ -109,6 +109,8 @@ class Lifespan:
         least_s = CLEAN_UP_S if self._functions else LOOP_S
         if force:
             return min(least_s, FORCED_S)
+        if any(worker._needs_restart for worker in self._workers):
+            return least_s  # A hung handler may block the loop, or hold what the functions close.
         return None if timeout_s is None else max(least_s, timeout_s)
 
     def wait_for_end(self, timeout_s: float | None, *, force: bool = False) -> None:

@@ -142,7 +142,8 @@ class _RunningWorkers:
             self._requests.wake()
 
     def _log_stop(self, cause: str) -> None:
-        running = sum(len(worker._executor.status.running()) for worker in self._workers)
+        awaited = [worker for worker in self._workers if not worker._needs_restart]
+        running = sum(len(worker._executor.status.running()) for worker in awaited)
         if not running or self._has_ended():
             log(_log, logging.INFO, "%s: stopping, with no job to wait for", cause)
             return

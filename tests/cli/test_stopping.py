@@ -413,3 +413,18 @@ def test_the_exit_code_is_4_if_all_slots_hang_despite_max_hung(command, name):
         assert worker.process.wait(TIMEOUT) == 4
     assert "atexit has run" in worker.log
     assert outcome(other) == ("waiting", 0)
+
+
+BLOCKING_TASK = """
+@tasks.task(queue="async")
+async def block_loop():
+    work()
+"""
+
+
+def test_the_restart_does_not_wait_for_an_event_loop_that_a_hung_handler_blocks():
+    write_app(APP + BLOCKING_TASK)
+    with service(*RUN, "--max-hung", "1", "--close-timeout", "600") as worker:
+        start_job(worker, "block_loop", "async", timeout=0.5)
+        assert worker.process.wait(TIMEOUT) == 4
+    assert "stopping, with no job to wait for" in worker.log
