@@ -77,6 +77,8 @@ def _parser() -> ArgumentParser:
 
     def filters(option: Callable[..., object]) -> None:
         option("--name", help="only jobs of this name")
+        option("--tag", help="only jobs with this tag")
+        option("--group", help="only jobs of this group")
         option("--error", metavar="TEXT", help="only jobs with this text in their last error")
         option("--find", metavar="TEXT", help="only jobs with this text in id, name, error or data")
 

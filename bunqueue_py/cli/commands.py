@@ -50,6 +50,7 @@ from bunqueue_py.errors import (
 )
 from bunqueue_py.job import Job
 from bunqueue_py.model.failure import CANCELLED_REASONS, one_line
+from bunqueue_py.model.failure_calls import ON_FAILURE_TAG
 from bunqueue_py.model.links import FAIL, UNMET, policy_of, status_of
 from bunqueue_py.model.search import SearchTerms
 from bunqueue_py.model.steps import WAITS, Step
@@ -116,6 +117,10 @@ def show_job(args: Namespace) -> int:
     lines = [f"{job.name} of {job.queue}: {_summary(job, now)}"]
     if why is not None:
         lines.append(f"why     {why}")
+    if job.group is not None:
+        lines.append(f"group   {job.group}")
+    if tags := [tag for tag in job.tags if tag != ON_FAILURE_TAG]:
+        lines.append(f"tags    {', '.join(tags)}")
     lines += [*_attempt_lines(job), *_stack_lines(job.stacktrace), *map(_step_line, steps)]
     lines += [f"log     {local_time(line.at)}  {line.level}  {line.text}" for line in log]
     for title, value in values.items():
@@ -233,7 +238,7 @@ def _summary(job: Job, now: datetime) -> str:
 def job_fields(job: Job) -> dict[str, Any]:
     names = (
         "id queue name custom_id state priority progress attempts_made max_attempts created_at "
-        "run_at started_at finished_at failed_reason error"
+        "run_at started_at finished_at failed_reason error group tags"
     )
     return {name: getattr(job, name) for name in names.split()}
 
@@ -243,7 +248,13 @@ def _age(job: Job, now: datetime) -> str:
 
 
 def _search_terms(args: Namespace) -> SearchTerms:
-    return {"name": args.name, "error": args.error, "text": args.find}
+    return {
+        "name": args.name,
+        "tag": args.tag,
+        "group": args.group,
+        "error": args.error,
+        "text": args.find,
+    }
 
 
 # -- retry, remove, cancel and promote -------------------------------------------------------------
@@ -361,8 +372,8 @@ def _remove_matching(args: Namespace) -> int:
 def _is_for_all(args: Namespace) -> bool:
     if bool(args.jobs) == (args.all is not None):
         raise ValidationError("give either jobs or --all QUEUE")
-    options = ("name", "error", "find", "older_than", "one", "spread", "state", "skip_cancelled")
-    for option in options:
+    filters = ("name", "tag", "group", "error", "find", "older_than")
+    for option in (*filters, "one", "spread", "state", "skip_cancelled"):
         if args.jobs and getattr(args, option, None) not in (None, False):
             raise ValidationError(f"--{option.replace('_', '-')} needs --all QUEUE")
     return not args.jobs

@@ -652,9 +652,10 @@ class Queue:
         """Searches the `look_at` (1 to 1,000,000) newest jobs in those states (`None`: all), and
         returns a page of those that match all terms, newest first.
 
-        `name`: the job's name. `error`: a part of its last error. `cause`: the cause of that error,
-        as in `dlq.causes()`. `text`: a part of its id, custom id, name, last error, or of the first
-        64 KiB of its encoded data. Case does not matter for `error` and `text`.
+        `name`: the job's name. `tag`: one of its tags. `group`: its group. `error`: a part of its
+        last error. `cause`: the cause of that error, as in `dlq.causes()`. `text`: a part of its
+        id, custom id, name, last error, or of the first 64 KiB of its encoded data. Case does not
+        matter for `error` and `text`.
 
         >>> from bunqueue_py import QueueManager
         >>> with QueueManager() as manager:

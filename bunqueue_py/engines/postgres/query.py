@@ -20,7 +20,7 @@ from bunqueue_py.model.search import (
     ALL_JOBS,
     SEARCHED_BYTES,
     CauseCount,
-    JobFilter,
+    SearchFilter,
     count_causes,
     flow_roots,
     is_selected,
@@ -170,7 +170,7 @@ def find_jobs(
     engine: PostgresEngine,
     queue: str | None,
     states: Sequence[JobState],
-    wanted: JobFilter,
+    wanted: SearchFilter,
     offset: int,
     limit: int,
     look_at: int,
@@ -200,7 +200,7 @@ def select_ids(
     engine: PostgresEngine,
     queue: str,
     states: Sequence[JobState],
-    wanted: JobFilter,
+    wanted: SearchFilter,
     until_ms: int | None,
     limit: int,
 ) -> list[str]:
@@ -214,7 +214,7 @@ def select_ids(
     return list(islice(ids, limit))
 
 
-def _searched_bytes(wanted: JobFilter) -> int:
+def _searched_bytes(wanted: SearchFilter) -> int:
     return INLINE_BYTES + 1 if wanted.text is None else SEARCHED_BYTES
 
 

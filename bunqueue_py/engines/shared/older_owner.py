@@ -12,7 +12,7 @@ from bunqueue_py.errors import DuplicateJobError, JobNotFoundError, JobStateErro
 from bunqueue_py.job import Job
 from bunqueue_py.model.failure import CANCELLED_REASONS
 from bunqueue_py.model.links import dependencies_first
-from bunqueue_py.model.search import JobFilter
+from bunqueue_py.model.search import SearchFilter
 from bunqueue_py.model.settings import DeadLetterFilter
 from bunqueue_py.types import JobState
 
@@ -26,7 +26,7 @@ def select_ids(
     engine: Operations,
     queue: str,
     states: Sequence[JobState],
-    wanted: JobFilter,
+    wanted: SearchFilter,
     until_ms: int | None,
     limit: int,
 ) -> list[str]:

@@ -18,7 +18,7 @@ from bunqueue_py.engines.memory.ops.queues import unlocked_queue
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.errors import JobNotFoundError, JobStateError
 from bunqueue_py.model.job import ACTIVE
-from bunqueue_py.model.search import JobFilter, is_selected
+from bunqueue_py.model.search import JobFilter, SearchFilter, is_selected
 from bunqueue_py.types import JobState
 
 
@@ -26,7 +26,7 @@ def select_ids(
     state: State,
     queue_name: str,
     states: Sequence[JobState],
-    wanted: JobFilter,
+    wanted: SearchFilter,
     until_ms: int | None,
     limit: int,
 ) -> list[str]:
