@@ -15,8 +15,8 @@ NAMES_BY_MODULE = {
     "client.queue": "Queue",
     "client.queue_events": "QueueEvents",
     "model.figures": """HealthReport Latency ListenerBuffer ListenerStats ManagerStats MinuteCount
-        OverdueHandler QueueOverview QueueStats StorageStats StorageStatus TaskHealth Throughput
-        Totals WorkerInfo""",
+        OverdueHandler QueueOverview QueueStats StorageStats StorageStatus TaskHealth TaskOverview
+        Throughput Totals WorkerInfo""",
     "model.webhooks": "Webhook WebhookTest",
     "storage.base": "MemoryStorage",
     "storage.postgres": "PostgresStorage",

@@ -51,6 +51,17 @@ def time_span(seconds: float) -> str:
     return f"{max(0, seconds):.1f} s" if whole < 10 else f"{whole} s"
 
 
+def run_time(seconds: float | None) -> str:
+    """Returns a stored run time. Prefetch makes short ones too coarse to show as a number.
+
+    >>> run_time(None), run_time(0.015), run_time(0.5)
+    ('-', '<0.1 s', '0.5 s')
+    """
+    if seconds is None:
+        return "-"
+    return "<0.1 s" if seconds < 0.1 else time_span(seconds)
+
+
 def counted(number: int, noun: str) -> str:
     """Returns "1 job" or "1,200 jobs"."""
     return f"{number:,} {noun}{'' if number == 1 else 's'}"

@@ -17,6 +17,7 @@ from bunqueue_py.cli import (
     schedules,
     services,
     storage,
+    task_overview,
 )
 from bunqueue_py.cli.app import APP
 from bunqueue_py.cli.inputs import STATES, number, seconds, state_name
@@ -98,6 +99,9 @@ def _parser() -> ArgumentParser:
     option("--watch", action="store_true", help="refresh every 2 seconds, until Ctrl-C")
     option("--max-wait", **time, help="exit with 1 if a job or a schedule is later than this")
     option("--max-failed", **count, help="exit with 1 if there are more than N dead letters")
+
+    option = command("tasks", task_overview.show_tasks, "show counts and run times for each task")
+    option("queue", nargs="?", metavar="QUEUE", help="default: all queues")
 
     command("health", monitoring.show_health, "print problems, and exit with 1 if there are any")
     command("workers", monitoring.show_workers, "list the running workers")

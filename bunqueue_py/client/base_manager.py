@@ -56,7 +56,7 @@ from bunqueue_py.model.checks import (
     read_past,
 )
 from bunqueue_py.model.failure import bounded, describe, type_of_error
-from bunqueue_py.model.figures import ManagerStats, QueueOverview
+from bunqueue_py.model.figures import ManagerStats, QueueOverview, TaskOverview
 from bunqueue_py.model.flow_node import FlowNode, FlowPlan, plan_flow
 from bunqueue_py.model.import_path import Tracing
 from bunqueue_py.model.options import (
@@ -599,6 +599,18 @@ class BaseManager(QueueMirrors):
         [('sums', 1, False)]
         """
         return self._engine.overview()
+
+    def task_overview(self, queue: str | None = None) -> list[TaskOverview]:
+        """Returns counts and run times for each job name, in one queue or in all, sorted by queue
+        and name. Each call computes them from the jobs that are kept.
+
+        >>> from bunqueue_py import Queue, QueueManager
+        >>> with QueueManager() as manager:
+        ...     job = Queue("images", manager).add("resize")
+        ...     [(task.queue, task.name, task.waiting) for task in manager.task_overview()]
+        [('images', 'resize', 1)]
+        """
+        return self._engine.task_overview(None if queue is None else name_of_queue(queue))
 
     # -- changing one job: called by `Job` and `Queue` -----------------------------------------
     # With both a job and a queue, a job of another queue is not found.

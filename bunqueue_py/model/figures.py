@@ -144,6 +144,39 @@ def queue_overview(
     )
 
 
+@dataclass(frozen=True)
+class TaskOverview:
+    """The kept jobs of one queue that have one name. Durations are in seconds.
+
+    `name`: `None` in the row that sums up the rarest names of a queue with more than 1,000 names.
+    `waiting`: ready jobs, with or without a priority, even if the queue is paused. `running`:
+    active jobs. `later`: jobs that are delayed or wait for other jobs. `dead`: dead letters.
+    `oldest`: how long the oldest ready job has been ready; `None` if none is.
+
+    `run_p50`, `run_p95`, `run_total`: the median, the 95th percentile and the sum of the last run
+    of each completed job. The percentiles are `None` without such a job. Prefetch makes runs of
+    less than 0.1 seconds look longer than they were.
+
+    The last two fields are the same in all rows of a queue. `since`: when the oldest completed job
+    that was counted finished, or `None`. `partial`: whether jobs were left out, because the queue
+    has more than 100,000 in one state.
+    """
+
+    queue: str
+    name: str | None
+    waiting: int
+    running: int
+    later: int
+    completed: int
+    dead: int
+    oldest: float | None
+    run_p50: float | None
+    run_p95: float | None
+    run_total: float
+    since: datetime | None
+    partial: bool
+
+
 class StorageStats(NamedTuple):
     """The state of writing to the file.
 

@@ -28,6 +28,7 @@ from bunqueue_py.engines.memory.ops import (
 from bunqueue_py.engines.memory.ops import fail as fail_ops
 from bunqueue_py.engines.memory.ops import pull as pull_ops
 from bunqueue_py.engines.memory.ops import push as push_ops
+from bunqueue_py.engines.memory.ops import task_overview as task_ops
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.operations import Operations, OutboxOperations
 
@@ -85,6 +86,7 @@ class MemoryOperations(Operations, OutboxOperations):
     counts_per_priority = if_open(query.counts_per_priority)
     is_paused = if_open(query.is_paused)
     overview = with_state(search.overview)
+    task_overview = with_state(task_ops.task_overview)
     minute_counts = with_state(stats.minute_counts)
     hour_counts = with_state(stats.hour_counts)
 

@@ -17,6 +17,7 @@ from bunqueue_py.engines.postgres import (
     wait,
 )
 from bunqueue_py.engines.postgres import push as push_ops
+from bunqueue_py.engines.postgres import task_overview as task_ops
 from bunqueue_py.engines.rules.errors import CHILDLESS
 
 if TYPE_CHECKING:
@@ -94,6 +95,7 @@ class PostgresOperations(Operations):
     counts_per_priority = if_open(query.counts_per_priority)
     is_paused = if_open(query.is_paused)
     overview = if_open(metrics.overview)
+    task_overview = if_open(task_ops.task_overview)
     minute_counts = if_open(metrics.minute_counts)
     hour_counts = if_open(metrics.hour_counts)
 

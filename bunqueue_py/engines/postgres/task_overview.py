@@ -1,0 +1,66 @@
+"""Counts the jobs in PostgreSQL by name, with one statement for each queue."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from bunqueue_py.engines.postgres.query import queue_names
+from bunqueue_py.engines.rules import task_tally
+from bunqueue_py.model.figures import TaskOverview
+from bunqueue_py.types import JobState
+
+if TYPE_CHECKING:
+    from bunqueue_py.engines.postgres.engine import PostgresEngine
+
+
+def _jobs_in(state: JobState, source: str, order: str, entered: str = "entered_ms") -> str:
+    """Reads one job more than the limit `$2`, to find out whether the counts are partial."""
+    return f"""(
+      select '{state.value}' as state, name, {entered} as entered_ms, started_ms,
+        row_number() over (order by {order} rows unbounded preceding) > $2::bigint as is_extra
+      from {source} and queue = $1 order by {order} limit $2::bigint + 1)"""
+
+
+def _listed(state: JobState, order: str) -> str:
+    return _jobs_in(state, f"$.listed where state = '{state.value}'", order)
+
+
+_OLDEST_FIRST = "entered_ms, arrival"
+_NEWEST_FIRST = "entered_ms desc, arrival desc"
+_DUE = "$.job where state = 'delayed' and run_at_ms <= (select $._now())"
+_NOT_DUE = "$.job where state = 'delayed' and run_at_ms > (select $._now())"
+
+# Delayed jobs that are due count as ready without being changed, so that a role that may only read
+# can ask.
+_PARTS = (
+    _listed(JobState.WAITING, _OLDEST_FIRST),
+    _listed(JobState.PRIORITIZED, _OLDEST_FIRST),
+    _jobs_in(JobState.WAITING, _DUE, "run_at_ms, seq", entered="run_at_ms"),
+    _jobs_in(JobState.DELAYED, _NOT_DUE, "run_at_ms, seq"),
+    _listed(JobState.WAITING_CHILDREN, _OLDEST_FIRST),
+    _listed(JobState.ACTIVE, _OLDEST_FIRST),
+    _listed(JobState.COMPLETED, _NEWEST_FIRST),
+    _listed(JobState.FAILED, _NEWEST_FIRST),
+)
+
+_GROUPS = f"""json_build_array($._now(), array(
+  select json_build_array(is_extra, state, name, min(entered_ms), min(started_ms), count(*))
+  from ({" union all ".join(_PARTS)}) jobs
+  group by is_extra, state, name,
+    case when state = 'completed' then entered_ms - started_ms end))"""
+
+
+def task_overview(engine: PostgresEngine, queue: str | None) -> list[TaskOverview]:
+    names = queue_names(engine) if queue is None else [queue]
+    return [row for name in names for row in _rows_of(engine, name)]
+
+
+def _rows_of(engine: PostgresEngine, queue: str) -> list[TaskOverview]:
+    now_ms, groups = engine.db.value(_GROUPS, queue, task_tally.MAX_JOBS)
+    tally = task_tally.TaskTally(queue)
+    for is_extra, state, name, entered_ms, started_ms, count in groups:
+        if is_extra:
+            tally.partial = True
+        else:
+            tally.add(JobState(state), name, entered_ms, started_ms, count)
+    return tally.rows(now_ms)
