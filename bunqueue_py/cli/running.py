@@ -5,17 +5,19 @@ from __future__ import annotations
 import io
 import sys
 from collections.abc import Callable, Mapping
+from contextlib import ExitStack
 from importlib import import_module
 from typing import Any, NamedTuple, cast
 
 from bunqueue_py._util import logs
 from bunqueue_py._util.reprs import shown
 from bunqueue_py._util.service_start import starting_service
-from bunqueue_py.cli.announcement import Announcement
+from bunqueue_py.cli.announcement import Announcement, log_line
 from bunqueue_py.cli.app import import_from_here, search_current_folder
 from bunqueue_py.cli.ending import end_abandoned_work, save
 from bunqueue_py.cli.inputs import number, seconds
 from bunqueue_py.cli.liveness import AliveFile
+from bunqueue_py.cli.metrics_server import MetricsServer, parse_address
 from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.tasks import Tasks, TaskWorkers
@@ -57,6 +59,11 @@ def add_worker_options(option: Callable[..., object]) -> None:
         help="replace up to N hung threads per queue; exit with 4 if all slots hang even so",
     )
     option("--alive-file", metavar="PATH", help="touch this file while no worker is stuck")
+    option(
+        "--metrics",
+        metavar="[HOST:]PORT",
+        help="serve metrics for Prometheus (default host: 127.0.0.1)",
+    )
 
 
 def add_backend_option(option: Callable[..., object]) -> None:
@@ -64,7 +71,8 @@ def add_backend_option(option: Callable[..., object]) -> None:
 
 
 def has_worker_options(arguments: Mapping[str, Any]) -> bool:
-    return any(arguments[name] is not None for name in (*_WORKER_OPTIONS, "queue", "alive_file"))
+    names = (*_WORKER_OPTIONS, "queue", "alive_file", "metrics")
+    return any(arguments[name] is not None for name in names)
 
 
 def named_target(arguments: Mapping[str, Any]) -> str | None:
@@ -83,6 +91,7 @@ class Service(NamedTuple):
     target: TaskWorkers | Worker
     workers: list[Worker]
     alive_file: AliveFile
+    metrics_server: MetricsServer | None
 
     def run(self, say: Callable[[str], None], *, owns_process: bool) -> None:
         """Blocks until SIGTERM or Ctrl-C. `say` prints the lines that tell what runs. Raises
@@ -101,7 +110,10 @@ class Service(NamedTuple):
         # In a pipe or a file, the lines that tasks print would otherwise appear only at the exit.
         if isinstance(sys.stdout, io.TextIOWrapper):
             sys.stdout.reconfigure(line_buffering=True)
-        with self.alive_file:
+        with self.alive_file, ExitStack() as stack:
+            if self.metrics_server is not None:
+                stack.callback(self.metrics_server.close)
+                say(log_line(f"the metrics are at {self.metrics_server.url}"))
             Announcement(self.workers, say).begin()
             try:
                 self.target.run()
@@ -115,6 +127,7 @@ class Service(NamedTuple):
 def load_service(path: str | None, arguments: Mapping[str, Any]) -> Service:
     """Imports the object at `path`, or without one finds the Django backend, and creates the
     workers. Raises `ValidationError`."""
+    address = None if arguments["metrics"] is None else parse_address(str(arguments["metrics"]))
     with starting_service():
         source = import_target(path, arguments["backend"])
         # This follows the imports, so that the application's own logging.basicConfig() wins.
@@ -136,7 +149,10 @@ def load_service(path: str | None, arguments: Mapping[str, Any]) -> Service:
     workers = [source] if isinstance(source, Worker) else list(source)
     for worker in workers:
         worker._extend(Extensions(closes_when_stuck=True))
-    return Service(source, workers, AliveFile(arguments["alive_file"], workers))
+    alive_file = AliveFile(arguments["alive_file"], workers)
+    metrics = cast(QueueManager, workers[0]._manager).metrics
+    server = None if address is None else MetricsServer(address, metrics)
+    return Service(source, workers, alive_file, server)
 
 
 def import_target(path: str | None, backend: str | None) -> Any:

@@ -80,6 +80,7 @@ from bunqueue_py.model.steps import (
     is_stored,
     step_view,
 )
+from bunqueue_py.observe.task_runs import TaskRuns
 from bunqueue_py.serializers import JsonSerializer
 from bunqueue_py.types import (
     ANY,
@@ -106,6 +107,8 @@ class BaseManager(QueueMirrors):
     """Decodes data. This is the serializer's own function, since every `job.data` calls it."""
 
     _tracing = Tracing()
+    #: missing in a read-only view, which has no workers
+    _task_runs: TaskRuns
     # An annotation would make `get_type_hints` fail, since the class needs OpenTelemetry.
     _add_tracer = cast("AddTracer | None", None)
 

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
+from wsgiref.simple_server import WSGIServer
 
 from bunqueue_py.errors import ManagerClosedError
 from bunqueue_py.observe.metrics import Family
 
 try:
+    from prometheus_client import start_http_server
     from prometheus_client.metrics_core import Metric
-    from prometheus_client.registry import Collector
+    from prometheus_client.registry import REGISTRY, Collector, CollectorRegistry
 except ImportError as error:
     raise ImportError(
         "metrics.collector() needs prometheus_client: pip install 'bunqueue-py[metrics]'. "
@@ -44,6 +46,27 @@ class QueueCollector(Collector):
             return self._families()
         except ManagerClosedError:
             return []
+
+
+class _WithDefaultRegistry(Collector):
+    """Adds the metrics of the application and of its process. The application may have registered
+    a collector of the same manager, and no name may come twice."""
+
+    def __init__(self, collector: Collector) -> None:
+        self._collector = collector
+
+    def collect(self) -> Iterator[Metric]:
+        own = {metric.name: metric for metric in self._collector.collect()}
+        yield from own.values()
+        yield from (metric for metric in REGISTRY.collect() if metric.name not in own)
+
+
+def start_server(host: str, port: int, collector: Collector) -> WSGIServer:
+    """Serves the collector and the default registry on a thread. Raises `OSError`."""
+    registry = CollectorRegistry()
+    registry.register(_WithDefaultRegistry(collector))
+    server, _ = start_http_server(port, host, registry)
+    return server
 
 
 def _metric(family: Family) -> Metric:

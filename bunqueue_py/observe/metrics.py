@@ -8,23 +8,23 @@ from math import inf
 from typing import NamedTuple
 
 from bunqueue_py import _lazy_types as lazy_types
+from bunqueue_py.engines.interface import Engine
 from bunqueue_py.engines.rules.stats import (
     COUNTED,
     summed,
 )
 from bunqueue_py.engines.runtime.alarms import TaskStats
-from bunqueue_py.engines.values import MetricsSnapshot
 from bunqueue_py.model.figures import (
     Distribution,
     ManagerStats,
+    QueueOverview,
     Totals,
     sum_totals,
 )
+from bunqueue_py.observe.task_runs import OTHERS, TaskRuns, TaskTotals
 
 MAX_LABELLED = 100
 """Maximum number of queues with a label of their own."""
-OTHERS = "(other)"
-"""The label of all queues beyond the first 100. It is not a valid queue name."""
 
 Labels = dict[str, str]
 
@@ -49,8 +49,9 @@ class Family(NamedTuple):
 class Metrics:
     """`manager.metrics`: the manager's metrics for Prometheus."""
 
-    def __init__(self, read: Callable[[], MetricsSnapshot]) -> None:
-        self._read = read
+    def __init__(self, engine: Callable[[], Engine], task_runs: TaskRuns) -> None:
+        self._engine = engine
+        self._task_runs = task_runs
         #: for `_count_others`, from the last call: the totals of each queue with a label; what all
         #: such queues have counted while they had one; and the totals of `OTHERS`
         self._labelled: dict[str, Totals] | None = None
@@ -58,7 +59,6 @@ class Metrics:
 
     def render_prometheus(self) -> str:
         """All metrics in Prometheus' text format (version 0.0.4). Needs no optional dependency.
-        Costs as much as `stats()`.
 
         >>> from bunqueue_py import QueueManager
         >>> with QueueManager() as manager:
@@ -79,7 +79,7 @@ class Metrics:
 
     def families(self) -> list[Family]:
         """Reads all metrics and returns them as metric families."""
-        snapshot = self._read()
+        snapshot = self._engine().read_metrics()
         stats = snapshot.stats
         listeners = snapshot.stats.listeners
         lost = "Events lost because a listener was too slow."
@@ -87,10 +87,12 @@ class Metrics:
         sizes = [Sample("", {"collection": name}, n) for name, n in stats.memory.items()]
         return [
             *_queue_families(stats, self._count_others(stats, snapshot.deleted)),
+            *_overview_families(stats, self._engine().overview()),
+            *_run_families(self._task_runs.read()),
             *_time_families(snapshot.times),
             _one("bunqueue_workers", "Running workers.", snapshot.workers),
             *_storage_families(stats),
-            *_task_families(snapshot.tasks),
+            *_maintenance_families(snapshot.tasks),
             _one("bunqueue_listener_backlog", "Events to be delivered.", listeners.backlog),
             _one("bunqueue_listener_lost_total", lost, listeners.lost, "counter"),
             Family("bunqueue_memory_entries", "gauge", entries, sizes),
@@ -119,7 +121,7 @@ def _one(name: str, text: str, value: float, kind: str = "gauge") -> Family:
     return Family(name, kind, text, [Sample("", {}, value)])
 
 
-def _task_families(tasks: Iterable[TaskStats]) -> list[Family]:
+def _maintenance_families(tasks: Iterable[TaskStats]) -> list[Family]:
     return [
         Family(
             "bunqueue_background_task_failures",
@@ -169,6 +171,37 @@ def _queue_families(stats: ManagerStats, others: Totals) -> Iterator[Family]:
     )
     yield Family("bunqueue_throughput", "gauge", "Jobs per second, as a moving average.", rates)
     yield Family("bunqueue_queue_paused", "gauge", "Whether the queue is paused.", paused)
+
+
+def _overview_families(stats: ManagerStats, queues: list[QueueOverview]) -> Iterator[Family]:
+    ages = dict.fromkeys(islice(stats.queues, MAX_LABELLED), 0.0)
+    hung = dict.fromkeys(ages, 0.0)
+    for queue in queues:
+        if queue.name in stats.queues:  # A queue may have been created between the two reads.
+            label = queue.name if queue.name in ages else OTHERS
+            ages[label] = max(ages.get(label, 0), queue.oldest_ready_age or 0)
+            hung[label] = hung.get(label, 0) + queue.overdue
+    for name, text, values in (
+        ("bunqueue_oldest_waiting_seconds", "How long the oldest ready job has been ready.", ages),
+        ("bunqueue_hung_handlers", "Handlers that still run although their runs have ended.", hung),
+    ):
+        samples = [Sample("", {"queue": label}, value) for label, value in values.items()]
+        yield Family(name, "gauge", text, samples)
+
+
+def _run_families(tasks: list[TaskTotals]) -> Iterator[Family]:
+    if not tasks:
+        return
+    runs: list[Sample] = []
+    durations: list[Sample] = []
+    for task in tasks:
+        labels = {"queue": task.queue, "task": task.name}
+        runs += [Sample("", {**labels, "outcome": each}, n) for each, n in task.outcomes.items()]
+        durations += _buckets(labels, task.durations)
+    yield Family(
+        "bunqueue_task_runs_total", "counter", "Runs by the workers of this process.", runs
+    )
+    yield Family("bunqueue_task_run_seconds", "histogram", "How long handlers ran.", durations)
 
 
 def _time_families(times: dict[str, Distribution]) -> Iterator[Family]:

@@ -5,18 +5,23 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from bunqueue_py.engines.interface import Engine
+from bunqueue_py.observe.task_runs import TaskRuns
 from bunqueue_py.workers.attached import ATTACHED
 from bunqueue_py.workers.failure_log import WorkerFailureLog
 from bunqueue_py.workers.rate_limit_log import RateLimitLog
 from bunqueue_py.workers.run_log import RunLog
+from bunqueue_py.workers.run_metrics import RunMetrics
 from bunqueue_py.workers.runs import RunObserver
 from bunqueue_py.workers.stack_log import StackLog
 
 
-def observers_of(queue: str, engine: Callable[[], Engine]) -> list[RunObserver]:
+def observers_of(
+    queue: str, engine: Callable[[], Engine], task_runs: TaskRuns
+) -> list[RunObserver]:
     """`engine` returns the worker's engine, which changes when the process takes over a file."""
     return [
         ATTACHED,
+        RunMetrics(queue, task_runs),
         RateLimitLog(),
         WorkerFailureLog(engine),
         RunLog(queue, engine),

@@ -246,7 +246,10 @@ class Worker(WorkerEmitter):
         self._has_coroutines = checked.is_async and self._options.executor != "process"
         self._lifespan: Lifespan | None = None
         self._handler_names = _names_of(handler)
-        observers = observers_of(self._queue, lambda: self._engine)
+        task_runs = queue.manager._task_runs
+        if isinstance(handler, Mapping):
+            task_runs.declare(self._queue, [name for name in handler if name != "*"])
+        observers = observers_of(self._queue, lambda: self._engine, task_runs)
         self._runs = RunReporter(observers, engine.clock, self._report)
         self._executor = _make_executor(
             ExecutorSetup(

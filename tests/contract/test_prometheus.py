@@ -15,7 +15,8 @@ from prometheus_client.openmetrics.parser import (
 )
 from prometheus_client.parser import text_string_to_metric_families
 
-from bunqueue_py import ManagerConfig, QueueManager, Worker
+from bunqueue_py import DelayJob, ManagerConfig, QueueManager, Worker
+from bunqueue_py.observe import task_runs
 from bunqueue_py.testing import Harness, VirtualClock
 from tests.support import ROOT
 
@@ -248,20 +249,21 @@ def test_workers_and_maintenance_tasks_are_counted() -> None:
 def test_the_dashboard_of_the_docs_can_be_imported_and_its_metrics_exist(tmp_path: Path) -> None:
     page = (ROOT / "docs" / "observability.md").read_text("utf-8")
     dashboard = json.loads((ROOT / "docs" / "grafana.json").read_text("utf-8"))
-    clock = VirtualClock()
     config = ManagerConfig(measure_times=True)
-    with QueueManager(
-        tmp_path / "jobs.db", clock=clock, background=False, config=config
-    ) as manager:
-        busy(manager, clock)
-        found = samples(manager.metrics.render_prometheus())
-        families = [family.name for family in manager.metrics.families()]
+    with Harness(tmp_path / "jobs.db", config=config) as h:
+        h.worker("mail", lambda job: None)
+        h.manager.push("mail")
+        h.run_until_idle()
+        found = samples(h.manager.metrics.render_prometheus())
+        families = [family.name for family in h.manager.metrics.families()]
     names = {name for name, _ in found}
     labels = {label for _, pairs in found for label, _ in pairs}
     targets = [target for panel in dashboard["panels"] for target in panel["targets"]]
     assert len(targets) == len(
         {(p["id"], t["refId"]) for p in dashboard["panels"] for t in p["targets"]}
     )
+    alerts = (ROOT / "docs" / "alerts.yml").read_text("utf-8")
+    targets += [{"expr": each} for each in re.findall(r"expr:(.*?)for:", alerts, re.S)]
     for target in targets:
         used = re.findall(r"bunqueue_\w+", target["expr"])
         assert used
@@ -271,3 +273,63 @@ def test_the_dashboard_of_the_docs_can_be_imported_and_its_metrics_exist(tmp_pat
     for family in families:
         short = family.removeprefix("bunqueue_storage_")
         assert f"`{family}`" in page or f"`_{short}`" in page, "the page's table lacks it"
+
+
+def value(h, name, **labels):
+    found = samples(h.manager.metrics.render_prometheus())
+    return found[f"bunqueue_{name}", tuple(sorted({"queue": "q", **labels}.items()))]
+
+
+def test_the_age_of_the_oldest_job_counts_from_when_it_became_ready(h):
+    h.manager.push("q", delay=100)
+    h.advance(seconds=99)
+    assert value(h, "oldest_waiting_seconds") == 0
+    h.advance(seconds=8)
+    h.manager.push("q", priority=5)
+    assert value(h, "oldest_waiting_seconds") == 7
+    h.worker("q", lambda job: None)
+    h.run_until_idle()
+    assert value(h, "oldest_waiting_seconds") == 0
+
+
+def test_runs_are_counted_and_timed_by_task(h):
+    def later(job):
+        raise DelayJob(3600)
+
+    odd = 'a "task"\\'
+    handlers = {
+        odd: lambda job: h.advance(seconds=2) and None,
+        "fails": lambda job: 1 / 0,
+        "later": later,
+        "hangs": lambda job: h.hang(),
+    }
+    h.worker("q", handlers, max_hung=2)
+    assert value(h, "task_runs_total", task="fails", outcome="failed") == 0
+    for name in handlers:
+        h.manager.push("q", name=name, attempts=2, backoff=0, timeout=5)
+    h.advance(seconds=30)
+    runs = {
+        (dict(labels)["task"], dict(labels)["outcome"]): n
+        for (name, labels), n in samples(h.manager.metrics.render_prometheus()).items()
+        if name == "bunqueue_task_runs_total" and n
+    }
+    assert runs == {
+        (odd, "completed"): 1,
+        ("fails", "failed"): 2,
+        ("later", "postponed"): 1,
+        ("hangs", "timeout"): 2,
+    }
+    assert value(h, "task_run_seconds_sum", task=odd) == 2
+    assert value(h, "task_run_seconds_sum", task="hangs") == 10
+    assert value(h, "task_run_seconds_bucket", task=odd, le="1") == 0
+    assert value(h, "task_run_seconds_bucket", task=odd, le="2.5") == 1
+    assert value(h, "hung_handlers") == 2
+
+
+def test_tasks_beyond_the_limit_share_a_label(h, monkeypatch):
+    monkeypatch.setattr(task_runs, "MAX_TASKS", 2)
+    h.queue("q").add_bulk([(name, None) for name in "abacdae"])
+    h.worker("q", lambda job: None, prefetch=10)
+    h.run_until_idle()
+    assert value(h, "task_run_seconds_count", task="a") == 3
+    assert value(h, "task_run_seconds_count", queue="(other)", task="(other)") == 3
