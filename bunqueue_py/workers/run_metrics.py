@@ -5,18 +5,33 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from bunqueue_py.job import Job
+from bunqueue_py.model.rows import NAME
 from bunqueue_py.observe.task_runs import TaskRuns
-from bunqueue_py.workers.runs import RunEnd, RunObserver
+from bunqueue_py.workers.runs import COMPLETED, RunEnd, RunObserver
+
+MAX_PENDING = 2_048
 
 
 class RunMetrics(RunObserver):
     def __init__(self, queue: str, runs: TaskRuns) -> None:
         self._queue = queue
         self._runs = runs
+        #: the lists for completed runs, by the names of recent jobs
+        self._completed: dict[str, list[int]] = {}
+        self._pending = 0
 
     def ended(self, jobs: Sequence[Job], end: RunEnd) -> None:
-        outcome = end.outcome
-        if outcome in ("stalled", "lock_lost"):
-            outcome = "lost"
-        if outcome != "abandoned":  # That run may have been counted at its timeout.
-            self._runs.add(self._queue, jobs, outcome)
+        if end.outcome == "abandoned":  # That run may have been counted at its timeout.
+            return
+        lists = self._completed if end is COMPLETED else {}
+        for job in jobs:
+            name = job._row[NAME]
+            if name not in lists:
+                outcome = "lost" if end.outcome in ("stalled", "lock_lost") else end.outcome
+                lists[name] = self._runs.pending(self._queue, name, outcome)
+            lists[name].append(job._ran_ns)
+        self._pending += len(jobs)
+        if self._pending >= MAX_PENDING:
+            self._pending = 0
+            self._completed = {}
+            self._runs.count_pending()

@@ -328,8 +328,9 @@ def test_runs_are_counted_and_timed_by_task(h):
 
 def test_tasks_beyond_the_limit_share_a_label(h, monkeypatch):
     monkeypatch.setattr(task_runs, "MAX_TASKS", 2)
+    monkeypatch.setattr("bunqueue_py.workers.run_metrics.MAX_PENDING", 3)
     h.queue("q").add_bulk([(name, None) for name in "abacdae"])
-    h.worker("q", lambda job: None, prefetch=10)
+    h.worker("q", lambda job: None, prefetch=2)
     h.run_until_idle()
     assert value(h, "task_run_seconds_count", task="a") == 3
     assert value(h, "task_run_seconds_count", queue="(other)", task="(other)") == 3
