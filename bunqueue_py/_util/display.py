@@ -18,6 +18,8 @@ PATH_MODULES = ("pathlib", "pathlib._local")
 MAX_DEPTH = 100
 MAX_CHARACTERS = 20_000
 """Longer values are cut."""
+SHORTEST_RUN_S = 0.1
+"""Stored run times below this are imprecise."""
 
 _UNSAFE = re.compile(
     r"[\x00-\x09\x0b-\x1f\x7f-\x9f\u061c\u200e\u200f\u2028-\u202e\u2066-\u2069\ud800-\udfff\ufeff]"
@@ -59,7 +61,21 @@ def run_time(seconds: float | None) -> str:
     """
     if seconds is None:
         return "-"
-    return "<0.1 s" if seconds < 0.1 else time_span(seconds)
+    return f"<{time_span(SHORTEST_RUN_S)}" if seconds < SHORTEST_RUN_S else time_span(seconds)
+
+
+def total_run_time(seconds: float, median: float | None) -> str:
+    """Returns a sum of stored run times. A sum of short runs is only an upper bound, because the
+    stored times of prefetched jobs overlap.
+
+    >>> total_run_time(0, None), total_run_time(75, 0.037), total_run_time(75, 2)
+    ('-', '<1 m 15 s', '1 m 15 s')
+    """
+    if median is None:
+        return "-"
+    if median < SHORTEST_RUN_S:
+        return f"<{time_span(max(seconds, SHORTEST_RUN_S))}"
+    return time_span(seconds)
 
 
 def counted(number: int, noun: str) -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from argparse import Namespace
 
-from bunqueue_py._util.display import run_time, time_span
+from bunqueue_py._util.display import run_time, time_span, total_run_time
 from bunqueue_py.cli.inputs import require_queues
 from bunqueue_py.cli.location import find_location
 from bunqueue_py.cli.output import EXIT_OK, Alert, local_time, print_json, print_table, say
@@ -45,7 +45,7 @@ def _task_row(task: TaskOverview) -> list[str]:
         Alert(f"{task.dead:,}") if task.dead else "0",
         run_time(task.run_p50),
         run_time(task.run_p95),
-        run_time(task.run_total if task.completed else None),
+        total_run_time(task.run_total, task.run_p50),
     ]
 
 

@@ -95,6 +95,12 @@ class Commands:
     def retry_dead_letters(self):
         return self.queue.dlq.retry_all(error="not yet")
 
+    def waiting_by_task(self):
+        try:
+            return {task.name: task.waiting for task in self.manager.task_overview()}
+        except bq.StorageError as error:
+            return str(error)
+
     def next_start(self):
         return started.get(timeout=TIMEOUT)
 

@@ -165,6 +165,14 @@ def test_the_other_version_takes_over_and_loses_no_job(start, packages, owner, c
     assert restarted.call("final_counts") == counts
 
 
+@pytest.mark.parametrize("packages", ["release_owns"], indirect=True)
+def test_the_task_overview_asks_to_restart_an_older_owner(owner, connected):
+    connected.call("enqueue", "echo", "short")
+    assert "restart that process" in connected.call("waiting_by_task")
+    owner.call("close")
+    assert list(connected.call("waiting_by_task").values()) == [1]
+
+
 def test_the_keeper_of_one_version_serves_a_process_of_the_other(start, packages):
     worker = start(packages[0], has_keeper=True)
     producer = start(packages[1])
