@@ -180,7 +180,7 @@ class Dashboard:
                 if not may_change:
                     return _plain(403, "You have read-only access.")
                 back = _parse_query(query.get("back", "").removeprefix("?"))
-                return Reply(303, {"location": link(act(manager, query, back))})
+                return Reply(303, {"location": link(act(manager, query, self._hider, back))})
             page = query.get("page", "queues")
             if page == "icon":
                 return Reply(200, {"content-type": "image/svg+xml"}, ICON.encode())

@@ -21,7 +21,7 @@ from bunqueue_py.errors import BunqueueError, JobNotFoundError, SerializationErr
 from bunqueue_py.job import Job
 from bunqueue_py.model.failure import bounded
 from bunqueue_py.model.rows import DATA, RESULT_SIZE
-from bunqueue_py.model.search import SEARCHED_BYTES
+from bunqueue_py.model.search import SEARCHED_BYTES, SearchTerms
 from bunqueue_py.model.steps import Step, StepRow, step_view, value_of
 from bunqueue_py.types import Attempt, LogEntry, TimelineEntry
 
@@ -64,6 +64,10 @@ class Hider:
 
     def hides(self, key: str) -> bool:
         return self.has_keys and self._pattern.match(key) is not None
+
+    def affects(self, terms: SearchTerms) -> bool:
+        """Whether the engine could match one of the terms against a hidden value."""
+        return self.has_keys and any(map(terms.get, ("text", "error", "tag", "group")))
 
     def secrets_in(self, value: Any, *, hidden: bool = False) -> Iterator[str]:
         """The hidden values in JSON data, as text."""
@@ -324,11 +328,21 @@ class RedactedJob:
         ]
         return shown_steps, len(self._steps) - len(shown_steps)
 
-    def matches(self, *, text: str | None, error: str | None) -> bool:
+    def shows_tag_and_group(self, terms: SearchTerms) -> bool:
+        """Whether the job has the tag and the group in the terms, with no part of them hidden."""
+        tag, group = terms.get("tag"), terms.get("group")
+        if tag is not None and not (tag in self._job.tags and self.clean(tag) == tag):
+            return False
+        return group is None or (group == self._job.group and self.clean(group) == group)
+
+    def matches(self, terms: SearchTerms) -> bool:
         """Whether a job that the engine has found also matches without its hidden values, by the
         rules of `JobFilter.matches`."""
         if not self._hider.has_keys:
             return True
+        if not self.shows_tag_and_group(terms):
+            return False
+        text, error = terms.get("text"), terms.get("error")
         if error is not None and error.casefold() not in self.error.casefold():
             return False
         if text is None:

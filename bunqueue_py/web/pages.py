@@ -16,13 +16,20 @@ from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.errors import JobNotFoundError, ValidationError
 from bunqueue_py.model.failure import CANCELLED_REASONS
-from bunqueue_py.model.figures import QueueOverview
+from bunqueue_py.model.figures import QueueOverview, TaskOverview
 from bunqueue_py.model.flow_node import MAX_LEVELS
 from bunqueue_py.model.minutes import HOUR_MS
 from bunqueue_py.model.search import SearchTerms
 from bunqueue_py.model.state_words import STATES_BY_WORD
 from bunqueue_py.model.steps import WAITS
-from bunqueue_py.web.actions import ACTIONS, Query, dead_letter_filters, number_in, signal_of
+from bunqueue_py.web.actions import (
+    ACTIONS,
+    Query,
+    chosen_dead_letters,
+    exact_terms,
+    number_in,
+    signal_of,
+)
 from bunqueue_py.web.hiding import MAX_BYTES_IN_LIST, MAX_BYTES_ON_JOB_PAGE, Hider, RedactedJob
 from bunqueue_py.web.render import link, state_name
 
@@ -33,11 +40,25 @@ ROWS = 50
 JOBS_PER_WORKER = 10
 QUEUE_ROWS = FLOW_ROWS = 200
 LOOK_AT = 10_000
+LOOK_AT_BY_LABEL = 200_000
+"""A search by name, tag or group reaches all jobs behind an exact count of the Tasks page, whose
+columns have up to two states."""
+MAX_JOBS_FOR_POLLING = 20_000
+"""The Tasks page reads every job, so it does not refresh itself if there are more."""
 LONG_WAIT = 300
 """Seconds of waiting after which a queue is shown as being behind."""
 
 PERIODS = {"day": (24, 1), "two-weeks": (14 * 24, 6)}
 """The longer periods of the chart: how many hours they have, and how many make one bar."""
+
+TASK_ORDERS = {
+    "share": "Largest share",
+    "waiting": "Backlog",
+    "run_total": "Run time",
+    "run_p95": "Slowest",
+    "dead": "Dead",
+    "name": "Name",
+}
 
 
 class PageRequest:
@@ -74,9 +95,13 @@ class PageRequest:
         """The queue that the query names, or all queues."""
         return [queue for queue in self.queues if self.query.get("queue", queue.name) == queue.name]
 
-    def paged(self, items: Iterable[T], size: int = ROWS) -> tuple[list[T], Values]:
-        """The page of items that the query asks for, and the links to the adjacent pages."""
-        rows = list(islice(items, self.offset, self.offset + size + 1))
+    def paged(
+        self, items: Iterable[T], size: int = ROWS, *, skipped: int = 0
+    ) -> tuple[list[T], Values]:
+        """The page of items that the query asks for, and the links to the adjacent pages.
+        `skipped` is the number of earlier items that the engine has already left out."""
+        start = self.offset - skipped
+        rows = list(islice(items, start, start + size + 1))
         return rows[:size], {
             "previous": self.offset
             and link(self.link_query, offset=max(0, self.offset - size) or None),
@@ -171,6 +196,45 @@ def _history(request: PageRequest) -> tuple[list[int], list[int], int] | None:
     return completed, failed, per_bar
 
 
+def tasks_page(request: PageRequest) -> Values:
+    order = request.query.get("sort", "share")
+    if order not in TASK_ORDERS:
+        raise ValidationError(f"sort must be among {', '.join(TASK_ORDERS)}, not {shown(order)}")
+    tasks = request.manager.task_overview(request.query.get("queue"))
+    totals = {field: sum(map(_amount(field), tasks)) for field in ("waiting", "run_total", "dead")}
+    rows, pager = request.paged(_sorted_tasks(tasks, order, totals))
+    return {
+        "rows": rows,
+        "pager": pager,
+        "order": order,
+        "orders": TASK_ORDERS,
+        "task_count": len(tasks),
+        "totals": totals,
+        "leaders": {field: max(tasks, key=_amount(field), default=None) for field in totals},
+        "since": min((task.since for task in tasks if task.since), default=None),
+        "is_partial": any(task.partial for task in tasks),
+        "is_cheap": sum(_tab_counts(request.chosen_queues()).values()) <= MAX_JOBS_FOR_POLLING,
+    }
+
+
+def _amount(field: str) -> Callable[[TaskOverview], float]:
+    return lambda task: getattr(task, field) or 0
+
+
+def _sorted_tasks(
+    tasks: list[TaskOverview], order: str, totals: dict[str, float]
+) -> list[TaskOverview]:
+    def largest_share(task: TaskOverview) -> float:
+        return max(
+            _amount(field)(task) / (totals[field] or 1) for field in ("waiting", "run_total")
+        )
+
+    by_name = sorted(tasks, key=lambda task: (task.name is None, task.name, task.queue))
+    if order == "name":
+        return by_name
+    return sorted(by_name, key=largest_share if order == "share" else _amount(order), reverse=True)
+
+
 def jobs_page(request: PageRequest) -> Values:
     query = request.query
     tab = query.get("state")
@@ -179,26 +243,32 @@ def jobs_page(request: PageRequest) -> Values:
     tab = None if tab is None else state_name(tab)  # older links have `active` and `failed`
     if tab is not None and tab not in STATES_BY_WORD:
         raise ValidationError(f"state must be among {', '.join(STATES_BY_WORD)}, not {shown(tab)}")
-    terms = SearchTerms(name=query.get("name"), error=error, cause=query.get("cause"), text=text)
+    terms: SearchTerms = {**exact_terms(query), "error": error, "text": text}
+    is_by_label = not text and any(name in query for name in ("name", "tag", "group"))
     # a job that matches only in a hidden value is dropped below, so any match may be on the page
-    may_drop = request.hider.has_keys and (text or error)
+    may_drop = request.hider.affects(terms)
+    skipped = 0 if may_drop else request.offset
     result = request.manager.find_jobs(
         query.get("queue"),
         STATES_BY_WORD.get(tab or ""),
-        limit=LOOK_AT if may_drop else min(LOOK_AT, request.offset + ROWS + 1),
-        look_at=LOOK_AT,
+        offset=skipped,
+        limit=min(request.offset + LOOK_AT, LOOK_AT_BY_LABEL) if may_drop else ROWS + 1,
+        look_at=LOOK_AT_BY_LABEL if is_by_label else LOOK_AT,
         **terms,
     )
-    jobs = (RedactedJob(job, request.hider) for job in result.jobs)
     by_id = request.find(text)
-    rows, pager = request.paged(
-        [by_id] if by_id else (j for j in jobs if j.matches(text=text, error=error))
-    )
+    if by_id:
+        rows, pager = request.paged([by_id] if by_id.shows_tag_and_group(terms) else [])
+    else:
+        jobs = (RedactedJob(job, request.hider) for job in result.jobs)
+        rows, pager = request.paged((job for job in jobs if job.matches(terms)), skipped=skipped)
     return {
         "rows": rows,
         "pager": pager,
         "tabs": _tab_counts(request.chosen_queues()),
         "chosen_tab": tab,
+        # The engine's count would reveal matches in hidden values.
+        "matches": None if may_drop or by_id else result.matches,
         "is_search": any(terms.values()),
         "looked_at": result.looked_at,
         "total": result.total,
@@ -215,13 +285,19 @@ def job_page(request: PageRequest) -> Values:
 
 
 def dead_letters_page(request: PageRequest) -> Values:
-    rows, pager = request.paged(request.manager.dlq_causes(request.query.get("queue")))
+    dead_letters = chosen_dead_letters(request.manager, request.query, request.hider)
+    rows, pager = request.paged(dead_letters.causes(request.query.get("queue")))
     if request.hider.has_keys:
         newest = request.find_many(cause.newest_id for cause in rows)
         for index, cause in enumerate(rows):
             job = newest.get(cause.newest_id)
             rows[index] = replace(cause, error="" if job is None else job.clean(cause.error))
-    return {"rows": rows, "pager": pager, "tried": request.find(request.query.get("tried"))}
+    return {
+        "rows": rows,
+        "pager": pager,
+        "terms": exact_terms(request.query),
+        "tried": request.find(request.query.get("tried")),
+    }
 
 
 def confirm_page(request: PageRequest) -> Values:
@@ -248,7 +324,8 @@ def confirm_page(request: PageRequest) -> Values:
         }
     if query.get("do") not in ("retry-all", "purge") or "queue" not in query:
         raise ValidationError("the address does not name a valid action")
-    causes = request.manager.dlq_causes(query["queue"], **dead_letter_filters(query))
+    dead_letters = chosen_dead_letters(request.manager, query, request.hider)
+    causes = dead_letters.causes(query["queue"])
     newest = max((cause.newest for cause in causes), default=request.manager.now)
     count = sum(cause.count for cause in causes)
     cancelled = sum(cause.count for cause in causes if cause.cause in CANCELLED_REASONS)
@@ -259,6 +336,7 @@ def confirm_page(request: PageRequest) -> Values:
         "back": back,
         "count": count,
         "cancelled": cancelled,
+        "can_spread": not dead_letters.checks_each_job,
         "until": datetime_to_ms(newest, "until"),
     }
 
@@ -326,6 +404,7 @@ def workers_page(request: PageRequest) -> Values:
 
 PAGES: dict[str, Callable[[PageRequest], Values]] = {
     "queues": queues_page,
+    "tasks": tasks_page,
     "jobs": jobs_page,
     "job": job_page,
     "dead-letters": dead_letters_page,

@@ -12,7 +12,7 @@ from operator import add
 from typing import Any
 from urllib.parse import urlencode
 
-from bunqueue_py._util.display import counted, time_span, visible_lines
+from bunqueue_py._util.display import counted, run_time, time_span, visible_lines
 from bunqueue_py.model.state_words import STATES_BY_WORD
 from bunqueue_py.types import TimelineEntry
 
@@ -69,6 +69,13 @@ def state_name(state: str) -> str:
 def relative_time(timestamp: datetime, now: datetime) -> str:
     seconds = (now - timestamp).total_seconds()
     return f"{time_span(seconds)} ago" if seconds >= 0 else f"in {time_span(-seconds)}"
+
+
+def percent(fraction: float) -> str:
+    """Never rounds a part to nothing or to the whole."""
+    if 0 < fraction < 0.01:
+        return "<1%"
+    return ">99%" if 0.99 < fraction < 1 else f"{fraction:.0%}"
 
 
 def bar_paths(completed: Sequence[int], failed: Sequence[int], step: int) -> tuple[str, str, int]:
@@ -145,6 +152,8 @@ _templates.filters.update(
     n="{:,}".format,
     utc="{:%Y-%m-%d %H:%M:%S} UTC".format,
     span=time_span,
+    run_time=run_time,
+    percent=percent,
     counted=counted,
     relative=relative_time,
     bar_paths=bar_paths,

@@ -10,6 +10,7 @@ from bunqueue_py import FlowNode, Queue, QueueManager, StepFailedError, steps
 from bunqueue_py.engines.shared.calls import OwnerCalls
 from bunqueue_py.testing import hang
 from bunqueue_py.web.pages import PAGES
+from bunqueue_py.web.render import link
 from tests.support.dashboard import NASTY, OWN, addresses, client, fail, press
 
 
@@ -156,3 +157,69 @@ def test_retry_all_warns_of_cancelled_jobs_and_can_skip_them(manager):
     assert "Retry 1 job?" in page
     web.post(unescape(re.search(r'action="([^"]*spread=0[^"]*)"', page)[1]), headers=OWN)
     assert (cancelled.refresh().state, failed.refresh().state) == ("failed", "waiting")
+
+
+def listed_ids(web, address):
+    return re.findall(r'name="job-([^"]+)"', web.get(address).text)
+
+
+def test_each_count_of_a_task_links_to_its_jobs(manager):
+    expected = []
+    for name in ("other", NASTY):
+        dead = fail(manager, "no", name=name)
+        completed = manager.push("q", name=name)
+        manager.ack(manager.pull("q"))
+        running = manager.push("q", name=name)
+        manager.pull("q")
+        expected += [dead, completed, running, manager.push("q", name=name, delay=60)]
+    expected += [manager.push(queue, name=NASTY, priority=1) for queue in "qr"]
+    web = client(manager)
+    page = web.get("?page=tasks").text
+    assert "<x-evil" not in page
+    found = [listed_ids(web, address) for address in addresses(page, label="1")]
+    assert sorted(found) == sorted([job.id] for job in expected)
+
+
+def labelled(term, value):
+    return {"tags": ["other", value]} if term == "tag" else {"group": value}
+
+
+@pytest.mark.parametrize("hide", [(), {"iban"}])
+@pytest.mark.parametrize("term", ["tag", "group"])
+def test_buttons_change_only_the_dead_letters_of_a_tag_or_group(manager, term, hide):
+    other = fail(manager, ValueError("no"), **labelled(term, "bob"))
+    web = client(manager, hide=hide)
+    address = link(page="dead-letters", queue="q", **{term: NASTY})
+    for first, second in (
+        ("Remove", "Remove permanently"),
+        ("Retry all", "All at once"),
+        ("Retry all matches", "All at once"),
+    ):
+        job = fail(manager, ValueError("no"), **labelled(term, NASTY))
+        page = web.get(address).text
+        assert listed_ids(web, addresses(page, label="ValueError")[0]) == [job.id]
+        question = web.get(addresses(page, label=first)[0]).text
+        assert " 1 job?" in question
+        assert f"the {term} <b><bdi>&lt;x-evil" in question
+        assert " 1 job." in press(web, address, first, second)
+        assert manager.get_jobs("q", "failed") == [other]
+        if first != "Remove":
+            manager.ack(manager.pull("q"))
+
+
+@pytest.mark.parametrize("term", ["tag", "group"])
+def test_a_right_guess_at_a_hidden_tag_or_group_looks_like_a_wrong_one(manager, term):
+    job = fail(manager, "no", {"iban": "RIGHT"}, **labelled(term, "to-RIGHT"))
+    web = client(manager, hide={"iban"})
+
+    def answers(guess):
+        terms = f"queue=q&{term}=to-{guess}"
+        pages = ("jobs", f"jobs&text={job.id}", "dead-letters", "confirm&do=purge")
+        texts = [web.get(f"?page={page}&{terms}").text for page in pages]
+        texts += [
+            web.post(f"?do={do}&{terms}", headers=OWN).location for do in ("retry-all", "purge")
+        ]
+        return [text.replace(guess, "") for text in texts]
+
+    assert answers("RIGHT") == answers("WRONG")
+    assert listed_ids(client(manager), f"?page=jobs&state=dead&{term}=to-RIGHT") == [job.id]

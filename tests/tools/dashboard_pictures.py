@@ -71,7 +71,7 @@ def fill_shop(h: Harness) -> dict[str, str]:
     )
     order = manager.push("orders", name="fulfil")
     h.advance(seconds=8)
-    names = ("queues", "jobs", "dead-letters", "flows", "schedules", "workers")
+    names = ("queues", "tasks", "jobs", "dead-letters", "flows", "schedules", "workers")
     return {
         **{name: f"?page={name}" for name in names},
         "job": f"?page=job&id={payout.id}",
@@ -80,6 +80,34 @@ def fill_shop(h: Harness) -> dict[str, str]:
         "selection": f"?page=confirm&do=remove-selected&job-{payout.id}=on",
         "confirm": "?page=confirm&do=retry-all&queue=payouts",
     }
+
+
+def fill_tasks(h: Harness, count: int = 7) -> dict[str, str]:
+    """Tasks that share a queue: one fills it, one is slow, and one fails."""
+    manager = h.manager
+    tasks = [  # name, seconds for a run, completed, dead, waiting
+        ("search.reindex", 0.4, 210, 0, 4_812),
+        ("images.resize", 19, 96, 2, 240),
+        ("billing.charge", 1.8, 130, 23, 37),
+        ("mail.send_receipt", 0.3, 340, 1, 905),
+        ("reports.export", 21, 19, 0, 3),
+        ("crm.sync_contact", 1.1, 75, 0, 118),
+        ("cache.invalidate", 0.002, 120, 0, 0),
+        *((f"partners.feeds.import_catalogue_{n}", n % 5, 1, 0, n % 9) for n in range(count)),
+    ][:count]
+    for name, seconds, completed, dead, _ in tasks:
+        for n in range(completed + dead):
+            manager.push("default", name=name, attempts=1, tags=[f"customer:{n % 4}"])
+            job = manager.pull("default")
+            h.advance(seconds=seconds * (0.7 + n % 7 / 10))
+            manager.fail(job, GatewayTimeout("no answer")) if n < dead else manager.ack(job)
+    for name, *_, waiting in tasks:
+        manager.push_batch("default", [(name, n) for n in range(waiting)])
+        h.advance(seconds=40)
+    for _ in range(4):
+        manager.pull("default")
+        manager.push("default", name="billing.charge", delay=3600)
+    return {f"{count}-tasks": "?page=tasks"}
 
 
 @contextmanager
@@ -101,10 +129,9 @@ def chromium():
         yield browser
 
 
-if __name__ == "__main__":
-    logging.disable()
+def save_pictures(folder, fill, *arguments):
     with Harness() as harness:
-        addresses = fill_shop(harness)
+        addresses = fill(harness, *arguments)
         with serving(harness.manager) as url, chromium() as browser:
             for width, scheme in LOOKS:
                 page = browser.new_page(
@@ -112,5 +139,12 @@ if __name__ == "__main__":
                 )
                 for name, address in addresses.items():
                     page.goto(url + address)
-                    path = Path(sys.argv[1], f"{name}-{width}-{scheme}.png")
+                    path = Path(folder, f"{name}-{width}-{scheme}.png")
                     page.screenshot(path=path, full_page=True, caret="initial")
+
+
+if __name__ == "__main__":
+    logging.disable()
+    save_pictures(sys.argv[1], fill_shop)
+    for task_count in (3, 7, 300):
+        save_pictures(sys.argv[1], fill_tasks, task_count)

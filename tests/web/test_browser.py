@@ -5,7 +5,7 @@ from importlib.util import find_spec
 import pytest
 
 from bunqueue_py.testing import Harness
-from tests.tools.dashboard_pictures import CHROMIUM, LOOKS, chromium, fill_shop, serving
+from tests.tools.dashboard_pictures import CHROMIUM, LOOKS, chromium, fill_shop, fill_tasks, serving
 
 pytestmark = [
     pytest.mark.slow,
@@ -85,6 +85,29 @@ def test_buttons_and_filters_work_by_keyboard_and_without_script(shop):
     press("Search")
     assert "text=ada" in page.url
     assert page.locator("tbody .name").all_inner_texts() == ["reminder"]
+
+
+def test_the_culprits_lead_among_300_tasks_and_one_customer_is_retried(h):
+    fill_tasks(h, 300)
+    with serving(h.manager) as url, chromium() as browser:
+        page, errors = watched_page(browser)
+        page.goto(url + "?page=tasks")
+        names = page.locator("tbody .name").all_inner_texts()
+        assert names[:2] == ["search.reindex", "images.resize"]
+        for width in (320, 390, 1101, 1280):
+            page.set_viewport_size({"width": width, "height": 800})
+            assert page.evaluate("document.documentElement.scrollWidth") <= width
+            bars = page.locator(".backlog rect")
+            assert bars.nth(0).bounding_box()["width"] > 10 * bars.nth(1).bounding_box()["width"]
+
+        page.goto(url + "?page=dead-letters")
+        page.get_by_label("Tag").fill("customer:3")
+        for label in ("Show", "Retry all", "All at once"):
+            with page.expect_navigation():
+                page.get_by_text(label, exact=True).click()
+        assert page.get_by_role("status").inner_text() == "Retried 5 jobs."
+        assert page.get_by_label("Tag").input_value() == "customer:3"
+        assert errors == []
 
 
 def test_selected_jobs_are_retried_and_removed_without_script(shop):

@@ -1,0 +1,105 @@
+"""The dead letters that a page counts or a button changes.
+
+An engine does not know which tags and groups the dashboard hides, so its counts would confirm a
+guess at a hidden value. With such a filter, the dashboard checks and changes each job itself.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from datetime import datetime
+
+from bunqueue_py._util.durations import ms_to_datetime
+from bunqueue_py.client.arguments import MAX_PAGE
+from bunqueue_py.client.base_manager import BaseManager
+from bunqueue_py.errors import DuplicateJobError, JobNotFoundError, JobStateError, ValidationError
+from bunqueue_py.job import Job
+from bunqueue_py.model.failure import CANCELLED_REASONS
+from bunqueue_py.model.job import named_queue
+from bunqueue_py.model.links import dependencies_first
+from bunqueue_py.model.rows import record_from
+from bunqueue_py.model.search import SearchTerms, count_causes
+from bunqueue_py.types import DlqCause
+from bunqueue_py.web.hiding import Hider, RedactedJob
+
+
+def change_each(jobs: Iterable[Job], change: Callable[[Job], object]) -> int:
+    """Returns how many jobs were changed. Skips those whose state or key no longer allows it."""
+    count = 0
+    for job in jobs:
+        with suppress(DuplicateJobError, JobNotFoundError, JobStateError):
+            change(job)
+            count += 1
+    return count
+
+
+class DeadLetters:
+    """The dead letters that match the terms, and that failed no later than `until`."""
+
+    def __init__(
+        self, manager: BaseManager, hider: Hider, terms: SearchTerms, until: datetime | None
+    ) -> None:
+        self._manager = manager
+        self._hider = hider
+        self._terms = terms
+        self._until = until
+        self.checks_each_job = hider.affects(terms)
+
+    def causes(self, queue: str | None) -> list[DlqCause]:
+        if not self.checks_each_job:
+            return self._manager.dlq_causes(queue, older_than=self._until, **self._terms)
+        records = (record_from(j._row, named_queue(j.queue), b"") for j in self._visible(queue))
+        return [
+            DlqCause(
+                name=group.name,
+                cause=group.cause,
+                count=group.count,
+                oldest=ms_to_datetime(group.oldest_ms),
+                newest=ms_to_datetime(group.newest_ms),
+                newest_id=group.newest_id,
+                error=group.error,
+                queue=group.queue,
+            )
+            for group in count_causes(records)
+        ]
+
+    def retry(self, queue: str, *, spread: int, skip_cancelled: bool) -> int:
+        if not self.checks_each_job:
+            return self._manager.dlq_retry_all(
+                queue,
+                older_than=self._until,
+                spread=spread,
+                skip_cancelled=skip_cancelled,
+                **self._terms,
+            )
+        if spread:
+            raise ValidationError(
+                "A dashboard that hides values cannot spread the retries of a tag or a group. "
+                "Retry the jobs all at once, or use the command line."
+            )
+        jobs = self._visible(queue)
+        if skip_cancelled:
+            jobs = [job for job in jobs if job.failed_reason not in CANCELLED_REASONS]
+        # A job is refused until its dependencies have been retried.
+        by_id = {job.id: job for job in jobs}
+        order = dependencies_first({job.id: (*job.depends_on, *job.children_ids) for job in jobs})
+        jobs = [by_id[job_id] for job_id in order]
+        return change_each(jobs, lambda job: self._manager.dlq_retry(queue, job))
+
+    def purge(self, queue: str) -> int:
+        if not self.checks_each_job:
+            return self._manager.dlq_purge(queue, older_than=self._until, **self._terms)
+        return change_each(self._visible(queue), lambda job: self._manager.dlq_remove(queue, job))
+
+    def _visible(self, queue: str | None) -> list[Job]:
+        """The jobs that also match without their hidden values, oldest first."""
+        found = self._manager.find_jobs(
+            queue, "failed", limit=MAX_PAGE, look_at=MAX_PAGE, **self._terms
+        )
+        return [
+            job
+            for job in reversed(found.jobs)
+            if (self._until is None or job.entered_at <= self._until)
+            and RedactedJob(job, self._hider).matches(self._terms)
+        ]

@@ -1,0 +1,133 @@
+"""The Tasks page, and the filters by tag and group."""
+
+import re
+import subprocess
+import sys
+from dataclasses import replace
+
+import pytest
+
+from bunqueue_py import QueueManager
+from bunqueue_py.web import pages
+from tests.support.dashboard import OWN, addresses, client, fail, press
+from tests.support.old_releases import LAST_RELEASE, export_release
+
+OWNER = """
+import sys, bunqueue_py
+
+with bunqueue_py.QueueManager("jobs.db", share=True):
+    print("open", flush=True)
+    sys.stdin.read()
+"""
+
+
+def names_in_table(page):
+    return re.findall(r'class="name" [^>]*><bdi>([^<]*)', page)
+
+
+def test_tasks_are_ordered_by_share_and_state_their_period(manager, clock):
+    web = client(manager)
+    assert "No tasks." in web.get("?page=tasks").text
+    for name, seconds in (("quick", 0.015), ("slow", 9)):
+        manager.push("q", name=name)
+        job = manager.pull("q")
+        clock.advance(seconds=seconds)
+        manager.ack(job)
+    manager.push_batch("q", [("many", 1)] * 3 + [("quick", 1)])
+    manager.push("elsewhere")
+    page = web.get("?page=tasks&queue=q").text
+    assert names_in_table(page) == ["slow", "many", "quick"]
+    assert re.findall(r'<rect width="([\d.]+)%', page) == ["99.8", "75.0", "25.0", "1"]
+    assert "<strong>75%</strong> of 4 waiting jobs" in page
+    assert '"Median">&lt;0.1 s' in page
+    assert "UTC (9.0 s ago)" in page
+    assert "partial" not in page
+    by_backlog = web.get(addresses(page, label="Backlog")[0]).text
+    assert names_in_table(by_backlog) == ["many", "quick", "slow"]
+    assert web.get("?page=tasks&sort=colour").status_code == 400
+
+
+def test_with_many_jobs_the_page_says_partial_and_does_not_poll(manager, monkeypatch):
+    manager.push("q")
+    assert 'id="live"' in client(manager).get("?page=tasks").text
+    rows = [replace(row, partial=True) for row in manager.task_overview()]
+    monkeypatch.setattr(QueueManager, "task_overview", lambda *_: rows)
+    monkeypatch.setattr(pages, "MAX_JOBS_FOR_POLLING", 0)
+    page = client(manager).get("?page=tasks").text
+    assert "The counts are partial" in page
+    assert 'id="live"' not in page
+
+
+def test_the_row_of_the_rarest_names_has_no_links(manager):
+    manager.push_batch("q", [(f"task {n}", n) for n in range(1_010)])
+    page = client(manager).get("?page=tasks").text
+    first_row = page.split("<tr><td")[1]
+    assert "Other names" in first_row
+    assert "href" not in first_row
+
+
+def test_a_count_links_to_jobs_behind_the_backlog_of_another_task(manager):
+    manager.push("q", name="rare")
+    manager.push_batch("q", [("many", 1)] * 10_001)
+    web = client(manager)
+    page = web.get("?page=tasks").text
+    assert names_in_table(web.get(addresses(page, label="1")[0]).text) == ["rare"]
+    last = web.get(addresses(page, label="10,001")[0] + "&offset=10000").text
+    assert "10,001 jobs found" in last
+    assert names_in_table(last) == ["many"]
+
+
+@pytest.mark.parametrize("hide", [(), {"iban"}])
+def test_paging_keeps_the_tag_and_the_group(manager, hide):
+    for n in range(52):
+        for tag, group in ("ab", "ax", "xb"):
+            manager.push("q", name=f"{tag}{group}{n}", tags=[tag], group=group)
+    web = client(manager, hide=hide)
+    first = web.get("?page=jobs&tag=a&group=b").text
+    assert names_in_table(web.get(addresses(first, label="Next")[0]).text) == ["ab1", "ab0"]
+
+
+def test_a_retry_by_tag_with_hidden_values_ignores_no_option(manager, clock):
+    web = client(manager, hide={"iban"})
+    manager.push("q", tags=["a"]).discard()
+    job = fail(manager, "no", tags=["a"])
+    question = web.get("?page=confirm&do=retry-all&queue=q&tag=a&skip_cancelled=1").text
+    (button,) = addresses(question, "formaction")
+    clock.advance(seconds=1)
+    fail(manager, "newer than the question", tags=["a"])
+    assert web.post(button + "&spread=600", headers=OWN).status_code == 400
+    web.post(button, headers=OWN)
+    assert manager.get_jobs("q", "waiting") == [job]
+
+
+def test_a_retry_by_tag_with_hidden_values_begins_with_dependencies(manager, clock):
+    first = manager.push("q", tags=["a"])
+    manager.push("q", tags=["a"], depends_on=[first.id]).cancel()
+    clock.advance(seconds=1)
+    first.discard()
+    client(manager, hide={"iban"}).post("?do=retry-all&queue=q&tag=a", headers=OWN)
+    assert manager.counts("q").failed == 0
+
+
+@pytest.mark.slow
+@pytest.mark.posix
+def test_under_an_older_owner_only_the_new_views_ask_for_a_restart(tmp_path):
+    export_release(LAST_RELEASE, tmp_path)
+    with subprocess.Popen(
+        [sys.executable, "-c", OWNER], cwd=tmp_path, stdin=subprocess.PIPE, stdout=subprocess.PIPE
+    ) as owner:
+        assert owner.stdout.readline() == b"open\n"
+        with QueueManager(tmp_path / "jobs.db", share="join") as manager:
+            fail(manager, "no")
+            web = client(manager)
+            for reply in (
+                web.get("?page=tasks"),
+                web.get("?page=jobs&tag=a"),
+                web.get("?page=dead-letters&group=a"),
+                web.post("?do=purge&queue=q&tag=a", headers=OWN),
+            ):
+                assert reply.status_code == 503
+                assert "restart" in reply.text.lower()
+            for page in ("queues", "jobs&name=pay", "flows", "schedules", "workers"):
+                assert web.get(f"?page={page}").status_code == 200
+            assert "Retried 1 job." in press(web, "?page=dead-letters", "Retry all", "All at once")
