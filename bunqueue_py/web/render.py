@@ -12,7 +12,7 @@ from operator import add
 from typing import Any
 from urllib.parse import urlencode
 
-from bunqueue_py._util.display import counted, run_time, time_span, visible_lines
+from bunqueue_py._util.display import counted, run_time, time_span, total_run_time, visible_lines
 from bunqueue_py.model.state_words import STATES_BY_WORD
 from bunqueue_py.types import TimelineEntry
 
@@ -153,6 +153,7 @@ _templates.filters.update(
     utc="{:%Y-%m-%d %H:%M:%S} UTC".format,
     span=time_span,
     run_time=run_time,
+    total_run_time=total_run_time,
     percent=percent,
     counted=counted,
     relative=relative_time,
