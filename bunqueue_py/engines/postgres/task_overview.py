@@ -1,8 +1,8 @@
-"""Counts the jobs in PostgreSQL by name, with one statement for each queue."""
+"""Counts the jobs in PostgreSQL by name, with one statement."""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from bunqueue_py.engines.postgres.query import queue_names
 from bunqueue_py.engines.rules import task_tally
@@ -18,7 +18,7 @@ def _jobs_in(state: JobState, source: str, order: str, entered: str = "entered_m
     return f"""(
       select '{state.value}' as state, name, {entered} as entered_ms, started_ms,
         row_number() over (order by {order} rows unbounded preceding) > $2::bigint as is_extra
-      from {source} and queue = $1 order by {order} limit $2::bigint + 1)"""
+      from {source} and queue = chosen.queue_name order by {order} limit $2::bigint + 1)"""
 
 
 def _listed(state: JobState, order: str) -> str:
@@ -43,20 +43,21 @@ _PARTS = (
     _listed(JobState.FAILED, _NEWEST_FIRST),
 )
 
-_GROUPS = f"""json_build_array($._now(), array(
+_GROUPS = f"""array(select json_build_array(queue_name, $._now(), array(
   select json_build_array(is_extra, state, name, min(entered_ms), min(started_ms), count(*))
   from ({" union all ".join(_PARTS)}) jobs
   group by is_extra, state, name,
-    case when state = 'completed' then entered_ms - started_ms end))"""
+    case when state = 'completed' then entered_ms - started_ms end))
+  from jsonb_array_elements_text($1::jsonb) chosen(queue_name))"""
 
 
 def task_overview(engine: PostgresEngine, queue: str | None) -> list[TaskOverview]:
     names = queue_names(engine) if queue is None else [queue]
-    return [row for name in names for row in _rows_of(engine, name)]
+    by_queue = engine.db.value(_GROUPS, names, task_tally.MAX_JOBS)
+    return [row for each in by_queue for row in _rows_of(*each)]
 
 
-def _rows_of(engine: PostgresEngine, queue: str) -> list[TaskOverview]:
-    now_ms, groups = engine.db.value(_GROUPS, queue, task_tally.MAX_JOBS)
+def _rows_of(queue: str, now_ms: int, groups: list[Any]) -> list[TaskOverview]:
     tally = task_tally.TaskTally(queue)
     for is_extra, state, name, entered_ms, started_ms, count in groups:
         if is_extra:
