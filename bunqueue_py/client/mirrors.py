@@ -78,9 +78,13 @@ class QueueMirrors:
         self,
         queue: Queue | str,
         states: States = None,
+        *,
+        name: str | None = None,
+        tag: str | None = None,
+        group: str | None = None,
     ) -> Iterator[Job]:
         """See `Queue.iter_jobs`."""
-        return self._queue(queue).iter_jobs(states)
+        return self._queue(queue).iter_jobs(states, name=name, tag=tag, group=group)
 
     def counts_per_priority(self, queue: Queue | str) -> dict[int, int]:
         """See `Queue.counts_per_priority`."""

@@ -27,6 +27,7 @@ from bunqueue_py.client.arguments import (
     id_of_job,
 )
 from bunqueue_py.client.cancelled_retries import warn_of_cancelled_jobs
+from bunqueue_py.client.iteration import load_in_pages
 from bunqueue_py.client.schedulers import QueueSchedulers
 from bunqueue_py.engines.values import CLEANABLE
 from bunqueue_py.errors import ValidationError
@@ -44,7 +45,7 @@ from bunqueue_py.model.options import (
     checked_queue_name,
     merged_options,
 )
-from bunqueue_py.model.search import SearchTerms
+from bunqueue_py.model.search import ALL_JOBS, SearchTerms, job_filter
 from bunqueue_py.model.settings import (
     ALL_DEAD_LETTERS,
     dead_letter_filter,
@@ -274,8 +275,9 @@ class DeadLetterQueue(QueuePart):
 
         The filters: `reason` is a `FailureReason`. `older_than` and `newer_than` are an age or a
         time, compared with `entered_at`. `retriable`: whether an automatic retry is scheduled.
-        `name`, `error`, `cause` and `text`: see `Queue.find`. With a filter, the call reads all
-        dead letters of the queue.
+        `name`, `tag`, `group`, `error`, `cause` and `text`: see `Queue.find`.
+
+        With a filter, the call reads all dead letters of the queue.
         """
         check_page(offset, limit)
         now = self._engine.clock.timeline_ms()
@@ -669,14 +671,29 @@ class Queue:
             self._name, states, offset=offset, limit=limit, look_at=look_at, **terms
         )
 
-    def iter_jobs(self, states: States = None) -> Iterator[Job]:
+    def iter_jobs(
+        self,
+        states: States = None,
+        *,
+        name: str | None = None,
+        tag: str | None = None,
+        group: str | None = None,
+    ) -> Iterator[Job]:
         """Iterates over all jobs in those states (`None`: all), in no particular order. Reads one
         page at a time, so memory does not grow with the queue.
+
+        `name`, `tag` and `group` select jobs as in `find`, but among all jobs. The call then
+        collects the ids of the matching jobs, and reads only those jobs.
 
         Jobs may change during the iteration. Each job is returned at most once. Jobs that are
         added, or that change their state or position, during the iteration may be missing.
         """
-        return self._engine.iter_jobs(self._name, checked_states(states))
+        chosen = checked_states(states)
+        wanted = job_filter({"name": name, "tag": tag, "group": group})
+        if wanted == ALL_JOBS:
+            return self._engine.iter_jobs(self._name, chosen)
+        ids = self._engine.matching_ids(self._name, chosen, wanted)
+        return load_in_pages(self._engine, ids, chosen)
 
     def counts_per_priority(self) -> dict[int, int]:
         """Returns the number of pending jobs, ready or delayed, by priority, highest first."""

@@ -9,11 +9,14 @@ import os
 import subprocess
 import sys
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 
 import pytest
 
 import bunqueue_py
+from bunqueue_py import JobState
+from bunqueue_py.model.search import job_filter
 from tests.support.old_releases import SHARING_RELEASES, export_release
 from tests.support.waiting import until
 
@@ -183,3 +186,23 @@ def test_the_keeper_of_one_version_serves_a_process_of_the_other(start, packages
     worker.call("close")
     assert producer.call("result", job_id) == [worker.pid, LONG]
     producer.call("close")
+
+
+def test_an_older_owner_refuses_a_tag_or_a_group(start, released_package, tmp_path):
+    start(released_package).call("owner")
+    with bunqueue_py.QueueManager(tmp_path / "jobs.db", share="join") as manager:
+        queue = bunqueue_py.Queue("mail", manager)
+        queue.add("send", tags=["ada"], group="ada").discard()
+        queue.add("send").discard()
+
+        def select(**terms):
+            return manager.backend.select_ids("mail", [JobState.FAILED], job_filter(terms), None, 9)
+
+        dlq = queue.dlq
+        retry = partial(dlq.retry_all, skip_cancelled=False)
+        for call in (queue.find, queue.iter_jobs, select, dlq.causes, dlq.purge, retry):
+            for term in ("tag", "group"):
+                with pytest.raises(bunqueue_py.StorageError, match="restart that process"):
+                    call(**{term: "ada"})
+        assert len(list(queue.iter_jobs())) == len(select(name="send")) == 2
+        assert dlq.purge(name="send", tag=None) == 2

@@ -75,6 +75,7 @@ class MemoryOperations(Operations, OutboxOperations):
     get_jobs = if_open(query.get_jobs)
     iter_jobs = if_open(query.iter_jobs)
     find_jobs = with_state(search.find_jobs)
+    matching_ids = if_open(selection.matching_ids)
     select_ids = if_open(selection.select_ids)
     recent_flows = with_state(search.recent_flows)
 

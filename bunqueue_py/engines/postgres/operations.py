@@ -84,6 +84,7 @@ class PostgresOperations(Operations):
     get_jobs = if_open(query.get_jobs)
     iter_jobs = if_open(query.iter_jobs)
     find_jobs = if_open(query.find_jobs)
+    matching_ids = if_open(query.matching_ids)
     select_ids = if_open(query.select_ids)
     recent_flows = if_open(query.recent_flows)
 

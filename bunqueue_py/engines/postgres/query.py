@@ -21,7 +21,9 @@ from bunqueue_py.model.search import (
     SEARCHED_BYTES,
     CauseCount,
     SearchFilter,
+    cannot_match,
     count_causes,
+    exact_terms,
     flow_roots,
     is_selected,
 )
@@ -155,6 +157,26 @@ _NEWEST_IDS = """array(
   order by entered_ms desc, arrival desc offset $3 limit $4)"""
 
 
+_MATCHING_IDS = """array(
+  select id from $.listed
+  where queue = $1
+    and ($3::text is null or name = $3)
+    and ($4::text is null or extras->'tags' ? $4)
+    and ($5::text is null or grp = $5)
+    and $2::jsonb ? case
+      when state <> 'delayed' or run_at_ms > (select $._now()) then state::text
+      when priority > 0 then 'prioritized'
+      else 'waiting' end)"""
+
+
+def matching_ids(
+    engine: PostgresEngine, queue: str, states: Sequence[JobState], wanted: SearchFilter
+) -> list[str]:
+    if cannot_match(wanted):
+        return []
+    return list(engine.db.value(_MATCHING_IDS, queue, states, *exact_terms(wanted)))
+
+
 def _load_in_pages(
     engine: PostgresEngine, ids: Sequence[str], states: Sequence[JobState], data_bytes: int
 ) -> Iterator[Job]:
@@ -205,6 +227,9 @@ def select_ids(
     limit: int,
 ) -> list[str]:
     newest = engine.db.value(_NEWEST_IDS, queue, states, 0, None)
+    if any(exact_terms(wanted)):
+        candidates = set(matching_ids(engine, queue, states, wanted))
+        newest = [job_id for job_id in newest if job_id in candidates]
     ids = (
         job.id
         for job in _load_in_pages(engine, newest, states, _searched_bytes(wanted))

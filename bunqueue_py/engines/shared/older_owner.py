@@ -1,4 +1,5 @@
-"""Slower substitutes for the operations that an owner of an older version does not have."""
+"""Slower substitutes for the operations that an owner of an older version does not have, and
+the recognition of its refusals."""
 
 from __future__ import annotations
 
@@ -12,7 +13,7 @@ from bunqueue_py.errors import DuplicateJobError, JobNotFoundError, JobStateErro
 from bunqueue_py.job import Job
 from bunqueue_py.model.failure import CANCELLED_REASONS
 from bunqueue_py.model.links import dependencies_first
-from bunqueue_py.model.search import SearchFilter
+from bunqueue_py.model.search import SearchFilter, TagGroupFilter
 from bunqueue_py.model.settings import DeadLetterFilter
 from bunqueue_py.types import JobState
 
@@ -20,6 +21,20 @@ from bunqueue_py.types import JobState
 def is_unknown_operation(error: StorageError) -> bool:
     """Whether the owner has refused a call that it does not know. Only the text tells."""
     return "which does not have the operation" in str(error)
+
+
+def is_unknown_filter(error: Exception) -> bool:
+    """Whether the owner has refused a `TagGroupFilter`. Versions differ in the error's class."""
+    name = repr(TagGroupFilter.__name__)
+    texts = (f"{name} is not a known class", f"does not understand the class {name}")
+    return any(text in str(error) for text in texts)
+
+
+def unknown_filter_error(owner_pid: int | None) -> StorageError:
+    return StorageError(
+        f"process {owner_pid}, which owns the shared file, runs an older bunqueue_py, which cannot "
+        "filter by tag or group: restart that process with the version of this one"
+    )
 
 
 def select_ids(

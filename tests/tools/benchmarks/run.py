@@ -33,6 +33,7 @@ BENCHMARKS = {
     "drain": "drain",
     "queue": "backlog",
     "backlog": "large_backlog",
+    "finding": "finding",
     "huey": "peer_huey",
     "equal": "equal_guarantees",
     "idle": "idle",

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from heapq import merge
-from itertools import islice
+from itertools import chain, islice
 from operator import itemgetter
 
 from bunqueue_py.engines.memory.ops import change, workers
@@ -15,11 +15,37 @@ from bunqueue_py.engines.memory.ops.finish import notify_if_empty, remove_job
 from bunqueue_py.engines.memory.ops.locking import after_change, changing, check_status
 from bunqueue_py.engines.memory.ops.payloads import matching
 from bunqueue_py.engines.memory.ops.queues import unlocked_queue
+from bunqueue_py.engines.memory.shard.copies import copy_newest
+from bunqueue_py.engines.memory.shard.ready_queue import Stamped
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.errors import JobNotFoundError, JobStateError
 from bunqueue_py.model.job import ACTIVE
 from bunqueue_py.model.search import JobFilter, SearchFilter, is_selected
 from bunqueue_py.types import JobState
+
+
+def _copied_streams(
+    state: State, queue_name: str, states: Sequence[JobState]
+) -> list[Iterator[Stamped]]:
+    """Holds the lock only to copy the lists of records."""
+    queue = state.queues.get(queue_name)
+    if queue is None:
+        return []
+    streams = []
+    for each in states:
+        with queue.lock:
+            check_status(state, queue.shard)
+            now = state.now()
+            streams += copy_newest(queue, each, now, state.wall(), sys.maxsize)
+    return streams
+
+
+def matching_ids(
+    state: State, queue_name: str, states: Sequence[JobState], wanted: SearchFilter
+) -> list[str]:
+    entries = chain.from_iterable(_copied_streams(state, queue_name, states))
+    # A job that changed its state meanwhile may be in two streams.
+    return list(dict.fromkeys(record.id for _, _, record in entries if wanted.matches(record)))
 
 
 def select_ids(
@@ -30,14 +56,7 @@ def select_ids(
     until_ms: int | None,
     limit: int,
 ) -> list[str]:
-    """Holds the lock only to copy the lists of records."""
-    queue = unlocked_queue(state, queue_name)
-    streams = []
-    for each in states:
-        with queue.lock:
-            check_status(state, queue.shard)
-            now = state.now()
-            streams += queue.streams(each, now, state.wall(), newest_first=True, copy=sys.maxsize)
+    streams = _copied_streams(state, queue_name, states)
     other_terms = wanted._replace(text=None)
     records = (
         record

@@ -1,0 +1,19 @@
+"""`iter_jobs` with a filter. The engine finds the ids, so that only the matching jobs are read."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from bunqueue_py.engines.operations import Queries
+from bunqueue_py.job import Job
+from bunqueue_py.types import JobState
+
+_PAGE = 100
+
+
+def load_in_pages(engine: Queries, ids: Sequence[str], states: Sequence[JobState]) -> Iterator[Job]:
+    """Yields those of the jobs that are still in one of the states."""
+    for start in range(0, len(ids), _PAGE):
+        for job in engine.get_many(ids[start : start + _PAGE]):
+            if job._state in states:
+                yield job.detach()

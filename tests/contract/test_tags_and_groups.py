@@ -1,0 +1,102 @@
+"""`tag` and `group` select one customer's jobs."""
+
+import pytest
+
+from bunqueue_py import JobSpec, ValidationError
+from bunqueue_py.engines.memory.shard import copies
+from tests.support.checks import watch_lock
+
+
+def data_of(jobs):
+    return sorted(job.data for job in jobs)
+
+
+def add_customers(queue):
+    return [
+        queue.add("import", 0, tags=["ada", "größe'%"], group="eu"),
+        queue.add("export", 1, tags=["ada"], priority=2),
+        queue.add("import", 2, tags=["adam", "eu"], group="ada"),
+        queue.add("import", 3, group="eu", delay=60),
+        queue.add("import", 4),
+    ]
+
+
+@pytest.mark.parametrize(
+    ("terms", "expected"),
+    [
+        ({"tag": "ada"}, [0, 1]),
+        ({"tag": "größe'%"}, [0]),
+        ({"group": "eu"}, [0, 3]),
+        ({"name": "export"}, [1]),
+        ({"tag": "ada", "group": "eu"}, [0]),
+        ({"tag": "ada", "name": "export"}, [1]),
+        ({"tag": "ADA"}, []),
+        ({"group": "e\0u"}, []),
+    ],
+)
+def test_a_job_must_have_all_terms_exactly(queue, terms, expected):
+    jobs = add_customers(queue)
+    assert data_of(queue.find(**terms).jobs) == expected
+    assert data_of(queue.iter_jobs(**terms)) == expected
+    for job in jobs:
+        job.cancel()
+    assert sum(cause.count for cause in queue.dlq.causes(**terms)) == len(expected)
+    assert queue.dlq.purge(**terms) == len(expected)
+    assert data_of(queue.iter_jobs()) == [n for n in range(5) if n not in expected]
+
+
+@pytest.mark.parametrize("term", ["name", "tag", "group"])
+@pytest.mark.parametrize("value", ["", 7, ["ada"]])
+def test_a_term_must_be_text(queue, term, value):
+    with pytest.raises(ValidationError, match=term):
+        queue.iter_jobs(**{term: value})
+
+
+def test_a_filtered_iteration_respects_the_states(manager, queue, clock):
+    add_customers(queue)
+    assert data_of(manager.iter_jobs(queue, "delayed", group="eu")) == [3]
+    clock.advance(seconds=60)
+    queue.pause()
+    assert data_of(queue.iter_jobs("waiting", group="eu")) == [0, 3]
+    assert data_of(queue.iter_jobs("delayed", group="eu")) == []
+
+
+def test_a_filtered_iteration_skips_jobs_that_have_left_the_state(queue):
+    jobs = queue.add_bulk([JobSpec("job", n, tags=["ada"]) for n in range(205)])
+    found = queue.iter_jobs("waiting", tag="ada")
+    jobs[0].remove()
+    jobs[1].cancel()
+    assert data_of(found) == list(range(2, 205))
+
+
+def test_searching_an_unknown_queue_does_not_create_it(manager):
+    assert list(manager.iter_jobs("unknown", tag="ada")) == []
+    assert "unknown" not in manager.queues()
+
+
+@pytest.mark.not_on("postgres", reason="it looks into the memory engine")
+def test_a_large_copy_gives_the_same_results(manager, queue, clock, monkeypatch):
+    for n in range(96):
+        timing = [{}, {"delay": 1}, {"delay": 500}, {"run_at": manager.now}][n % 4]
+        job = queue.add("job", n, priority=n % 3, group="eu" if n % 5 == 0 else None, **timing)
+        if n % 7 == 0:
+            job.cancel()
+        clock.advance(seconds=n % 2)
+    states = [None, "waiting", "prioritized", "delayed", "failed"]
+    expected = [(queue.find(each).jobs, queue.find(each, name="job").matches) for each in states]
+    monkeypatch.setattr(copies, "LARGE", 0)
+    for each, (jobs, matches) in zip(states, expected, strict=True):
+        assert queue.find(each).jobs == jobs
+        assert queue.find(each, name="job").matches == matches
+
+
+@pytest.mark.not_on("shared postgres", reason="it looks into the memory engine")
+@pytest.mark.parametrize(("delay", "state"), [(0, "waiting"), (1, "waiting"), (9, "delayed")])
+def test_a_large_copy_runs_no_code_for_each_job(manager, queue, clock, monkeypatch, delay, state):
+    monkeypatch.setattr(copies, "LARGE", 100)
+    queue.add_bulk([JobSpec("job", n, delay=delay) for n in range(1000)])
+    clock.advance(seconds=2)
+    holds = watch_lock(manager, queue.name)
+    assert queue.find(state, tag="ada").looked_at == 1000
+    assert list(queue.iter_jobs(state, tag="ada")) == []
+    assert max(holds) < 200
