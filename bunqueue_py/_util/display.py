@@ -65,17 +65,17 @@ def run_time(seconds: float | None) -> str:
 
 
 def total_run_time(seconds: float, median: float | None) -> str:
-    """Returns a sum of stored run times. A sum of short runs is only an upper bound, because the
-    stored times of prefetched jobs overlap.
+    """Returns a sum of stored run times. A sum of short runs is only an estimate, because
+    prefetched jobs are timed in batches.
 
     >>> total_run_time(0, None), total_run_time(75, 0.037), total_run_time(75, 2)
-    ('-', '<1 m 15 s', '1 m 15 s')
+    ('-', '~1 m 15 s', '1 m 15 s')
     """
     if median is None:
         return "-"
-    if median < SHORTEST_RUN_S:
-        return f"<{time_span(max(seconds, SHORTEST_RUN_S))}"
-    return time_span(seconds)
+    if median < SHORTEST_RUN_S <= seconds:
+        return f"~{time_span(seconds)}"
+    return run_time(seconds)
 
 
 def counted(number: int, noun: str) -> str:

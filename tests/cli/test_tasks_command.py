@@ -26,14 +26,14 @@ def tasks(path, capsys, monkeypatch):
     return partial(run_command, capsys, monkeypatch, "--at", path, "tasks")
 
 
-def test_the_backlog_comes_first_and_short_runs_are_upper_bounds(tasks):
+def test_the_backlog_comes_first_and_short_runs_are_estimates(tasks):
     code, out, err = tasks()
     rows = [re.split(" {2,}", line) for line in out.splitlines()[1:]]
     assert code == 0
     assert [(row[0], row[2], *row[-3:]) for row in rows] == [
         ("zip\\x1b[2J", "3", "-", "-", "-"),
         ("resize", "0", "2.0 s", "2.0 s", "2.0 s"),
-        ("mail", "0", "<0.1 s", "<0.1 s", "<0.2 s"),
+        ("mail", "0", "<0.1 s", "<0.1 s", "~0.2 s"),
     ]
     assert "cover the jobs kept since" in err
     assert "partial" not in err

@@ -88,6 +88,27 @@ def test_run_times_are_those_of_the_completed_jobs(complete, read):
     assert row.since == ends[0]
 
 
+def test_the_time_of_a_prefetched_batch_counts_once(manager, queue, clock, read):
+    queue.add_bulk([("ping", n) for n in range(20)])
+    # A worker's thread makes this claim, but threads cannot run on the virtual clock.
+    engine = manager.backend
+    jobs = engine.claim(queue.name, 20, 30_000, "worker", engine.wait_handle(), timeout_ms=0)
+    clock.advance(seconds=0.02)
+    for job in jobs:
+        manager.ack(job)
+    (row,) = read()
+    assert (row.completed, row.run_total) == (20, 0.02)
+
+
+def test_longer_runs_in_parallel_count_in_full(manager, queue, clock, read):
+    queue.add_bulk([("fetch", n) for n in range(4)])
+    jobs = manager.pull_batch(queue.name, 4)
+    clock.advance(seconds=0.05)
+    for job in jobs:
+        manager.ack(job)
+    assert read()[0].run_total == 0.2
+
+
 def test_rows_are_sorted_and_names_stay_text(manager, read):
     names = ["Z", "a'; -- $.job $1 %s", 'b"<i>\\\n', "null", "é🙂"]
     for queue in ("b", "a"):

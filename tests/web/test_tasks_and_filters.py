@@ -47,13 +47,13 @@ def test_tasks_are_ordered_by_share_and_state_their_period(manager, clock):
     assert web.get("?page=tasks&sort=colour").status_code == 400
 
 
-def test_the_total_of_short_runs_is_an_upper_bound(manager, clock):
+def test_the_total_of_short_runs_is_an_estimate(manager, clock):
     for _ in range(10):
         manager.push("q")
         job = manager.pull("q")
         clock.advance(seconds=0.05)
         manager.ack(job)
-    assert "&lt;0.5 s" in client(manager).get("?page=tasks").text
+    assert "~0.5 s" in client(manager).get("?page=tasks").text
 
 
 def test_with_many_jobs_the_page_says_partial_and_does_not_poll(manager, monkeypatch):

@@ -12,11 +12,15 @@ from bunqueue_py.types import JobState
 if TYPE_CHECKING:
     from bunqueue_py.engines.postgres.engine import PostgresEngine
 
+# A prefetched job whose start was never reported has the times of its whole batch. The first job of
+# the batch already accounts for that time, so the others count as instant.
+_STARTED = "case when not begun then entered_ms else started_ms end"
+
 
 def _jobs_in(state: JobState, source: str, order: str, entered: str = "entered_ms") -> str:
     """Reads one job more than the limit `$2`, to find out whether the counts are partial."""
     return f"""(
-      select '{state.value}' as state, name, {entered} as entered_ms, started_ms,
+      select '{state.value}' as state, name, {entered} as entered_ms, {_STARTED} as started_ms,
         row_number() over (order by {order} rows unbounded preceding) > $2::bigint as is_extra
       from {source} and queue = chosen.queue_name order by {order} limit $2::bigint + 1)"""
 
@@ -58,7 +62,7 @@ def task_overview(engine: PostgresEngine, queue: str | None) -> list[TaskOvervie
 
 
 def _rows_of(queue: str, now_ms: int, groups: list[Any]) -> list[TaskOverview]:
-    tally = task_tally.TaskTally(queue)
+    tally = task_tally.TaskTally(queue, max_batch_ms=0)  # `_STARTED` has corrected the batches.
     for is_extra, state, name, entered_ms, started_ms, count in groups:
         if is_extra:
             tally.partial = True

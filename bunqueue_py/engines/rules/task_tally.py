@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
+from collections.abc import Iterator
 from heapq import nsmallest
 from math import ceil
 
@@ -16,6 +17,9 @@ first, and ready jobs oldest first, so that it always sees the longest wait."""
 
 MAX_NAMES = 1_000
 """How many names of one queue get a row of their own."""
+
+MAX_BATCH_MS = 30
+"""A worker prefetches up to 20 ms of work from memory or from a file. The rest is a margin."""
 
 COLUMNS = {
     JobState.DELAYED: "later",
@@ -36,8 +40,9 @@ class TaskTally:
     a full garbage collection, which stops all threads of a process that holds many jobs.
     """
 
-    def __init__(self, queue: str) -> None:
+    def __init__(self, queue: str, max_batch_ms: int = MAX_BATCH_MS) -> None:
         self._queue = queue
+        self._max_batch_ms = max_batch_ms
         #: The engine sets this if it has left jobs out.
         self.partial = False
         self._totals = Counter[str]()
@@ -45,6 +50,7 @@ class TaskTally:
         self._ready_since_ms: dict[str, int] = {}
         self._completed_since_ms: int | None = None
         self._run_names: list[str] = []
+        self._run_ends_ms: list[int] = []
         self._run_times_ms: list[int] = []
 
     def add(
@@ -63,22 +69,36 @@ class TaskTally:
                 self._completed_since_ms = entered_ms
             if started_ms is not None:
                 self._run_names += [name] * count
+                self._run_ends_ms += [entered_ms] * count
                 self._run_times_ms += [max(0, entered_ms - started_ms)] * count
 
     def rows(self, now_ms: int) -> list[TaskOverview]:
         """The rows sorted by name, and then the row for all other names if there are too many."""
         totals = self._totals
         listed = set(nsmallest(MAX_NAMES, totals, key=lambda name: (-totals[name], name)))
-        run_times_ms: dict[str | None, list[int]] = defaultdict(list)
-        for name, run_ms in zip(self._run_names, self._run_times_ms, strict=True):
+        run_times_ms: dict[str | None, list[float]] = defaultdict(list)
+        for name, run_ms in zip(self._run_names, self._own_times_ms(), strict=True):
             run_times_ms[name if name in listed else None].append(run_ms)
         rows = [self._row(name, [name], run_times_ms[name], now_ms) for name in sorted(listed)]
         if others := [name for name in totals if name not in listed]:
             rows.append(self._row(None, others, run_times_ms[None], now_ms))
         return rows
 
+    def _own_times_ms(self) -> Iterator[float]:
+        """Prefetched jobs run one after another, but the stored time of each lasts until the end of
+        its batch. So very short runs that ended together share the longest of their times.
+        Otherwise a quick and frequent task would seem to take more time than a slow one."""
+        sizes = Counter[int]()
+        longest_ms = Counter[int]()
+        for end_ms, run_ms in zip(self._run_ends_ms, self._run_times_ms, strict=True):
+            if run_ms < self._max_batch_ms:
+                sizes[end_ms] += 1
+                longest_ms[end_ms] = max(longest_ms[end_ms], run_ms)
+        for end_ms, run_ms in zip(self._run_ends_ms, self._run_times_ms, strict=True):
+            yield longest_ms[end_ms] / sizes[end_ms] if run_ms < self._max_batch_ms else run_ms
+
     def _row(
-        self, row_name: str | None, names: list[str], run_times_ms: list[int], now_ms: int
+        self, row_name: str | None, names: list[str], run_times_ms: list[float], now_ms: int
     ) -> TaskOverview:
         counts = {
             column: sum(by_name.get(name, 0) for name in names)
@@ -93,14 +113,14 @@ class TaskTally:
             oldest=max(0, now_ms - ready_since_ms) / 1000 if counts["waiting"] else None,
             run_p50=_percentile(run_times_ms, 50),
             run_p95=_percentile(run_times_ms, 95),
-            run_total=sum(run_times_ms) / 1000,
+            run_total=round(sum(run_times_ms)) / 1000,
             since=optional_datetime(self._completed_since_ms),
             partial=self.partial,
         )
 
 
-def _percentile(sorted_ms: list[int], percent: int) -> float | None:
+def _percentile(sorted_ms: list[float], percent: int) -> float | None:
     """The percentile by nearest rank, in seconds."""
     if not sorted_ms:
         return None
-    return sorted_ms[ceil(len(sorted_ms) * percent / 100) - 1] / 1000
+    return round(sorted_ms[ceil(len(sorted_ms) * percent / 100) - 1]) / 1000
