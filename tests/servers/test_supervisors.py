@@ -40,9 +40,10 @@ def charge(seconds):
 """
 
 
-def recipe(section: str) -> str:
+def recipe(section: str, command: str = "run") -> str:
     page = (ROOT / "docs/deployment.md").read_text(encoding="utf-8")
-    (code,) = [block.code for block in blocks_of(page) if f"[{section}]" in block.code]
+    codes = [block.code for block in blocks_of(page) if f"[{section}]" in block.code]
+    (code,) = [code for code in codes if f"bunqueue-py {command}" in code]
     return code + "\n"
 
 
@@ -53,13 +54,14 @@ def run(*command: str) -> str:
 
 
 @pytest.mark.skipif(not shutil.which("systemd-analyze"), reason="systemd is not installed")
-def test_systemd_accepts_and_enables_the_unit(tmp_path):
-    unit = tmp_path / "etc/systemd/system/shop-worker.service"
+@pytest.mark.parametrize("command", ["run", "keep"])
+def test_systemd_accepts_and_enables_the_unit(tmp_path, command):
+    unit = tmp_path / f"etc/systemd/system/shop-{command}.service"
     unit.parent.mkdir(parents=True)
-    unit.write_text(recipe("Service").replace("/srv/shop/.venv", sys.prefix))
+    unit.write_text(recipe("Service", command).replace("/srv/shop/.venv", sys.prefix))
     # A misspelled setting causes only a warning, which names the unit.
     assert unit.name not in run("systemd-analyze", "verify", str(unit))
-    run("systemctl", f"--root={tmp_path}", "enable", "shop-worker")
+    run("systemctl", f"--root={tmp_path}", "enable", unit.stem)
     assert (unit.parent / "multi-user.target.wants" / unit.name).is_symlink()
 
 

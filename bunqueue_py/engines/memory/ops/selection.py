@@ -40,12 +40,27 @@ def _copied_streams(
     return streams
 
 
+def _distinct(ids: Iterator[str]) -> list[str]:
+    """A job that has changed its state meanwhile may be in two streams. One dict of a million ids
+    would hold the GIL for too long while it grows or is freed, so the ids are spread over many."""
+    # Unlike a set, a dict of strings costs the garbage collector no time.
+    seen: list[dict[str, None]] = [{} for _ in range(64)]
+    distinct = []
+    for job_id in ids:
+        part = seen[hash(job_id) % len(seen)]
+        if job_id not in part:
+            part[job_id] = None
+            distinct.append(job_id)
+    for part in seen:
+        part.clear()
+    return distinct
+
+
 def matching_ids(
     state: State, queue_name: str, states: Sequence[JobState], wanted: SearchFilter
 ) -> list[str]:
     entries = chain.from_iterable(_copied_streams(state, queue_name, states))
-    # A job that changed its state meanwhile may be in two streams.
-    return list(dict.fromkeys(record.id for _, _, record in entries if wanted.matches(record)))
+    return _distinct(record.id for _, _, record in entries if wanted.matches(record))
 
 
 def select_ids(
@@ -64,8 +79,7 @@ def select_ids(
         if (until_ms is None or entered_ms <= until_ms) and is_selected(record, other_terms)
     )
     ids = (record.id for record in matching(state, records, JobFilter(text=wanted.text)))
-    # A job that changed its state meanwhile may be in two streams.
-    return list(dict.fromkeys(islice(ids, limit)))
+    return _distinct(islice(ids, limit))
 
 
 def remove_jobs(
