@@ -12,11 +12,16 @@ from bunqueue_py.cli.location import describe_storage
 from bunqueue_py.cli.schedules import describe_timing
 from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.errors import StorageError
+from bunqueue_py.model.handler_options import Errors
 from bunqueue_py.storage.choice import checked_storage
+from bunqueue_py.tasks.registry import PERIODIC_PREFIX
 from bunqueue_py.workers.extensions import Extensions
+from bunqueue_py.workers.options import WorkerOptions
 from bunqueue_py.workers.worker import Worker
 
 _MAX_NAMES = 100
+_DEFAULT_MS = 30_000
+"""The default of both `close_timeout` and `lock_duration`."""
 
 
 class Announcement:
@@ -48,6 +53,8 @@ class Announcement:
             concurrency = f"concurrency {worker._options.concurrency} {_where(worker)}"
             names = worker._extensions.announced_names or worker._handler_names
             self._print(f"{queue}, {concurrency}: {_listed(names)}")
+            if options := _changed_options(worker._options):
+                self._print(f"{queue}, options: {', '.join(options)}")
             if worker._queue in schedules:
                 self._print(f"{queue}, schedules: {_listed(schedules[worker._queue])}")
         self._say(runs_until_line())
@@ -61,7 +68,10 @@ class Announcement:
             return found
         for scheduler in schedulers:
             paused = ", paused" if scheduler.paused else ""
-            text = f"{scheduler.job.name} {describe_timing(scheduler)}{paused}"
+            name = scheduler.job.name
+            if scheduler.id.startswith(PERIODIC_PREFIX):  # A task may have several schedules.
+                name = scheduler.id.removeprefix(PERIODIC_PREFIX)
+            text = f"{name} {describe_timing(scheduler)}{paused}"
             found.setdefault(scheduler.queue, []).append(text)
         return found
 
@@ -77,6 +87,34 @@ def log_line(text: str, level: int = logging.INFO) -> str:
 def runs_until_line() -> str:
     # Scripts wait for these words.
     return log_line(f"process {os.getpid()} runs until SIGTERM or Ctrl-C")
+
+
+def _changed_options(options: WorkerOptions) -> list[str]:
+    """The options that differ from their defaults, wherever they were set."""
+    rate = options.rate
+    values = {
+        "close_timeout": _unless_default(options.close_timeout_ms, _DEFAULT_MS),
+        "group_concurrency": options.group_concurrency,
+        "heartbeat_interval": _unless_default(options.beat_ms, options.lease_ms // 3),
+        "lock_duration": _unless_default(options.lease_ms, _DEFAULT_MS),
+        "max_hung": options.max_hung,
+        "no_retry_on": _class_names(options.retry_rules.no_retry_on),
+        "prefetch": options.prefetch,
+        "rate_limit": rate and f"{rate[0]} per {rate[1] / 1000:g} s",
+        "recycle": options.recycle,
+        "retry_on": _class_names(options.retry_rules.retry_on),
+    }
+    return [f"{name}={value}" for name, value in values.items() if value is not None]
+
+
+def _unless_default(ms: int | None, default_ms: int) -> str | None:
+    if ms == default_ms:
+        return None
+    return "None" if ms is None else f"{ms / 1000:g} s"
+
+
+def _class_names(classes: Errors | None) -> str | None:
+    return None if classes is None else f"({', '.join(cls.__name__ for cls in classes)})"
 
 
 def _where(worker: Worker) -> str:

@@ -29,6 +29,7 @@ from bunqueue_py.engines.shared.engine import SharedEngine
 from bunqueue_py.errors import ManagerClosedError, StorageError, WaitTimeoutError
 from bunqueue_py.workers.hung import StuckWorkerError
 from bunqueue_py.workers.open_pools import open_pools_have_tasks
+from bunqueue_py.workers.running import by_close_timeout
 from bunqueue_py.workers.worker import Ending, Worker
 
 _log = logging.getLogger("bunqueue_py.worker")
@@ -71,7 +72,9 @@ def end_abandoned_work(workers: Sequence[Worker], error: Exception | None) -> No
     """Keeps the pools of handlers that were given up from delaying the exit. They would repeat the
     work of the job's next run. Returns unless only a hard exit can end them. `error` is what the
     command is about to raise."""
-    seconds = _seconds_for_abandoned_work([worker._ending() for worker in workers])
+    seconds = _seconds_for_abandoned_work(
+        [worker._ending() for worker in by_close_timeout(workers)]
+    )
     if seconds is None:
         return
     for worker in workers:
@@ -86,7 +89,7 @@ def _seconds_for_abandoned_work(endings: Sequence[Ending]) -> float | None:
     """How much longer such work may run. `None`: there is none, or the close has no timeout."""
     if any(each.is_still_busy for each in endings):
         return _LAST_WAIT_S
-    seconds_left = endings[0].seconds_left
+    seconds_left = endings[-1].seconds_left
     if seconds_left is None or not any(each.has_cancelled_coroutine for each in endings):
         return None
     # The remaining work may also be the application's own, so it gets the whole close timeout.

@@ -1,4 +1,4 @@
-"""The options that both `Worker` and `Tasks` take: retry rules, executor, rate limit and hooks.
+"""The options that both `Worker` and `Tasks` take.
 
 They are checked here, so that decorating a task does not import the workers.
 """
@@ -18,6 +18,9 @@ from bunqueue_py.model.checks import checked_int, is_function
 from bunqueue_py.model.import_path import ByPath
 from bunqueue_py.model.limits import MAX_PER_WINDOW
 from bunqueue_py.types import Duration, RateLimit, Recycle
+
+MAX_CONCURRENCY = 10_000
+MAX_PREFETCH = 1_000
 
 Hook = Callable[[Any], Iterator[None]] | Callable[[Any], AsyncIterator[None]]
 ErrorClasses = type[BaseException] | Sequence[type[BaseException]]
@@ -81,6 +84,28 @@ def checked_rate(limit: object) -> tuple[int, int] | None:
         raise ValidationError(f"rate_limit must be a RateLimit, not {shown(limit)}")
     max_starts = checked_int(limit.max, "rate_limit: max", 1, MAX_PER_WINDOW)
     return max_starts, to_ms(limit.per, "rate_limit: per", zero=False)
+
+
+def checked_max_hung(max_hung: object) -> int | None:
+    return None if max_hung is None else checked_int(max_hung, "max_hung", 0, MAX_CONCURRENCY)
+
+
+def checked_prefetch(prefetch: Any) -> int | None:
+    if prefetch == "auto":
+        return None
+    return checked_int(prefetch, 'prefetch, unless it is "auto",', 1, MAX_PREFETCH)
+
+
+def checked_recycle(recycle: object) -> Recycle | None:
+    if recycle is None:
+        return None
+    if not isinstance(recycle, Recycle):
+        raise ValidationError(f"recycle must be a Recycle, not {shown(recycle)}")
+    if recycle.jobs is not None:
+        checked_int(recycle.jobs, "recycle: jobs", 1, 10**9)
+    if recycle.memory_mib is not None:
+        checked_int(recycle.memory_mib, "recycle: memory_mib", 1, 10**6)
+    return recycle
 
 
 def checked_hooks(around: object) -> tuple[Hook, ...]:

@@ -1,5 +1,5 @@
 """Keeps the stored schedulers equal to those that the running workers declare, through
-`@tasks.periodic` or Django's settings.
+`Tasks` or Django's settings.
 
 During a deployment, workers of two releases run side by side, and start in any order. So the id of
 each worker ends in a digest of the schedules that it declares for its queue. A worker always stores
@@ -12,14 +12,17 @@ from __future__ import annotations
 import json
 import logging
 import os
+import re
 import socket
 import threading
 import zlib
 from collections.abc import Callable, Sequence
+from dataclasses import fields, is_dataclass
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from bunqueue_py._util.log_calls import LogThrottle
+from bunqueue_py._util.models import is_model
 from bunqueue_py._util.threads import join_thread, spawn, wait_for_event
 from bunqueue_py.errors import ManagerClosedError
 from bunqueue_py.model.fail_fast import fail_fast
@@ -264,12 +267,21 @@ def _times(scheduler: Scheduler) -> tuple[object, ...]:
 
 def _digest(value: object) -> str:
     """Eight characters that are the same for that value in every process."""
-    text = json.dumps(value, sort_keys=True, default=_text_without_address)
+    text = json.dumps(value, sort_keys=True, skipkeys=True, default=_stable_form)
     return f"{zlib.crc32(text.encode()):08x}"
 
 
-def _text_without_address(value: object) -> str:
-    return getattr(value, "__qualname__", "") if callable(value) else str(value)
+def _stable_form(value: object) -> object:
+    """Leaves out addresses and the order of sets, which differ between processes."""
+    if callable(value):
+        return getattr(value, "__qualname__", "")
+    if isinstance(value, (set, frozenset)):
+        return sorted(map(_digest, value))
+    if is_dataclass(value):
+        return [getattr(value, field.name) for field in fields(value)]
+    if is_model(type(value)):
+        return vars(value)
+    return re.sub(r" at 0x\w+", "", str(value))
 
 
 def _log_contested(schedulers: set[Key]) -> None:

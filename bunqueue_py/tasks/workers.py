@@ -131,12 +131,14 @@ class TaskWorkers:
     async def __aexit__(self, *error: object) -> None:
         import asyncio
 
+        from bunqueue_py.workers.running import by_close_timeout
+
         if self._workers[0]._engine.executor_class is not None:
             self.close()  # The Harness never waits, and runs the lifespan on the test's thread.
             return
         await asyncio.gather(*(worker.__aexit__(*error) for worker in self))
         if self._lifespan is not None:
-            timeout_ms = self._workers[0]._options.close_timeout_ms
+            timeout_ms = by_close_timeout(self._workers)[-1]._options.close_timeout_ms
             await _end_of(self._lifespan, None if timeout_ms is None else timeout_ms / 1000)
         self._raise_lifespans_error()
 

@@ -189,9 +189,6 @@ def _is_coroutine_function(fn: Any) -> bool:
 
 # -- the other arguments ---------------------------------------------------------------------------
 
-MAX_CONCURRENCY = 10_000
-MAX_PREFETCH = 1_000
-
 
 @dataclass(frozen=True)
 class WorkerOptions:
@@ -213,16 +210,6 @@ class WorkerOptions:
     max_hung: int | None
 
 
-def checked_max_hung(max_hung: object) -> int | None:
-    return None if max_hung is None else checked_int(max_hung, "max_hung", 0, MAX_CONCURRENCY)
-
-
-def checked_prefetch(prefetch: Any) -> int | None:
-    if prefetch == "auto":
-        return None
-    return checked_int(prefetch, 'prefetch, unless it is "auto",', 1, MAX_PREFETCH)
-
-
 def checked_beat(interval: Duration | None, lease_ms: int) -> int:
     """Returns the time between two heartbeats, by default a third of `lock_duration`."""
     if interval is None:
@@ -239,15 +226,3 @@ def checked_beat(interval: Duration | None, lease_ms: int) -> int:
             f"not {shown(interval)}"
         )
     return beat_ms
-
-
-def checked_recycle(recycle: object) -> Recycle | None:
-    if recycle is None:
-        return None
-    if not isinstance(recycle, Recycle):
-        raise ValidationError(f"recycle must be a Recycle, not {shown(recycle)}")
-    if recycle.jobs is not None:
-        checked_int(recycle.jobs, "recycle: jobs", 1, 10**9)
-    if recycle.memory_mib is not None:
-        checked_int(recycle.memory_mib, "recycle: memory_mib", 1, 10**6)
-    return recycle

@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Sequence
 from functools import partial
+from math import inf
 from typing import TYPE_CHECKING
 
 from bunqueue_py._util.display import counted, time_span
@@ -27,12 +28,18 @@ LISTENERS_S = 1.0
 """How long `run`, and a coroutine that closes a worker, wait for its listeners."""
 
 
+def by_close_timeout(workers: Sequence[Worker]) -> list[Worker]:
+    """Sorts the workers, so that the last one may wait longest for its handlers."""
+    return sorted(workers, key=lambda w: inf if (ms := w._options.close_timeout_ms) is None else ms)
+
+
 def close_together(workers: Sequence[Worker], timeout: Duration | None, force: bool) -> bool:
     """`Worker.close` for several workers of a manager. All stop at once, and share the timeout."""
     now = workers[0]._engine.clock.timeline_ms
     timeout_ms = timeout_to_ms(timeout)
     began = now()
     returned = True
+    workers = by_close_timeout(workers)
     # Stop the others now, or they would take jobs while the first one waits for its handlers.
     for worker in workers[1:]:
         if worker.is_running:
@@ -147,7 +154,8 @@ class _RunningWorkers:
         if not running or self._has_ended():
             log(_log, logging.INFO, "%s: stopping, with no job to wait for", cause)
             return
-        timeout_ms = self._workers[0]._options.close_timeout_ms
+        busy = [worker for worker in awaited if worker._executor.status.running()]
+        timeout_ms = by_close_timeout(busy or awaited)[-1]._options.close_timeout_ms
         limit = "without a limit" if timeout_ms is None else f"up to {time_span(timeout_ms / 1000)}"
         text = "%s: stopping, and waiting %s for %s. A second signal ends the wait"
         log(_log, logging.INFO, text, cause, limit, counted(running, "running job"))

@@ -23,11 +23,15 @@ from bunqueue_py.errors import BunqueueError, ManagerClosedError, StorageError, 
 from bunqueue_py.job import Job
 from bunqueue_py.model.fail_fast import fail_fast
 from bunqueue_py.model.handler_options import (
+    MAX_CONCURRENCY,
     ErrorClasses,
     Hook,
     checked_executor,
     checked_hooks,
+    checked_max_hung,
+    checked_prefetch,
     checked_rate,
+    checked_recycle,
     checked_retry_rules,
     name_of_function,
 )
@@ -45,7 +49,6 @@ from bunqueue_py.workers.hung import StuckWorkerError
 from bunqueue_py.workers.lifespan import Lifespan
 from bunqueue_py.workers.observers import observers_of
 from bunqueue_py.workers.options import (
-    MAX_CONCURRENCY,
     CheckedHandler,
     HandlersByName,
     WorkerOptions,
@@ -53,9 +56,6 @@ from bunqueue_py.workers.options import (
     checked_batch,
     checked_beat,
     checked_handler,
-    checked_max_hung,
-    checked_prefetch,
-    checked_recycle,
     parse_paths,
 )
 from bunqueue_py.workers.running import LISTENERS_S, run_until_closed

@@ -64,8 +64,10 @@ def test_the_first_lines_say_what_runs_and_a_shutdown_keeps_its_timeout():
         assert [line.partition(" bunqueue_py: ")[2] for line in worker.log.splitlines()] == [
             f"the jobs are in the file {Path('jobs.db').absolute()}",
             "queue 'default', concurrency 2 on threads: report, wait",
+            "queue 'default', options: close_timeout=0.1 s",
             "queue 'default', schedules: report 0 3 * * * (Europe/Rome)",
             "queue 'mail', concurrency 2 on the event loop: block",
+            "queue 'mail', options: close_timeout=0.1 s",
             f"process {worker.pid} runs until SIGTERM or Ctrl-C",
         ]
         job = push("default", "wait")
@@ -163,3 +165,32 @@ def test_the_liveness_probe_fails_while_a_lifespan_hangs_at_the_start():
 def test_an_alive_file_that_cannot_be_written_is_refused():
     done = subprocess.run([*RUN, "--alive-file", "no/alive"], capture_output=True, timeout=TIMEOUT)
     assert done.returncode == 2
+
+
+DECLARATIONS = """
+tasks.worker_options(concurrency=5, max_hung=3, executor="process", close_timeout=600)
+tasks.worker_options("gpu", concurrency=1, executor="process", recycle=Recycle(jobs=1))
+tasks.worker_options("gpu", close_timeout=0)
+
+@tasks.task(queue="gpu")
+def render(size=1):
+    print("rendering")
+    wait_for("never")
+
+tasks.schedule("large", render, args=[9], every=3600, immediately=True)
+"""
+
+
+def test_declared_options_combine_with_the_flags_and_each_queue_keeps_its_close_timeout():
+    write_app(APP + DECLARATIONS)
+    with service(*RUN, "--concurrency", "2", "--executor", "thread") as worker:
+        assert "queue 'default', concurrency 2 on threads" in worker.log
+        assert "queue 'gpu', concurrency 1 in processes" in worker.log
+        assert "'gpu', options: close_timeout=0 s, max_hung=3, recycle=Recycle(jobs=1" in worker.log
+        assert "queue 'gpu', schedules: large every" in worker.log
+        push("default", "wait")
+        worker.await_log("the task waits")
+        worker.await_log("rendering")
+        signal_every_process(worker.pid)
+        worker.await_log("of 'gpu'> gave up waiting")
+        assert worker.process.poll() is None

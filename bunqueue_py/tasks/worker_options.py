@@ -1,0 +1,45 @@
+"""The options that `Tasks.worker_options` declares, and how they combine with those of a call."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Any
+
+from bunqueue_py._util.durations import timeout_to_ms, to_ms
+from bunqueue_py.model import handler_options as checks
+from bunqueue_py.model.checks import checked_int, checked_name
+from bunqueue_py.model.limits import MAX_PER_WINDOW
+
+_CHECKS: dict[str, Callable[[Any], object]] = {
+    "around": checks.checked_hooks,
+    "close_timeout": lambda value: timeout_to_ms(value, "close_timeout"),
+    "concurrency": lambda value: checked_int(value, "concurrency", 1, checks.MAX_CONCURRENCY),
+    "executor": checks.checked_executor,
+    "group_concurrency": lambda value: checked_int(value, "group_concurrency", 1, MAX_PER_WINDOW),
+    "heartbeat_interval": lambda value: to_ms(value, "heartbeat_interval", zero=False),
+    "lock_duration": lambda value: to_ms(value, "lock_duration", zero=False),
+    "max_hung": checks.checked_max_hung,
+    "name": lambda value: checked_name(value, "name"),
+    "no_retry_on": partial(checks.checked_retry_rules, None),
+    "prefetch": checks.checked_prefetch,
+    "rate_limit": checks.checked_rate,
+    "recycle": checks.checked_recycle,
+    "retry_on": lambda value: checks.checked_retry_rules(value, None),
+}
+
+
+def check_each(options: dict[str, Any]) -> None:
+    """Raises at the line of the declaration. The worker checks later that the options fit."""
+    for name, value in options.items():
+        if name not in _CHECKS:
+            raise TypeError(f"{name!r} is no worker option; they are {', '.join(_CHECKS)}")
+        if value is not None:
+            _CHECKS[name](value)
+
+
+def combined(*layers: dict[str, Any]) -> dict[str, Any]:
+    """A later layer wins, except that hooks add up: a queue must not lose the general hooks."""
+    options = {name: value for layer in layers for name, value in layer.items()}
+    hooks = [hook for layer in layers for hook in checks.checked_hooks(layer.get("around", ()))]
+    return {**options, "around": hooks}
