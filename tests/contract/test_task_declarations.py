@@ -38,7 +38,8 @@ def test_the_hooks_of_all_declarations_run(h):
     tasks.worker_options("q", around=hook("queue"))
     tasks.worker_options(around=hook("all"))
     with tasks.workers(around=hook("call")):
-        task.delay("eu").result()
+        task.delay("eu")
+        h.run_until_idle()
     assert entered == ["all", "call", "queue"]
 
 
@@ -100,7 +101,7 @@ def test_schedules_change_and_go_when_the_old_release_has_stopped(h):
         ({"args": [object()]}, SerializationError),
         ({"every": None}, ValidationError),
         ({"attempts": 0}, ValidationError),
-        ({"delay": 5}, ValidationError),
+        ({"custom_id": "one"}, ValidationError),
         ({"name": "taken"}, ValidationError),
         ({"task": report}, ValidationError),
     ],
