@@ -101,7 +101,7 @@ def test_schedules_change_and_go_when_the_old_release_has_stopped(h):
         ({"args": [object()]}, SerializationError),
         ({"every": None}, ValidationError),
         ({"attempts": 0}, ValidationError),
-        ({"custom_id": "one"}, ValidationError),
+        ({"depends_on": ["one"]}, ValidationError),
         ({"name": "taken"}, ValidationError),
         ({"task": report}, ValidationError),
     ],

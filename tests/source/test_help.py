@@ -9,6 +9,7 @@ import pytest
 
 import bunqueue_py
 from bunqueue_py import JobOptions, Queue
+from tests.released.signatures import unavailable_modules
 from tests.support import ROOT
 
 
@@ -18,6 +19,8 @@ def public_objects() -> dict[str, Any]:
     names = {f"bunqueue_py.{name}" for name in bunqueue_py.__all__}
     names |= set(re.findall(r"^::: (\S+)$", pages, re.MULTILINE))
     names |= {"bunqueue_py", "bunqueue_py.testing", "bunqueue_py.client.readonly.ReadonlyManager"}
+    missing = unavailable_modules()
+    names = {name for name in names if name.rpartition(".")[0] not in missing}
     found = {name: pkgutil.resolve_name(name) for name in sorted(names)}
     for name, owner in list(found.items()):
         if inspect.isclass(owner):
