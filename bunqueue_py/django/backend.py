@@ -55,7 +55,9 @@ from bunqueue_py.model.options import (
     merged_options,
 )
 from bunqueue_py.model.rows import CURRENT_JOB
+from bunqueue_py.steps.single_call import call_once
 from bunqueue_py.tasks import TaskWorkers
+from bunqueue_py.tasks.at_most_once import with_implied_options
 from bunqueue_py.workers.stacks import awaited_for_thread
 from bunqueue_py.workers.worker import Worker
 
@@ -76,7 +78,7 @@ class Backend(BaseTaskBackend):
     - `path`, `share`, `config`: the arguments of the `QueueManager`, which is opened at its first
       use. Alternatively, `manager`: an open manager, such as that of a `Harness`.
     - `job`: job options for all tasks. `tasks`: job options for single tasks, by their dotted
-      paths.
+      paths. Both also accept `at_most_once`; see `Tasks.task`.
     - `worker`: options of `Worker`.
     - `on_commit`: `True` holds a job until the surrounding transaction commits.
     - `schedules`: periodic tasks, by their dotted paths.
@@ -128,7 +130,16 @@ class Backend(BaseTaskBackend):
 
     def _job_options(self, path: str | None) -> dict[str, Any]:
         defaults = {**_JOB_DEFAULTS, **self.options.get("job", {})}
-        return merged_options(defaults, self.options.get("tasks", {}).get(path, {}))
+        own = self.options.get("tasks", {}).get(path, {})
+        if self._is_at_most_once(path):
+            own = with_implied_options(own)
+        options = merged_options(defaults, own)
+        options.pop("at_most_once", None)
+        return options
+
+    def _is_at_most_once(self, path: str | None) -> bool:
+        options = {**self.options.get("job", {}), **self.options.get("tasks", {}).get(path, {})}
+        return checked_bool(options.get("at_most_once", False), "at_most_once")
 
     def enqueue(self, task: Task, args: Sequence[Any], kwargs: dict[str, Any]) -> TaskResult:
         """Enqueues a job that calls the task with these arguments. Raises `InvalidTask`,
@@ -299,6 +310,7 @@ class _Runner:
     def __init__(self, backend: Backend, queue: str, options: dict[str, Any]) -> None:
         self._alias = backend.alias
         self._sender = type(backend)
+        self._is_at_most_once = backend._is_at_most_once
         self.worker = Worker(Queue(queue, backend.manager), self._run, **options)
         # not in the handler, which cannot know whether its outcome will count
         self.worker.on("completed", self._send_finished)
@@ -310,6 +322,11 @@ class _Runner:
             result = result_of(job, self._alias, self.worker.name)
         except invalid_task_errors() as error:
             raise UnrecoverableError(str(error)) from error
+        if self._is_at_most_once(job.name):
+            return call_once(job, partial(self._call_task, result))
+        return self._call_task(result)
+
+    def _call_task(self, result: TaskResult) -> Any:
         self._send("task_started", result)
         types = package_of(result.task).types
         context = [types.TaskContext(task_result=result)] if result.task.takes_context else []

@@ -22,6 +22,7 @@ from bunqueue_py.model.options import (
 )
 from bunqueue_py.model.schedule import option_parts
 from bunqueue_py.model.timing import checked_timing
+from bunqueue_py.tasks.at_most_once import with_implied_options
 from bunqueue_py.tasks.schedules import Declarations, Schedules, keep_schedules
 
 if TYPE_CHECKING:
@@ -70,6 +71,8 @@ def _checked_entry(backend: Backend, name: object, entry: Any) -> tuple[str, dic
     )
     priority = {"priority": int(task.priority)} if task.priority else {}
     options = merged_options(backend._job_options(task.module_path), {**priority, **rest})
+    if backend._is_at_most_once(task.module_path):
+        options = with_implied_options(options)
     check_defaults(options)
     option_parts(options)
     options["tags"] = [*options.get("tags", ()), _project_tag()]

@@ -7,12 +7,13 @@ import re
 from collections.abc import AsyncGenerator, AsyncIterable, Callable, Coroutine, Generator, Iterable
 from copy import copy
 from datetime import datetime
-from functools import update_wrapper
+from functools import partial, update_wrapper
 from typing import TYPE_CHECKING, Any, Generic, Literal, ParamSpec, Protocol, overload
 
 from typing_extensions import Self, TypeVar, Unpack
 
 from bunqueue_py import _lazy_types as lazy_types
+from bunqueue_py._util import forks
 from bunqueue_py._util.callers import in_django_test
 from bunqueue_py._util.reprs import shown
 from bunqueue_py.errors import JobFailedError, UnrecoverableError, ValidationError
@@ -29,6 +30,7 @@ from bunqueue_py.model.options import (
     merged_options,
 )
 from bunqueue_py.serializers import Serializer
+from bunqueue_py.tasks.at_most_once import IMPLIED_OPTIONS, with_implied_options
 from bunqueue_py.tasks.functions import Definition, Parameters
 from bunqueue_py.tasks.map_types import A, B, C, Inputs, MapOptions, T, Takes1, Takes2, Takes3
 from bunqueue_py.tasks.mapping import Window
@@ -82,6 +84,7 @@ class Task(Generic[P, R, Called]):
         #: set if the task has a `retry_on` or `no_retry_on` of its own
         self._retry_rules: RetryRules | None = None
         self._on_failure: OnFailure | None = None
+        self._at_most_once = False
 
     def __repr__(self) -> str:
         return f"<Task {self.name!r} of {self.queue!r}>"
@@ -125,6 +128,8 @@ class Task(Generic[P, R, Called]):
         # A hook may keep its spec and add it again, so only a copy may carry the reserved id.
         spec = spec._copy()
         spec.options[RESERVED_ID] = job_id
+        if self._at_most_once:
+            spec.options.update(IMPLIED_OPTIONS)  # A hook serves all tasks, like a default.
         return spec
 
     def _push(self, spec: JobSpec) -> Job[R]:
@@ -359,6 +364,8 @@ class Task(Generic[P, R, Called]):
         check_known({**options})
         changed = copy(self)
         changed._options = merged_options(self._options, {**options})
+        if self._at_most_once:
+            changed._options = with_implied_options(changed._options)
         if self._on_failure is not None:
             changed._options = with_failure_tag(changed._options)
         return changed
@@ -403,6 +410,10 @@ class Task(Generic[P, R, Called]):
         fn: Callable[..., Any] = self._fn
         arguments = self._arguments(job)
         try:
+            if self._at_most_once:
+                from bunqueue_py.steps.single_call import call_once
+
+                return call_once(job, partial(fn, **arguments))
             return fn(**arguments)
         except (TypeError, IndexError) as error:
             self._raise_if_from_decorator(error)
@@ -416,6 +427,10 @@ class Task(Generic[P, R, Called]):
         fn: Callable[..., Any] = self._fn
         arguments = self._arguments(job)
         try:
+            if self._at_most_once:
+                from bunqueue_py.steps.single_call import await_once
+
+                return await await_once(job, partial(fn, **arguments))
             return await fn(**arguments)
         except (TypeError, IndexError) as error:
             self._raise_if_from_decorator(error)
@@ -458,6 +473,9 @@ class Task(Generic[P, R, Called]):
 
     def _handlers(self, executor: str) -> dict[str, Callable[[Job], Any] | str]:
         """What a worker needs for this task, by the name of the job."""
+        if self._at_most_once:
+            with forks.barrier:  # A child that is forked during this import could never finish it.
+                from bunqueue_py.steps import single_call  # noqa: F401
         methods: dict[str, Callable[[Job], Any]] = {}
         methods[self.name] = self._handle_async if self._is_async else self._handle
         if self._on_failure is not None:

@@ -1,0 +1,121 @@
+"""Calls the function of a task with `at_most_once`.
+
+A run stores a step before it calls the function. A stored step is never replaced, so a later run
+finds that step and fails. See `docs/internals/decisions/at-most-once.md`.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from functools import partial
+from typing import Any, TypeVar
+from uuid import uuid4
+
+from bunqueue_py.errors import (
+    DelayJob,
+    JobInterrupted,
+    RateLimited,
+    UnrecoverableError,
+    WaitForChildren,
+)
+from bunqueue_py.job import Job
+from bunqueue_py.model.cancel import CLOSING
+from bunqueue_py.model.failure import describe, is_instance_of, members_of
+from bunqueue_py.model.steps import Suspension, is_stored
+from bunqueue_py.steps.tracking import StepCall
+from bunqueue_py.workers.stop_errors import is_caused_by_stop
+
+_R = TypeVar("_R")
+
+_RULE = "The task has at_most_once, so only a manual retry runs it again"
+
+
+def call_once(job: Job, fn: Callable[[], _R]) -> _R:
+    """Returns `fn()`, or makes the job a dead letter if an earlier run may have called `fn`."""
+    with StepCall("run", _step_name(job)) as start:
+        _store_start(start)
+    with _NoLaterRun(start):
+        return fn()
+
+
+async def await_once(job: Job, fn: Callable[[], Awaitable[_R]]) -> _R:
+    """`call_once` for a coroutine function."""
+    with StepCall("run", _step_name(job)) as start:
+        await start.manager._call_async(partial(_store_start, start))
+    with _NoLaterRun(start):
+        return await fn()
+
+
+def _step_name(job: Job) -> str:
+    """A retry of a dead letter keeps the job's steps, so each retry needs a new name."""
+    retries = 0 if job._extras is None else job._extras.dlq_retries
+    return f"at_most_once:{retries}"
+
+
+def _store_start(start: StepCall) -> None:
+    """Returns when the start is on disk. Ends the run if the function must not be called."""
+    job = start.job
+    if job.attempts_made or _is_automatic_retry(job):
+        start.refuse(_earlier_failure(job))
+    # The first read of `job.cancelled` may query the storage.
+    cancelled = start.with_retries(lambda: job.cancelled)
+    if cancelled.reason is not None:
+        start.end_run(JobInterrupted(cancelled.reason))
+    # A save whose reply was lost is sent again. The value tells this run's step from another's.
+    value = start.encoded(uuid4().hex)
+    with start.refusing():
+        existing = start.with_retries(start.manager._save_step, job, start.key, "done", value)
+    if not is_stored(existing, "done", value):
+        start.refuse(f"the job had started and was interrupted, as by a shutdown. {_RULE}")
+    # After a slow save, the job may be a dead letter already. A shutdown waits for the function.
+    if (reason := job.cancelled.reason) is not None and reason != CLOSING:
+        start.end_run(JobInterrupted(reason))
+
+
+def _is_automatic_retry(job: Job) -> bool:
+    dead_letter = None if job._extras is None else job._extras.dead_letter
+    return dead_letter is not None and dead_letter.auto_retries > 0
+
+
+def _earlier_failure(job: Job) -> str:
+    """Repeats the job's last error, which the error of this run is going to replace."""
+    error = job.failed_attempts[-1].error if job.failed_attempts else "the job has failed before"
+    if error.endswith(_RULE):
+        return error.removeprefix(f"{UnrecoverableError.__name__}: ")
+    return f"{error}. {_RULE}"
+
+
+class _NoLaterRun:
+    """The block in which the function runs. Turns an outcome that would requeue the job into a
+    permanent failure. The next run would fail too, but later, and without knowing the cause."""
+
+    def __init__(self, start: StepCall) -> None:
+        self._job = start.job
+        self._run = start.run
+
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, kind: object, error: BaseException | None, _: Any) -> None:
+        cause = self._cause_of_requeue(self._run.ending or error)
+        if cause is not None:
+            # A worker requeues a job whose `raise_if_set` has raised, whatever the outcome.
+            self._job.cancelled._interruptions.clear()
+            self._run.ending = UnrecoverableError(f"{cause}. {_RULE}")
+            raise self._run.ending from error
+
+    def _cause_of_requeue(self, error: BaseException | None) -> str | None:
+        job = self._job
+        is_closing = job.cancelled.reason == CLOSING
+        if job._was_interrupted or (is_closing and error is not None and is_caused_by_stop(error)):
+            return "the job was interrupted by a shutdown"
+        if error is None or is_instance_of(error, (UnrecoverableError,)):
+            return None
+        if type(error) is Suspension:
+            return f"the job cannot wait in step {error.args[1]!r}"
+        for part in members_of(error) or [error]:
+            if is_instance_of(part, (DelayJob, RateLimited, WaitForChildren)):
+                return f"the job cannot be postponed ({describe(part)[0]})"
+        if job.max_attempts > 1 and is_instance_of(error, (Exception,)):
+            return describe(error)[0]
+        return None
