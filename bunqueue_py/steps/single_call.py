@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any, TypeVar
-from uuid import uuid4
 
+from bunqueue_py.clock import SystemIds
 from bunqueue_py.errors import (
     DelayJob,
     JobInterrupted,
@@ -62,11 +62,11 @@ def _store_start(start: StepCall) -> None:
     if cancelled.reason is not None:
         start.end_run(JobInterrupted(cancelled.reason))
     # A save whose reply was lost is sent again. The value tells this run's step from another's.
-    value = start.encoded(uuid4().hex)
+    value = start.encoded(SystemIds().token())
     with start.refusing():
         existing = start.with_retries(start.manager._save_step, job, start.key, "done", value)
     if not is_stored(existing, "done", value):
-        start.refuse(f"the job had started and was interrupted, as by a shutdown. {_RULE}")
+        start.refuse(f"the job was interrupted by a shutdown or a crash. {_RULE}")
     # After a slow save, the job may be a dead letter already. A shutdown waits for the function.
     if (reason := job.cancelled.reason) is not None and reason != CLOSING:
         start.end_run(JobInterrupted(reason))

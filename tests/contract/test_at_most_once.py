@@ -78,7 +78,7 @@ def test_the_start_is_stored_before_the_function_is_called(h, tasks, pay, calls)
     ],
 )
 def test_a_run_that_does_not_complete_makes_a_dead_letter(h, tasks, pay, calls, failed, how, text):
-    with tasks.workers(concurrency=2):
+    with tasks.workers(concurrency=3):
         job = pay.using(timeout=5).delay(how)
         older = h.queue("q").add("pay", {"how": how}, attempts=3, backoff=1, timeout=5)
         h.advance(seconds=20)
@@ -98,7 +98,7 @@ def test_a_job_that_a_forced_stop_requeues_is_not_called_again(h, tasks, pay, ca
         h.run_until_idle()
     h.assert_failed(job)
     assert calls == ["hangs"]
-    assert "interrupted, as by a shutdown" in failed[0].error
+    assert "interrupted by a shutdown or a crash" in failed[0].error
 
 
 def test_manual_retries_call_the_function_and_automatic_ones_do_not(h, tasks, pay, calls):
@@ -183,3 +183,29 @@ def test_an_option_that_contradicts_it_is_refused(tasks, pay, option):
         pay.using(**option)
     with pytest.raises(ValidationError, match="at_most_once implies"):
         tasks.schedule("nightly", pay, every=60, **option)
+
+
+def test_a_lost_worker_fails_its_job_but_not_the_prefetched_ones(h, tasks, pay, calls, failed):
+    jobs = list(map(pay.delay, ["returns", "hangs", "returns", "returns"]))
+    with tasks.workers(prefetch=4) as workers:
+        h.run_until_idle()
+        h.lose_worker(*workers)
+        with tasks.workers():
+            h.advance(minutes=20)
+    assert [job.refresh().state for job in jobs] == ["completed", "failed", *["completed"] * 2]
+    assert (len(calls), len(failed)) == (4, 1)
+
+
+@pytest.mark.not_on("memory shared", reason="the Harness must reopen the storage itself")
+def test_an_automatic_retry_is_still_recognized_after_a_crash(h, tasks, pay, calls):
+    h.queue("q").dlq.configure(auto_retry=True, retry_interval=1, max_retries=1)
+    job = pay.delay()
+    with tasks.workers():
+        h.run_until_idle()
+    h.advance(seconds=10)
+    h.crash_and_restart()
+    assert job.refresh().state == "waiting"
+    with tasks.workers():
+        h.run_until_idle()
+    h.assert_failed(job)
+    assert len(calls) == 1

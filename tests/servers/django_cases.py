@@ -129,6 +129,24 @@ class OnTheHarness(TestCase):
             signal.connect(receiver)
             self.addCleanup(signal.disconnect, receiver)
 
+    def test_only_a_manual_retry_repeats_a_task_with_at_most_once(self):
+        h = self.start(job={"attempts": 3}, tasks={query.module_path: {"at_most_once": True}})
+        assert backend.check() == []
+        dlq = h.queue("default").dlq
+        dlq.configure(auto_retry=True, retry_interval=1)
+        result = query.enqueue(fail=True)
+        h.advance(seconds=60)
+        result.refresh()
+        assert (result.status, len(seen)) == ("FAILED", 1)
+        dlq.retry_all()
+        h.advance(seconds=60)
+        assert len(seen) == 2
+
+    def test_at_most_once_with_more_attempts_is_reported(self):
+        self.start(job={"at_most_once": True}, tasks={echo.module_path: {"attempts": 2}})
+        (problem,) = backend.check()
+        assert "at_most_once implies attempts=1" in problem.msg
+
     def test_arguments_and_values_pass_through_json(self):
         h = self.start()
         result = echo.enqueue((1, 2), name={3: b"x"})
