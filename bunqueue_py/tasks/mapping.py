@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import logging
+import weakref
 from collections import deque
 from collections.abc import AsyncGenerator, AsyncIterable, Callable, Generator, Iterable, Iterator
 from contextlib import contextmanager, suppress
@@ -30,6 +32,8 @@ if TYPE_CHECKING:
     from bunqueue_py.client.manager import QueueManager
     from bunqueue_py.engines.interface import Engine
     from bunqueue_py.tasks.task import Task
+
+_log = logging.getLogger("bunqueue_py")
 
 _Input = tuple[Any, ...] | Exception | None
 """The arguments of a call, the error of a source, or the end."""
@@ -105,6 +109,23 @@ class Window:
         self._kept = _KeptResults()
 
     def results(self, inputs: Iterable[tuple[Any, ...]]) -> Generator[Any, None, None]:
+        self._warn_if_dropped("map")
+        return self._results(inputs)
+
+    def results_async(self, iterables: Iterable[Any]) -> AsyncGenerator[Any, None]:
+        self._warn_if_dropped("amap")
+        return self._results_async(iterables)
+
+    def _warn_if_dropped(self, method: str) -> None:
+        """A generator that never starts runs no `finally`, but it does release this object."""
+        text = (
+            "%s.%s(...) was never read, so it enqueued nothing: iterate over its results, or "
+            "call delay() for each input"
+        )
+        self._unread_warning = weakref.finalize(self, _log.warning, text, self._task.name, method)
+
+    def _results(self, inputs: Iterable[tuple[Any, ...]]) -> Generator[Any, None, None]:
+        self._unread_warning.detach()
         manager = self._begin(self._task._tasks.manager)
         rest = iter(inputs)
         try:
@@ -122,9 +143,10 @@ class Window:
         finally:
             manager._outside_locks(self._close)
 
-    async def results_async(self, iterables: Iterable[Any]) -> AsyncGenerator[Any, None]:
+    async def _results_async(self, iterables: Iterable[Any]) -> AsyncGenerator[Any, None]:
         import asyncio
 
+        self._unread_warning.detach()
         manager = self._begin(await self._task._tasks._manager_off_loop())
         # A separate asyncio task reads the inputs, so that a slow source delays no result.
         inputs: asyncio.Queue[_Input] = asyncio.Queue(max(1, self._size // 2))

@@ -1,6 +1,7 @@
 """`Task.map`, `Task.amap`, `as_completed`, and the asynchronous adds."""
 
 import asyncio
+import inspect
 import threading
 from contextlib import aclosing, closing
 from datetime import timedelta
@@ -279,3 +280,12 @@ def test_a_backlog_limit_slows_a_map_down(tasks, mapped):
         assert mapped(range(60)) == list(range(60))
         with pytest.raises(BacklogFullError):
             mapped([10**200])
+
+
+def test_only_a_map_that_is_dropped_unread_logs_a_warning(divide, caplog):
+    assert list(divide.map([])) == collect(divide.amap([])) == []
+    assert "never read" not in caplog.text
+    kinds = inspect.isgenerator(divide.map([1])), inspect.isasyncgen(divide.amap([1]))
+    assert kinds == (True, True)
+    assert "divide.map(...) was never read" in caplog.text
+    assert "divide.amap(...) was never read" in caplog.text
