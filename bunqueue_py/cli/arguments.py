@@ -175,10 +175,10 @@ def _parser() -> ArgumentParser:
     option("queues", nargs="+", metavar="QUEUE")
 
     option = command(
-        "schedules", schedules.manage_schedules, "list, run, pause or resume schedules"
+        "schedules", schedules.manage_schedules, "list, run, pause, resume or remove schedules"
     )
     option("action", nargs="?", default="list", choices=schedules.ACTIONS)
-    option("schedules", nargs="*", metavar="SCHEDULE", help="ID, QUEUE/ID or a periodic task")
+    option("schedules", nargs="*", metavar="SCHEDULE", help="ID, QUEUE/ID, or its name or task")
 
     option = command("backup", storage.back_up, "copy the file, also while it is in use")
     option("target", metavar="TARGET", help="a new file, or an earlier backup")

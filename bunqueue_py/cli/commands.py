@@ -22,7 +22,9 @@ from bunqueue_py._util.display import (
 from bunqueue_py._util.durations import to_ms
 from bunqueue_py._util.json_tags import for_display
 from bunqueue_py.cli import bulk
+from bunqueue_py.cli.app import load_app
 from bunqueue_py.cli.inputs import STATES, look_up, parse_json, read_text, require_queues
+from bunqueue_py.cli.kept_options import KeptOptions
 from bunqueue_py.cli.location import find_location, known_queues
 from bunqueue_py.cli.output import (
     EXIT_NEGATIVE,
@@ -262,8 +264,7 @@ def _search_terms(args: Namespace) -> SearchTerms:
 
 def retry_jobs(args: Namespace) -> int:
     if not _is_for_all(args):
-        retry = partial(Job.retry, fresh=args.fresh)
-        return _change_each(args, _named_jobs(args), retry, "retried")
+        return _retry_each(args, _named_jobs(args))
     if args.fresh:
         raise ValidationError(
             "--fresh repeats finished steps, so it needs the jobs' ids, not --all"
@@ -283,10 +284,14 @@ def retry_jobs(args: Namespace) -> int:
         newest_id = newest.newest_id
         check = command_line(args, "job", newest_id)
         say(f"retrying the newest job; check its outcome with: {check}")
-        return _change_each(args, [newest_id], Job.retry, "retried")
+        return _retry_each(args, [newest_id])
+    location = find_location(args)
+    if location.app is not None:
+        with location.open_for_reading() as reader:
+            KeptOptions(args, location.app).check_dead_letters(reader, filters)
     if not (args.yes or confirm("Retry them?")):
         return EXIT_NEGATIVE
-    with find_location(args).open_for_writing() as manager:
+    with location.open_for_writing() as manager:
         with showing_decrease("retried", _total(causes), partial(manager.dlq_len, args.all)):
             done = manager.dlq_retry_all(
                 args.all, spread=args.spread or 0, skip_cancelled=args.skip_cancelled, **filters
@@ -301,6 +306,18 @@ def retry_jobs(args: Namespace) -> int:
             f"to see why: {command_line(args, 'retry', remaining[0].newest_id)}"
         )
     return _report(args, "retried", done)
+
+
+def _retry_each(args: Namespace, names: Sequence[str]) -> int:
+    kept_options = KeptOptions(args, load_app(args))
+
+    def retry(job: Job) -> bool:
+        is_retried = job.retry(fresh=args.fresh)
+        if is_retried:
+            kept_options.check(job)
+        return is_retried
+
+    return _change_each(args, names, retry, "retried")
 
 
 def remove_jobs(args: Namespace) -> int:

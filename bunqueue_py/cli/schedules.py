@@ -13,6 +13,7 @@ from bunqueue_py.cli.output import (
     EXIT_NEGATIVE,
     EXIT_OK,
     Alert,
+    command_line,
     print_json,
     print_lines,
     print_table,
@@ -23,7 +24,7 @@ from bunqueue_py.errors import BunqueueError, ValidationError
 from bunqueue_py.model.schedule import Scheduler
 from bunqueue_py.tasks.registry import PERIODIC_PREFIX
 
-ACTIONS = ("list", "run", "run-now", "pause", "resume")
+ACTIONS = ("list", "run", "run-now", "pause", "resume", "remove")
 
 
 def manage_schedules(args: Namespace) -> int:
@@ -31,6 +32,8 @@ def manage_schedules(args: Namespace) -> int:
         return _list(args)
     if not args.schedules:
         raise ValidationError(f"name the schedule to {args.action}, as ID or QUEUE/ID")
+    if args.action == "remove":
+        return _remove(args)
     with find_location(args).open_for_writing() as manager:
         schedulers = manager.schedulers
         chosen = manager.scheduler_list(with_data=False)
@@ -50,16 +53,42 @@ def manage_schedules(args: Namespace) -> int:
     return EXIT_OK
 
 
+def _remove(args: Namespace) -> int:
+    location = find_location(args)
+    tasks = None if location.app is None else location.app.tasks
+    schedules = {} if tasks is None else tasks._schedules
+    declared = {(queue, PERIODIC_PREFIX + name) for queue, name in schedules}
+    with location.open_for_writing() as manager:
+        stored = manager.scheduler_list(with_data=False)
+        found = [_find(name, stored) for name in args.schedules]
+        chosen = {_full_name(each): each for each in found}
+        for name, each in chosen.items():
+            if (each.queue, each.id) in declared:
+                pause = command_line(args, "schedules", "pause", name)
+                raise BunqueueError(
+                    f"nothing was removed: the application declares {name}, so its workers would "
+                    f"restore it. Delete the declaration, or run: {pause}"
+                )
+        for each in chosen.values():
+            manager.schedulers.remove(each.queue, each.id)
+    report(args, {"removed": list(chosen)}, f"removed {', '.join(chosen)}")
+    say("workers restore a schedule that they still declare: pause such a schedule instead")
+    return EXIT_OK
+
+
 def _full_name(scheduler: Scheduler) -> str:
     return f"{scheduler.queue}/{scheduler.id}"
 
 
 def _find(name: str, schedulers: list[Scheduler]) -> Scheduler:
-    """Finds a schedule by QUEUE/ID, by its id, or by the name of its periodic task."""
+    """Finds a schedule by QUEUE/ID, by its id or declared name, or else by its task's name."""
     matches = [each for each in schedulers if name == _full_name(each)] or [
         each
         for each in schedulers
         if name.removeprefix(f"{each.queue}/") in (each.id, each.id.removeprefix(PERIODIC_PREFIX))
+    ]
+    matches = matches or [
+        each for each in schedulers if name.removeprefix(f"{each.queue}/") == each.job.name
     ]
     if len(matches) == 1:
         return matches[0]

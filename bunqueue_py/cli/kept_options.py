@@ -1,0 +1,66 @@
+"""`KeptOptions`: the warning of `retry` about jobs whose options differ from their task's."""
+
+from __future__ import annotations
+
+from argparse import Namespace
+from typing import Any
+
+from bunqueue_py._util.durations import to_ms
+from bunqueue_py.cli.app import App
+from bunqueue_py.cli.output import command_line, say
+from bunqueue_py.client.base_manager import BaseManager
+from bunqueue_py.job import Job
+from bunqueue_py.model.failure import CANCELLED_REASONS
+from bunqueue_py.model.options import Options
+
+PAGE_SIZE = 500
+MAX_CHECKED = 10_000
+"""Checking more dead letters would delay a large retry, because each page filters them again."""
+
+
+class KeptOptions:
+    """Warns once for each task."""
+
+    def __init__(self, args: Namespace, app: App | None) -> None:
+        self._args = args
+        self._tasks = {} if app is None or app.tasks is None else app.tasks._by_queue
+        self._warned: set[tuple[str, str]] = set()
+
+    def check(self, job: Job) -> None:
+        task = self._tasks.get(job.queue, {}).get(job.name)
+        if task is None or (job.queue, job.name) in self._warned:
+            return
+        if differences := _differences(job._options, task._options):
+            self._warned.add((job.queue, job.name))
+            show = command_line(self._args, "job", job.id, "--json")
+            add = command_line(self._args, "add", job.queue, job.name, "-")
+            say(f"warning: job {job.id} of {job.name!r} keeps {' and '.join(differences)}")
+            say(f"to enqueue such a job anew instead of retrying it: {show} | jq .data | {add}")
+
+    def check_dead_letters(self, manager: BaseManager, filters: dict[str, Any]) -> None:
+        queue = self._args.all
+        if queue not in self._tasks:
+            return
+        for offset in range(0, MAX_CHECKED, PAGE_SIZE):
+            entries = manager.dlq_entries(queue, offset=offset, limit=PAGE_SIZE, **filters)
+            for entry in entries:
+                if not (self._args.skip_cancelled and entry.reason in CANCELLED_REASONS):
+                    self.check(entry.job)
+            if len(entries) < PAGE_SIZE:
+                return
+
+
+def _differences(kept: Options, declared: dict[str, Any]) -> list[str]:
+    timeout = declared.get("timeout")
+    timeout_ms = None if timeout is None else to_ms(timeout, "timeout")
+    pairs = {
+        "timeout": (_seconds(kept.timeout_ms), _seconds(timeout_ms)),
+        "attempts": (kept.attempts, declared.get("attempts") or Options().attempts),
+    }
+    return [
+        f"{name}={old} (its task now has {new})" for name, (old, new) in pairs.items() if old != new
+    ]
+
+
+def _seconds(ms: int | None) -> str | None:
+    return None if ms is None else f"{ms / 1000:.12g}"

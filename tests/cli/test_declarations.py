@@ -1,0 +1,63 @@
+"""Commands that compare what is stored with what the application declares."""
+
+import json
+import shlex
+import sys
+from functools import partial
+from types import ModuleType
+
+import pytest
+
+from bunqueue_py import JobSpec, QueueManager, Tasks
+from tests.support.commands import run_command
+
+
+@pytest.fixture
+def owner(path):
+    with QueueManager(path, share=True) as manager:
+        yield manager
+
+
+@pytest.fixture
+def run(path, capsys, monkeypatch):
+    module = ModuleType("declaring")
+    module.tasks = tasks = Tasks(path, queue="q")
+
+    @tasks.task(name="report", timeout=60, attempts=5)
+    def report(region): ...
+
+    tasks.schedule("report-eu", report, args=["eu"], every=60)
+    monkeypatch.setitem(sys.modules, "declaring", module)
+    monkeypatch.setenv("BUNQUEUE_APP", "declaring:tasks")
+    return partial(run_command, capsys, monkeypatch)
+
+
+def test_only_undeclared_schedules_are_removed(run, owner):
+    for name in ("code:report-eu", "code:report-us"):
+        owner.schedulers.upsert("q", name, every=3_600, job=JobSpec("report"))
+    assert "several schedules" in run("schedules", "remove", "report")[2]
+    code, _, err = run("schedules", "remove", "report-us", "report-eu")
+    assert (code, "would restore" in err, len(owner.schedulers.list())) == (1, True, 2)
+    assert run("schedules", "remove", "report-us")[0] == 0
+    assert run("schedules", "pause", "report")[2] == "paused q/code:report-eu\n"
+
+
+@pytest.mark.parametrize("flag", [None, "--yes", "--one"])
+def test_retry_says_how_to_replace_a_job_with_older_options(run, owner, flag):
+    def retry(job):
+        job.cancel()
+        return run("retry", *(["--all", "q", flag] if flag else [job.id]))[2]
+
+    err = retry(owner.push("q", {"region": "eu"}, name="report", timeout=1))
+    assert "timeout=1 (its task now has 60) and attempts=3 (its task now has 5)" in err
+    show, add = err.split("retrying it: ")[1].splitlines()[0].split(" | jq .data | ")
+    data = json.loads(run(*shlex.split(show)[1:])[1])["data"]
+    new = owner.get_job(run(*shlex.split(add)[1:-1], json.dumps(data))[1].strip())
+    assert (new.data, new.max_attempts) == ({"region": "eu"}, 5)
+    assert "keeps" not in retry(new)
+
+
+def test_retry_compares_the_options_in_a_closed_file(run, path):
+    with QueueManager(path) as manager:
+        manager.push("q", name="report").cancel()
+    assert "keeps timeout=None" in run("retry", "--all", "q", "--yes")[2]
