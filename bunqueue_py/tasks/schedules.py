@@ -267,7 +267,10 @@ def _times(scheduler: Scheduler) -> tuple[object, ...]:
 
 def _digest(value: object) -> str:
     """Eight characters that are the same for that value in every process."""
-    text = json.dumps(value, sort_keys=True, skipkeys=True, default=_stable_form)
+    try:
+        text = json.dumps(value, sort_keys=True, skipkeys=True, default=_stable_form)
+    except TypeError:  # Pickled arguments may have keys that cannot be sorted, such as enums.
+        text = json.dumps(value, skipkeys=True, default=_stable_form)
     return f"{zlib.crc32(text.encode()):08x}"
 
 

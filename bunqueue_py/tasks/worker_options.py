@@ -40,6 +40,11 @@ def check_each(options: dict[str, Any]) -> None:
 
 def combined(*layers: dict[str, Any]) -> dict[str, Any]:
     """A later layer wins, except that hooks add up: a queue must not lose the general hooks."""
-    options = {name: value for layer in layers for name, value in layer.items()}
+    options: dict[str, Any] = {}
+    for layer in layers:
+        if layer.keys() & {"retry_on", "no_retry_on"}:
+            # An earlier `no_retry_on` would otherwise overrule this layer's `retry_on`.
+            options.update(retry_on=None, no_retry_on=None)
+        options.update(layer)
     hooks = [hook for layer in layers for hook in checks.checked_hooks(layer.get("around", ()))]
     return {**options, "around": hooks}

@@ -2,7 +2,15 @@
 
 import pytest
 
-from bunqueue_py import Recycle, SerializationError, Tasks, ValidationError
+from bunqueue_py import (
+    ManagerConfig,
+    PickleSerializer,
+    Recycle,
+    SerializationError,
+    Tasks,
+    ValidationError,
+)
+from bunqueue_py.testing import Harness
 
 
 def report(region, pages=1):
@@ -22,6 +30,21 @@ def test_a_queue_wins_over_the_call_which_wins_over_the_general_options(h, given
     with tasks.workers(**given):
         found = {each.queues[0]: each.concurrency for each in h.manager.workers.list()}
     assert found == {"gpu": 2, "mail": of_mail}
+
+
+def test_the_retry_rules_of_a_queue_replace_both_general_rules(h):
+    tasks = Tasks(h.manager, attempts=2, backoff=0)
+    tasks.worker_options(no_retry_on=Exception)
+    tasks.worker_options("mail", retry_on=OSError)
+
+    @tasks.task(queue="mail")
+    def send():
+        raise OSError
+
+    with tasks.workers():
+        job = send.delay()
+        h.run_until_idle()
+    assert job.refresh().attempts_made == 2
 
 
 def test_the_hooks_of_all_declarations_run(h):
@@ -67,6 +90,15 @@ def test_each_schedule_runs_the_task_with_its_own_arguments_and_options(h):
     jobs = h.queue("q").get_jobs("completed")
     found = sorted((job.return_value, job.priority, job.max_attempts) for job in jobs)
     assert found == [(["eu", 1], 3, 7), (["us", 2], 0, 2)]
+
+
+def test_a_schedule_takes_pickled_arguments_whose_keys_cannot_be_sorted():
+    regions = {None: "all", 1: "eu"}
+    with Harness(config=ManagerConfig(serializer=PickleSerializer(allow_unsafe=True))) as h:
+        tasks, task = application(h.manager)
+        tasks.schedule("s", task, args=[regions], every=60)
+        with tasks.workers():
+            assert stored(h) == {"code:s": regions}
 
 
 def release(h, **regions):
