@@ -9,6 +9,7 @@ import pytest
 
 from tests.crashes.failure_rounds import run_rounds as run_failure_rounds
 from tests.crashes.flow_rounds import Found, play_big_flow, play_flows
+from tests.crashes.once_rounds import run_rounds as run_once_rounds
 from tests.crashes.payload_rounds import run_rounds as run_payload_rounds
 from tests.crashes.rounds import Totals, play, play_one
 from tests.crashes.share_rounds import play as play_shared
@@ -107,6 +108,12 @@ def test_kills_repeat_no_finished_step_on_a_shared_file(
 @pytest.mark.posix
 def test_every_dead_letter_reaches_on_failure_despite_kills(slow_rounds):
     assert run_failure_rounds("file", slow_rounds(3, 50), seed=1)["dead letters"]
+
+
+@pytest.mark.slow
+@pytest.mark.posix
+def test_no_job_with_at_most_once_starts_twice_despite_kills(slow_rounds):
+    assert run_once_rounds("file", slow_rounds(1, 100), seed=1)["jobs interrupted"]
 
 
 @pytest.mark.slow

@@ -3,6 +3,7 @@
 import pytest
 
 from tests.crashes.failure_rounds import run_rounds as run_failure_rounds
+from tests.crashes.once_rounds import run_rounds as run_once_rounds
 from tests.crashes.step_rounds import run_rounds as run_step_rounds
 from tests.engines.postgres.rounds import run_rounds
 from tests.support.postgres_server import needs_programs
@@ -23,6 +24,10 @@ def test_kills_repeat_no_finished_step(slow_rounds):
     assert totals["children"]
     assert totals["signals"]
     assert totals["transfers"]
+
+
+def test_no_job_with_at_most_once_starts_twice_despite_kills(slow_rounds):
+    assert run_once_rounds("postgres", slow_rounds(1, 100), seed=1)["jobs interrupted"]
 
 
 def test_every_dead_letter_reaches_on_failure_despite_kills(slow_rounds):
