@@ -66,7 +66,10 @@ def _store_start(start: StepCall) -> None:
     with start.refusing():
         existing = start.with_retries(start.manager._save_step, job, start.key, "done", value)
     if not is_stored(existing, "done", value):
-        start.refuse(f"the job was interrupted by a shutdown or a crash. {_RULE}")
+        start.refuse(
+            "the job was interrupted by a shutdown or a crash, or postponed, after its start, and "
+            f"may have done its work. {_RULE}"
+        )
     # After a slow save, the job may be a dead letter already. A shutdown waits for the function.
     if (reason := job.cancelled.reason) is not None and reason != CLOSING:
         start.end_run(JobInterrupted(reason))

@@ -157,6 +157,21 @@ def test_a_hook_may_postpone_the_job_before_the_call(h, tasks, pay, calls):
     assert calls == ["returns"]
 
 
+def test_a_hook_that_postpones_the_job_after_the_call_fails_it(h, tasks, pay, calls, failed):
+    @tasks.around
+    def try_later(job):
+        try:
+            yield
+        except OSError:
+            raise DelayJob(1) from None
+
+    with tasks.workers():
+        pay.delay()
+        h.advance(seconds=5)
+    assert len(calls) == 1
+    assert "postponed" in failed[0].error
+
+
 def test_each_scheduled_time_has_its_own_call(h, tasks, calls):
     @tasks.periodic(every=10, at_most_once=True)
     def bill():

@@ -7,6 +7,7 @@ third round also kills the other command on a file, so that the owner dies, or c
 PostgreSQL server. In half of the rounds, handlers hang first, with prefetched jobs behind them.
 """
 
+import logging
 import os
 import random
 import signal
@@ -188,6 +189,7 @@ def check(jobs, ledger, totals):
 
 
 if __name__ == "__main__":
+    logging.disable()  # This process owns the file at the end, and would log each failure.
     chosen = int(sys.argv[3]) if sys.argv[3:] else random.randrange(10_000)
     print("seed", chosen)
     for label, total in run_rounds(sys.argv[1], int(sys.argv[2]), chosen).items():
