@@ -12,6 +12,7 @@ from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.job import Job
 from bunqueue_py.model.failure import CANCELLED_REASONS
 from bunqueue_py.model.options import Options
+from bunqueue_py.tasks.task import Task
 
 PAGE_SIZE = 500
 MAX_CHECKED = 10_000
@@ -30,12 +31,13 @@ class KeptOptions:
         task = self._tasks.get(job.queue, {}).get(job.name)
         if task is None or (job.queue, job.name) in self._warned:
             return
-        if differences := _differences(job._options, task._options):
+        if differences := _differences(job._options, task):
             self._warned.add((job.queue, job.name))
             show = command_line(self._args, "job", job.id, "--json")
             add = command_line(self._args, "add", job.queue, job.name, "-")
             say(f"warning: job {job.id} of {job.name!r} keeps {' and '.join(differences)}")
             say(f"to enqueue such a job anew instead of retrying it: {show} | jq .data | {add}")
+            say("if the job has been retried, let it fail first, or its work may be done twice")
 
     def check_dead_letters(self, manager: BaseManager, filters: dict[str, Any]) -> None:
         queue = self._args.all
@@ -50,13 +52,16 @@ class KeptOptions:
                 return
 
 
-def _differences(kept: Options, declared: dict[str, Any]) -> list[str]:
+def _differences(kept: Options, task: Task[..., Any]) -> list[str]:
+    declared = task._options
     timeout = declared.get("timeout")
     timeout_ms = None if timeout is None else to_ms(timeout, "timeout")
     pairs = {
         "timeout": (_seconds(kept.timeout_ms), _seconds(timeout_ms)),
         "attempts": (kept.attempts, declared.get("attempts") or Options().attempts),
     }
+    if task._at_most_once:
+        del pairs["attempts"]  # The workers allow one call, whatever the job's options are.
     return [
         f"{name}={old} (its task now has {new})" for name, (old, new) in pairs.items() if old != new
     ]

@@ -50,11 +50,21 @@ def test_retry_says_how_to_replace_a_job_with_older_options(run, owner, flag):
 
     err = retry(owner.push("q", {"region": "eu"}, name="report", timeout=1))
     assert "timeout=1 (its task now has 60) and attempts=3 (its task now has 5)" in err
+    assert "may be done twice" in err
     show, add = err.split("retrying it: ")[1].splitlines()[0].split(" | jq .data | ")
     data = json.loads(run(*shlex.split(show)[1:])[1])["data"]
     new = owner.get_job(run(*shlex.split(add)[1:-1], json.dumps(data))[1].strip())
     assert (new.data, new.max_attempts) == ({"region": "eu"}, 5)
     assert "keeps" not in retry(new)
+
+
+def test_retry_suggests_no_second_job_for_the_attempts_of_at_most_once(run, owner):
+    @sys.modules["declaring"].tasks.task(at_most_once=True)
+    def pay(): ...
+
+    job = owner.push("q", name="pay", attempts=3)
+    job.cancel()
+    assert run("retry", job.id)[2] == "retried 1 job\n"
 
 
 def test_retry_compares_the_options_in_a_closed_file(run, path):
