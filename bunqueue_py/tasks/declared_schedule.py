@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Any, NamedTuple
 
-from bunqueue_py.model.checks import checked_bool
 from bunqueue_py.model.options import JobSpec
 from bunqueue_py.model.timing import checked_timing
 from bunqueue_py.tasks.functions import Definition
@@ -47,7 +46,7 @@ def timing_of(
         "every": every,
         "cron": cron,
         "tz": tz,
-        "immediately": checked_bool(immediately, "immediately"),
-        "catch_up": checked_bool(catch_up, "catch_up"),
-        "prevent_overlap": checked_bool(prevent_overlap, "prevent_overlap"),
+        "immediately": immediately,
+        "catch_up": catch_up,
+        "prevent_overlap": prevent_overlap,
     }

@@ -132,6 +132,7 @@ def test_schedules_change_and_go_when_the_old_release_has_stopped(h):
         ({"kwargs": {"page": 1}}, TypeError),
         ({"args": [object()]}, SerializationError),
         ({"every": None}, ValidationError),
+        ({"catch_up": "yes"}, ValidationError),
         ({"attempts": 0}, ValidationError),
         ({"depends_on": ["one"]}, ValidationError),
         ({"name": "taken"}, ValidationError),
@@ -165,3 +166,11 @@ def test_retry_rules_are_defaults_that_a_task_can_replace(h, default):
     with tasks.workers():
         h.run_until_idle()
     assert [job.refresh().attempts_made for job in jobs] == [1, 2]
+
+
+def test_a_wrong_flag_of_a_periodic_task_does_not_stop_a_program_that_only_enqueues(h):
+    @Tasks(h.manager).periodic(every=60, immediately=1)
+    def tick():
+        pass
+
+    assert tick.delay().state == "waiting"
