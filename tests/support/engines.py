@@ -151,7 +151,8 @@ def use_postgres(patch, address, schemas):
         if storage is None or isinstance(storage, os.PathLike):
             key = storage or harness
             if key not in harness_schemas:
-                serializer = ManagerConfig().serializer.name
+                default = ManagerConfig().serializer
+                serializer = getattr(options.get("config"), "serializer", default).name
                 harness_schemas[key] = schemas.empty(f"h{len(harness_schemas)}", serializer, True)
             storage = PostgresStorage(address, schema=harness_schemas[key])
         init_harness(harness, storage, *arguments, **options)
