@@ -129,6 +129,7 @@ nav:
       - internals/recipes.md
       - Decisions:
           - internals/decisions/README.md
+          - internals/decisions/at-most-once.md
           - internals/decisions/background-pauses.md
           - internals/decisions/clock.md
           - internals/decisions/coroutines-and-processes.md
