@@ -19,9 +19,11 @@ from django.db import DEFAULT_DB_ALIAS, connections
 from django.utils import timezone
 from django.utils.module_loading import import_string
 
+from bunqueue_py.client import redirection
 from bunqueue_py.client.default_manager import LazyManager
 from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.client.queue import Queue
+from bunqueue_py.client.redirection import Application
 from bunqueue_py.django.misconfiguration import check_old_key, check_overlap, warn_if_testing
 from bunqueue_py.django.packages import (
     MAIN,
@@ -111,7 +113,16 @@ class Backend(BaseTaskBackend):
     def manager(self) -> QueueManager:
         """The manager that stores the jobs. It is opened on first use in each process."""
         source = self._manager_source()
+        if redirection.manager_for is not None:
+            return redirection.manager_for(self._as_application())
         return source.get() if isinstance(source, LazyManager) else source
+
+    def _as_application(self) -> Application:
+        storage = self.options.get("manager") or self.options["path"]
+        config = self.options.get("config")
+        return Application(
+            (Backend, self.alias), storage, config, self.queues or None, self.workers
+        )
 
     def _manager_source(self) -> LazyManager | QueueManager:
         path = self.options.get("path")

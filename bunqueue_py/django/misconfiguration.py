@@ -4,7 +4,6 @@
 
 from __future__ import annotations
 
-import os
 import warnings
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any
@@ -13,10 +12,9 @@ from django.conf import settings
 from django.core import checks
 
 from bunqueue_py._util.callers import in_django_test
+from bunqueue_py.client import redirection
 from bunqueue_py.errors import ValidationError
-from bunqueue_py.storage.choice import checked_storage
-from bunqueue_py.storage.postgres import PostgresStorage
-from bunqueue_py.storage.sqlite.storage import SqliteStorage
+from bunqueue_py.storage.choice import storage_key
 
 if TYPE_CHECKING:
     from bunqueue_py.django.backend import Backend
@@ -62,19 +60,14 @@ def _storage_key(options: Mapping[str, Any]) -> object:
     if options.get("path") is None:
         return options.get("manager")
     try:
-        storage = checked_storage(options["path"])
+        return storage_key(options["path"])
     except ValidationError:  # the backend's own check reports it
         return None
-    if isinstance(storage, PostgresStorage):
-        return storage._address, storage.schema
-    if isinstance(storage, SqliteStorage):
-        return os.path.realpath(storage._path)
-    return options["path"]
 
 
 def warn_if_testing(backend: Backend) -> None:
     """Warns if a test is about to add a job to the storage that the project's settings name."""
-    if not in_django_test():
+    if not in_django_test() or redirection.manager_for is not None:
         return
     project = settings
     while hasattr(inner := getattr(project, "default_settings", None), "is_overridden"):
@@ -86,7 +79,8 @@ def warn_if_testing(backend: Backend) -> None:
     if isinstance(key, (str, tuple)) and key == _storage_key(backend.options):
         warnings.warn(
             f"a test adds a job to the real queue in TASKS[{backend.alias!r}]['OPTIONS']['path'], "
-            "which Django's test runner does not replace. Override the setting TASKS in tests, or "
+            "which Django's test runner does not replace. Set TEST_RUNNER = "
+            '"bunqueue_py.django.testing.RecordingRunner", or '
             'set "warn_in_tests": False in OPTIONS if this path is only used by tests',
             RuntimeWarning,
             stacklevel=4,  # the caller of `Task.enqueue`

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Hashable
 
 from bunqueue_py._util.locations import (
     absolute,
@@ -32,3 +33,11 @@ def checked_storage(storage: object) -> SqliteStorage | PostgresStorage | None:
         "storage must be None or MemoryStorage() for memory, a path or SqliteStorage(path), "
         f"a postgresql:// address or PostgresStorage(address), not {without_address(storage)}"
     )
+
+
+def storage_key(storage: object) -> Hashable:
+    """Returns a value that is equal for arguments that name the same file or schema."""
+    checked = checked_storage(storage)
+    if isinstance(checked, PostgresStorage):
+        return checked._address, checked.schema
+    return storage if checked is None else os.path.realpath(checked._path)

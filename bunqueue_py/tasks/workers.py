@@ -54,6 +54,18 @@ class TaskWorkers:
         self._start_workers(lambda worker: worker.start())
         return self
 
+    def _start_without_declarations(
+        self, loop: asyncio.AbstractEventLoop | None, open_lifespan: Lifespan | None
+    ) -> None:
+        """For the Harness: stores no limits or schedules. With `open_lifespan`, the workers use
+        what that lifespan has opened, and run no lifespan functions of their own."""
+        self._sync_schedules = lambda: None
+        if open_lifespan is None:
+            self._begin_lifespan(loop)
+        else:
+            open_lifespan.share_with(self)
+        self._start_workers(lambda worker: worker.start())
+
     def _begin_lifespan(self, loop: asyncio.AbstractEventLoop | None = None) -> Lifespan | None:
         # The workers of an inert manager never start: a worker process has imported their module.
         # Closed workers refuse to start.
@@ -134,10 +146,10 @@ class TaskWorkers:
         from bunqueue_py.workers.running import by_close_timeout
 
         if self._workers[0]._engine.executor_class is not None:
-            self.close()  # The Harness never waits, and runs the lifespan on the test's thread.
-            return
-        await asyncio.gather(*(worker.__aexit__(*error) for worker in self))
-        if self._lifespan is not None:
+            self.close()  # The Harness never waits for handlers.
+        else:
+            await asyncio.gather(*(worker.__aexit__(*error) for worker in self))
+        if self._lifespan is not None and not self._lifespan.ended.done():
             timeout_ms = by_close_timeout(self._workers)[-1]._options.close_timeout_ms
             await _end_of(self._lifespan, None if timeout_ms is None else timeout_ms / 1000)
         self._raise_lifespans_error()

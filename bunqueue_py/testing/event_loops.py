@@ -1,25 +1,33 @@
-"""How the Harness runs coroutine handlers, and which thread runs a handler in a Django test."""
+"""On which event loop the Harness runs a coroutine, and on which thread it runs other code."""
 
 from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Coroutine
-from concurrent.futures import Future
+from concurrent.futures import Future, wait
 from contextvars import copy_context
 from functools import partial
 from importlib import import_module
-from typing import Any
+from threading import Thread
+from typing import Any, TypeVar
 
 from bunqueue_py._util.callers import in_django_test
 from bunqueue_py._util.threads import join_thread, running_loop, spawn
+from bunqueue_py.errors import BunqueueError
 from bunqueue_py.workers.event_loop import end_remaining_work
+
+T = TypeVar("T")
+
+
+class BlockedLoopError(BunqueueError):
+    """A plain call would have to run jobs on the event loop that it blocks."""
 
 
 class SteppedLoop:
     """A `SharedLoop` that runs only during `run`."""
 
-    def __init__(self) -> None:
-        self.loop = asyncio.new_event_loop()
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+        self.loop = loop
 
     def run(self, coroutine: Coroutine[Any, Any, Any]) -> Any:
         # A handler that waits for another job blocks this loop, so that job needs its own loop.
@@ -50,9 +58,51 @@ class SteppedLoop:
             self.loop.close()
 
 
+class AppLoop(SteppedLoop):
+    """The `SharedLoop` of `Harness(app_loop=True)`, which belongs to the application or the test.
+    Between two async fixtures or tests the loop is stopped, and is then run like our own."""
+
+    def run(self, coroutine: Coroutine[Any, Any, Any]) -> Any:
+        if not self.loop.is_running():
+            return super().run(coroutine)
+        if running_loop() is self.loop:
+            coroutine.close()  # Python would warn that it was never awaited.
+            raise BlockedLoopError(
+                "a plain call blocks the event loop on which this task has to run: enqueue "
+                "with `await task.aio.delay(...)`, wait with `await job`, and run jobs with "
+                "`await h.aio.run_until_idle()`"
+            )
+        if in_django_test():
+            # Meanwhile this thread, which has the test's transaction, serves the async ORM.
+            return import_module("asgiref.sync").async_to_sync(self._await)(coroutine)
+        return self._submit(coroutine).result()
+
+    async def _await(self, coroutine: Coroutine[Any, Any, Any]) -> Any:
+        if running_loop() is self.loop:
+            return await coroutine
+        outcome = self._submit(coroutine)
+        await asyncio.to_thread(wait, [outcome])
+        return outcome.result()
+
+    def _submit(self, coroutine: Coroutine[Any, Any, Any]) -> Future[Any]:
+        outcome: Future[Any] = Future()
+
+        async def run() -> None:
+            try:
+                outcome.set_result(await coroutine)
+            except BaseException as error:  # SystemExit in a task would stop the loop.
+                outcome.set_exception(error)
+
+        asyncio.run_coroutine_threadsafe(run(), self.loop)
+        return outcome
+
+    def close(self) -> None:
+        """Leaves the loop open."""
+
+
 def run_on_new_loop(coroutine: Coroutine[Any, Any, Any]) -> Any:
     """Runs the coroutine to its end, and returns its result or raises its error."""
-    loop = SteppedLoop()
+    loop = SteppedLoop(asyncio.new_event_loop())
     try:
         return loop.run(coroutine)
     finally:
@@ -71,11 +121,27 @@ def on_djangos_thread(function: Callable[[], Any]) -> Any:
     return executor.submit(copy_context().run, function).result()
 
 
-def _outside_of_loop(function: Callable[[], Any]) -> Any:
+async def on_other_thread(function: Callable[[], T]) -> T:
+    """Calls the function while the event loop keeps running. In a Django test, the function runs on
+    the thread that has the test's transaction."""
+    if in_django_test():
+        result: T = await import_module("asgiref.sync").sync_to_async(function)()
+        return result
+    return await asyncio.wrap_future(_start_thread(function)[1])
+
+
+def _outside_of_loop(function: Callable[[], T]) -> T:
     """Calls the function. If an event loop runs on this thread, calls it on another thread."""
     if running_loop() is None:
         return function()
-    outcome: Future[Any] = Future()
+    thread, outcome = _start_thread(function)
+    join_thread(thread, None)
+    return outcome.result()
+
+
+def _start_thread(function: Callable[[], T]) -> tuple[Thread, Future[T]]:
+    outcome: Future[T] = Future()
+    outcome.set_running_or_notify_cancel()  # A cancelled caller cannot stop the thread.
 
     def run() -> None:
         try:
@@ -83,5 +149,4 @@ def _outside_of_loop(function: Callable[[], Any]) -> Any:
         except BaseException as error:  # A handler may raise anything.
             outcome.set_exception(error)
 
-    join_thread(spawn("harness-loop", partial(copy_context().run, run)), None)
-    return outcome.result()
+    return spawn("harness", partial(copy_context().run, run)), outcome

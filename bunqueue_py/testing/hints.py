@@ -205,6 +205,8 @@ def next_step(sim: Simulation, job: Job) -> str:
         return _active_step(sim, job, executors)
     if sim.manager.is_paused(queue):
         return f"{queue!r} is paused: resume() it first"
+    if not executors and sim.automatic_workers.would_serve(queue):
+        return f"{_until_due(sim, job)} runs it"
     if not executors:
         return (
             f"No worker runs for {queue!r}: start one with tasks.workers() or "

@@ -10,7 +10,7 @@ from __future__ import annotations
 import os
 import threading
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from pathlib import Path
 
 import pytest
@@ -19,6 +19,7 @@ from bunqueue_py._util.locations import is_postgres_address
 from bunqueue_py._util.threads import LibraryThread
 from bunqueue_py.errors import BunqueueError
 from bunqueue_py.testing.harness import Harness
+from bunqueue_py.testing.suite import active_suite, current_harness
 
 _GRACE = 1.0
 """Seconds for threads to end after the test."""
@@ -26,8 +27,11 @@ _GRACE = 1.0
 
 @pytest.fixture
 def bunqueue() -> Iterator[Harness]:
-    """A `Harness` on memory. Fails the test if it leaves a thread of bunqueue_py running."""
-    with no_thread_left(), Harness() as harness:
+    """A `Harness` on memory. Fails the test if it leaves a thread of bunqueue_py running. In a
+    suite that gives each test a harness, it is `current_harness()`."""
+    # The suite closes its harness itself, after the other fixtures, which may still use it.
+    in_suite = active_suite() is not None
+    with no_thread_left(), nullcontext(current_harness()) if in_suite else Harness() as harness:
         yield harness
 
 

@@ -6,9 +6,11 @@ from __future__ import annotations
 import warnings
 from collections import deque
 from collections.abc import Callable, Sequence
-from typing import Any
+from dataclasses import replace
+from typing import Any, TypeVar
 
 from bunqueue_py._util.callers import level_of_application
+from bunqueue_py._util.threads import running_loop
 from bunqueue_py.client.listeners import Listeners
 from bunqueue_py.clock import SystemClock
 from bunqueue_py.config import ManagerConfig
@@ -23,8 +25,12 @@ from bunqueue_py.errors import (
 )
 from bunqueue_py.job import Job
 from bunqueue_py.model.failure import describe
+from bunqueue_py.model.rows import CURRENT_JOB
 from bunqueue_py.testing import hints
+from bunqueue_py.testing.aio import OffLoop
+from bunqueue_py.testing.automatic_workers import AutomaticWorkers
 from bunqueue_py.testing.clock import SeededIds
+from bunqueue_py.testing.event_loops import BlockedLoopError
 from bunqueue_py.testing.history import EventHistory, JobHistory
 from bunqueue_py.testing.manager import SteppedManager
 from bunqueue_py.testing.stepping import (
@@ -36,6 +42,8 @@ from bunqueue_py.testing.stepping import (
 from bunqueue_py.testing.upkeep import SteppedUpkeep
 from bunqueue_py.types import JobState
 from bunqueue_py.workers.worker import Worker
+
+T = TypeVar("T")
 
 RUNAWAY = 100_000
 """More runs than this without time passing, or in one call of `drain`, count as endless."""
@@ -64,10 +72,18 @@ class Simulation:
         *,
         immediate: bool,
         raises_at_once: bool,
+        uses_app_loop: bool,
     ) -> None:
         self.clock = clock
-        self.config = config
+        self.config = _with_shards(config)
         self.immediate = immediate
+        self.uses_app_loop = uses_app_loop
+        #: whether a `Suite` has made this harness
+        self.is_of_suite = False
+        self.off_loop = OffLoop()
+        self.automatic_workers = AutomaticWorkers(self)
+        #: during `add_from_loop`, collects the runs that the add would start on the loop's thread
+        self._deferred_runs: list[Callable[[], None]] | None = None
         self._raises_at_once = raises_at_once
         self._has_warned_of_run_at = False
         self.history = EventHistory()
@@ -114,7 +130,22 @@ class Simulation:
         """The sorted names of all queues."""
         return self.manager.backend.queue_names()
 
+    def reconfigure(self, config: ManagerConfig) -> None:
+        """Replaces the engine by one with the application's settings."""
+        if self.queue_names():
+            raise BunqueueError(
+                "the test has used its harness before the application, so the application's "
+                "ManagerConfig cannot apply any more: get the harness with current_harness(tasks)"
+            )
+        self.config = _with_shards(config)
+        self.crash()
+        self.crashed_in_memory_at = None
+
     # -- calls from the engine and its workers -------------------------------------------------
+
+    def worker_created(self, worker: ManagedWorker) -> None:
+        assert isinstance(worker, Worker)
+        self.automatic_workers.created.add(worker)
 
     def worker_started(self, worker: ManagedWorker) -> None:
         assert isinstance(worker, Worker)
@@ -145,8 +176,36 @@ class Simulation:
         for job in jobs:
             if not job.duplicate:
                 self.jobs.put(job)
-        if self.immediate and not self.in_handler:
+        if not self.immediate or self.automatic_workers.is_changing:
+            return
+        if self._deferred_runs is not None and running_loop() is not None:
+            self._deferred_runs.append(self._run_added)
+        elif not self.in_handler:
+            self._run_added()
+
+    def _run_added(self) -> None:
+        with self.automatic_workers.during_call():
             self._run_ready(RUNAWAY, _is_first_attempt if self._raises_at_once else None)
+
+    async def add_from_loop(self, add: Callable[[], T]) -> T:
+        """Makes a call that may add jobs, and runs those jobs without blocking the event loop."""
+        if self._is_called_by_handler():
+            return add()
+        runs: list[Callable[[], None]] = []
+        self._deferred_runs = runs
+        try:
+            return add()
+        finally:
+            self._deferred_runs = None
+            for run in runs:
+                await self.off_loop(run)
+
+    def calls_around_handler(self) -> int:
+        """How many calls of `harness.aio` wait for the caller. 0 unless the caller is a handler."""
+        return len(self.off_loop.callers_loops) if self._is_called_by_handler() else 0
+
+    def _is_called_by_handler(self) -> bool:
+        return bool(self.handlers_running) and CURRENT_JOB.get() is not None
 
     def _warn_of_real_time(self, job: Job) -> None:
         """An application that computes `run_at` from the real clock expects the job to wait."""
@@ -168,11 +227,11 @@ class Simulation:
         self.jobs.put(job)
 
     def handler_raised(self, job: Job, error: BaseException) -> None:
-        """Records what a handler raised. Ctrl-C and pytest's own exceptions (`pytest.fail`) are
-        kept for the caller."""
+        """Records what a handler raised. Ctrl-C, pytest's own exceptions (`pytest.fail`) and a
+        mistake of the test are kept for the caller."""
         self.errors[job.id] = error
         ends_test = any(base.__module__ == _TEST_OUTCOMES for base in type(error).__mro__)
-        if issubclass(type(error), KeyboardInterrupt) or ends_test:
+        if issubclass(type(error), (KeyboardInterrupt, BlockedLoopError)) or ends_test:
             self._interrupt = error
 
     def raise_injected_error(self, queue: str) -> None:
@@ -223,6 +282,7 @@ class Simulation:
                 if not busy and worked:
                     # a listener or a maintenance task may have added jobs
                     busy = worked = self._after_step(seen, is_raised)
+                busy = busy or self.automatic_workers.start_missing()
         finally:
             self.in_handler = outer
             history.pack()
@@ -353,6 +413,16 @@ class Simulation:
             if not any(executor.send_outcomes() for executor in self.executors):
                 return False
 
+    async def while_awaiting(self, wait: Callable[[], bool]) -> bool:
+        """For a coroutine: calls `wait`, which uses `run_while_waiting`."""
+        if self._is_called_by_handler():
+            # The jobs that run meanwhile need the loop on which this handler waits.
+            return await self.off_loop(wait) if self.uses_app_loop else wait()
+        is_running_elsewhere = self.off_loop.callers_loops or (
+            self.uses_app_loop and self.in_handler
+        )
+        return not is_running_elsewhere and wait()
+
     # -- simulated faults ----------------------------------------------------------------------
 
     def expire_lock(self, job_id: str) -> None:
@@ -415,6 +485,11 @@ class Simulation:
                 for fn, once in fns:
                     worker._add(event, fn, once=once)
             worker.start()
+
+
+def _with_shards(config: ManagerConfig) -> ManagerConfig:
+    """One shard, so that the order of events does not depend on the machine's number of CPUs."""
+    return replace(config, shards=config.shards or 1)
 
 
 def _is_permanent(failure: dict[str, Any]) -> bool:

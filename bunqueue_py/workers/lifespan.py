@@ -2,15 +2,15 @@
 their last. That is one event loop, and whatever the functions of `@tasks.lifespan` have opened.
 
 A thread of its own runs both halves of those functions. So they see the same thread before and
-after their `yield`, whichever thread starts or closes the workers. The Harness has no threads, and
-runs them on the test's thread.
+after their `yield`, whichever thread starts or closes the workers. The Harness runs them on the
+test's thread, unless that would block the application's event loop.
 """
 
 from __future__ import annotations
 
 import logging
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from concurrent import futures
 from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
 from contextvars import Context
@@ -66,23 +66,28 @@ class Lifespan:
         """Starts to open. Without `applications_loop`, the workers get a new event loop."""
         check_process(self._workers[0]._engine)
         self._loop = self._new_loop(applications_loop)
-        for worker in self._workers:
-            worker._join_lifespan(self, self._loop)
-        has_own_loop = self._loop is not None and applications_loop is None
-        if self._is_harness or not (self._functions or has_own_loop):
-            self._open()
-        else:
+        self.share_with(self._workers)
+        if self._needs_thread(applications_loop):
             self._thread = spawn("lifespan", self._run, serves_application=True)
+        else:
+            self._open()
         for worker in self._workers:
             worker._when_ended(partial(self.worker_ended, worker))
+
+    def _needs_thread(self, applications_loop: asyncio.AbstractEventLoop | None) -> bool:
+        has_own_loop = self._loop is not None and self._loop.loop is not applications_loop
+        if self._is_harness:
+            return bool(self._functions) and self._loop is not None and not has_own_loop
+        return bool(self._functions) or has_own_loop
 
     def _new_loop(self, applications_loop: asyncio.AbstractEventLoop | None) -> SharedLoop | None:
         first = self._workers[0]
         has_coroutines = any(worker._has_coroutines for worker in self._workers)
         if not has_coroutines and not any(map(is_async_hook, self._functions)):
             return None
-        if first._engine.executor_class is not None:
-            return first._engine.executor_class.loop_class()  # type: ignore[no-any-return]
+        if self._is_harness:
+            stepped: Any = first._executor
+            return stepped.new_shared_loop(applications_loop)  # type: ignore[no-any-return]
         from bunqueue_py.workers.event_loop import ApplicationsLoop, LoopThread
 
         if applications_loop is not None:
@@ -91,6 +96,11 @@ class Lifespan:
             each._options.concurrency for each in self._workers if each._has_coroutines
         ]
         return LoopThread("tasks-loop", concurrencies, first._report)
+
+    def share_with(self, workers: Iterable[Worker]) -> None:
+        """Lets these workers use the loop. The lifespan still ends with its own workers."""
+        for worker in workers:
+            worker._join_lifespan(self, self._loop)
 
     def wait_until_open(self) -> None:
         """Raises the error of a function that has failed before its `yield`."""

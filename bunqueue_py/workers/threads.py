@@ -127,6 +127,10 @@ class ThreadExecutor(Executor):
             for i, slot in enumerate(self.slots[: self._options.concurrency]):
                 self._start_slot(i, slot)
 
+    def start_on_running_loop(self) -> None:
+        """Plain handlers do not use the event loop."""
+        self.start()
+
     def _start_slot(self, number: int, slot: Slot) -> None:
         with self._lock:
             self._live_threads += 1

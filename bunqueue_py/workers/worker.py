@@ -364,12 +364,7 @@ class Worker(WorkerEmitter):
         await self._close_on_loop()
 
     def _start_on_loop(self) -> Self:
-        from bunqueue_py.workers.coroutines import AsyncExecutor
-
-        executor = self._executor
-        if isinstance(executor, AsyncExecutor):
-            return self._start(executor.start_on_running_loop)
-        return self._start(executor.start)
+        return self._start(self._executor.start_on_running_loop)
 
     async def serve(self) -> None:
         """Starts the worker on the running event loop, and returns when it is closed. If this call

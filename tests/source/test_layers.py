@@ -28,7 +28,8 @@ PACKAGE = "bunqueue_py"
 # From the top down. A module imports only from its own entry and from the lines below. Entries in
 # one line are peers, which do not import each other. The longest matching entry counts.
 LAYERS = [
-    "__main__  django  sentry  testing  _pyinstaller",
+    "__main__  django  sentry  _pyinstaller",
+    "testing",
     "cli",
     "web",
     "__init__",
@@ -63,7 +64,7 @@ STANDARD = sys.stdlib_module_names | {"annotationlib"}  # since Python 3.14
 EXTRAS: Mapping[str, str] = {
     "opentelemetry": "observe.tracing",
     "prometheus_client": "observe.collector",
-    "pytest": "testing.pytest_plugin",
+    "pytest": "testing.pytest_plugin or testing.pytest_suite",
     "urllib3": "engines.runtime.http",
     "psycopg": "engines.postgres.connection",
     "psycopg_pool": "engines.postgres.connection",
@@ -203,7 +204,7 @@ def foreign_imports(source: Source) -> list[str]:
         top = imported.module.partition(".")[0]
         if top == PACKAGE or top in STANDARD or top in CORE:
             continue
-        if EXTRAS.get(top) in (source.name, layer_of(source.name)):
+        if {source.name, layer_of(source.name)} & {*EXTRAS.get(top, "-").split(" or ")}:
             continue
         where = f"only {EXTRAS[top]} may" if top in EXTRAS else "the core may not"
         complaints.append(f"{source.name or PACKAGE}:{imported.line}: imports {top}; {where}")

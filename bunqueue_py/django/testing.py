@@ -1,0 +1,90 @@
+# Django ships no types.
+# mypy: allow-subclassing-any, disable-error-code="import-untyped,import-not-found"
+"""Test runners for Django's setting `TEST_RUNNER`. They give every test its own Harness, which
+`bunqueue_py.testing.current_harness` returns."""
+
+from __future__ import annotations
+
+import unittest
+from contextlib import ExitStack
+from typing import Any
+
+from django.test.runner import DiscoverRunner
+
+from bunqueue_py.testing.suite import Mode, Suite
+
+__all__ = ["EagerRaisingRunner", "EagerRunner", "RecordingRunner"]
+
+
+class _Result:
+    """Stands for the runner's result, which is told when each test starts and stops."""
+
+    _result: Any
+    _suite: Suite
+    _test: ExitStack
+
+    def __init__(self, result: Any, suite: Suite) -> None:
+        vars(self).update(_result=result, _suite=suite, _test=ExitStack())
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._result, name)
+
+    def __setattr__(self, name: str, value: Any) -> None:
+        setattr(self._result, name, value)
+
+    def startTest(self, test: unittest.TestCase) -> None:
+        self._result.startTest(test)
+        self._test.enter_context(self._suite.test())
+
+    def stopTest(self, test: unittest.TestCase) -> None:
+        self._test.close()
+        self._result.stopTest(test)
+
+
+class _RecordingTests(unittest.TestSuite):
+    """With `--parallel`, only the tests and their class of suite reach the other processes. So the
+    class has the mode, and begins a `Suite` itself."""
+
+    mode = Mode.RECORDING
+
+    def run(self, result: Any, debug: bool = False) -> Any:
+        suite = Suite(self.mode)
+        with suite.running():
+            super().run(_Result(result, suite), debug)  # type: ignore[arg-type]
+        return result
+
+
+class _EagerTests(_RecordingTests):
+    mode = Mode.EAGER
+
+
+class _EagerRaisingTests(_RecordingTests):
+    mode = Mode.EAGER_RAISING
+
+
+class RecordingRunner(DiscoverRunner):
+    """Jobs wait until the test runs them."""
+
+    test_suite = _RecordingTests
+
+    def setup_test_environment(self, **kwargs: Any) -> None:
+        super().setup_test_environment(**kwargs)
+        # Imports and migrations may add jobs too, which belong to no test.
+        self._before_tests = ExitStack()
+        self._before_tests.enter_context(Suite(Mode.RECORDING).running())
+
+    def teardown_test_environment(self, **kwargs: Any) -> None:
+        self._before_tests.close()
+        super().teardown_test_environment(**kwargs)
+
+
+class EagerRunner(RecordingRunner):
+    """Jobs run as soon as they are added."""
+
+    test_suite = _EagerTests
+
+
+class EagerRaisingRunner(RecordingRunner):
+    """Jobs run as soon as they are added, and the add raises the exception of a job that fails."""
+
+    test_suite = _EagerRaisingTests

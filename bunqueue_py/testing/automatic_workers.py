@@ -1,0 +1,106 @@
+"""`AutomaticWorkers`: run an application's jobs in a test that has started no workers."""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Iterator
+from contextlib import ExitStack, contextmanager
+from typing import TYPE_CHECKING
+from weakref import WeakSet
+
+from bunqueue_py.client.redirection import Application
+from bunqueue_py.workers.lifespan import Lifespan
+from bunqueue_py.workers.worker import Worker
+
+if TYPE_CHECKING:
+    from bunqueue_py.testing.simulation import Simulation
+
+
+class AutomaticWorkers:
+    """These workers live only for one call that runs jobs. So they never compete with workers that
+    the test starts later, and their lifespans never outlast the event loop of the caller.
+
+    They store no schedules or limits, since the test has not asked for those.
+    """
+
+    def __init__(self, simulation: Simulation) -> None:
+        self._simulation = simulation
+        #: by name. Empty unless the harness belongs to a suite
+        self.applications: dict[Hashable, Application] = {}
+        #: those of the harness for fixtures that outlive a test
+        self.outer: AutomaticWorkers | None = None
+        #: all workers of the harness, including those that have not started yet
+        self.created: WeakSet[Worker] = WeakSet()
+        #: whether workers are starting or closing, so that a lifespan may be the caller
+        self.is_changing = False
+        self._own: list[Worker] = []
+        self._closers: ExitStack | None = None
+
+    def would_serve(self, queue: str) -> bool:
+        return any(queue in self._queues_of(each) for each in self.applications.values())
+
+    @contextmanager
+    def during_call(self) -> Iterator[None]:
+        """Closes the workers at the end of the outermost call."""
+        if self._closers is not None or not self.applications:
+            yield
+            return
+        self._closers = closers = ExitStack()
+        try:
+            yield
+        finally:
+            self._closers = None
+            self._own = []
+            with self._changing():
+                closers.close()
+
+    def start_missing(self) -> bool:
+        """Returns whether it has started a worker."""
+        if self._closers is None or self.is_changing:
+            return False
+        before = len(self._own)
+        with self._changing():
+            for application in list(self.applications.values()):
+                self._start(application, self._closers)
+        return len(self._own) > before
+
+    def _start(self, application: Application, closers: ExitStack) -> None:
+        simulation = self._simulation
+        queues = self._queues_of(application)
+        missing = sorted(queues - {worker._queue for worker in self._own})
+        if not set(missing).intersection(simulation.queue_names()):
+            return
+        workers = application.make_workers(*missing)
+        if next(iter(workers))._manager is not simulation.manager:
+            return  # The application uses another manager by now, as inside `tasks.on`.
+        loop = next(iter(simulation.off_loop.callers_loops), None)
+        workers._start_without_declarations(loop, self._open_lifespan(queues))
+        closers.callback(workers.close)
+        self._own += workers
+
+    def _queues_of(self, application: Application) -> set[str]:
+        """Empty if the test has started a worker of its own for one of them."""
+        named = application.queues
+        queues = set(self._simulation.queue_names() if named is None else named)
+        of_test = {each._queue for each in self._open_workers() if each not in self._own}
+        return set() if queues & of_test else queues
+
+    def _open_workers(self) -> list[Worker]:
+        return [
+            worker
+            for worker in self.created
+            if worker.is_running or not (worker._lifespan is None or worker._lifespan.ended.done())
+        ]
+
+    def _open_lifespan(self, queues: set[str]) -> Lifespan | None:
+        """A lifespan that the application has open already, as under a client that serves all tests
+        of a module. A second one would close the resources of the first."""
+        workers = self._own + ([] if self.outer is None else self.outer._open_workers())
+        return next((worker._lifespan for worker in workers if worker._queue in queues), None)
+
+    @contextmanager
+    def _changing(self) -> Iterator[None]:
+        self.is_changing = True
+        try:
+            yield
+        finally:
+            self.is_changing = False

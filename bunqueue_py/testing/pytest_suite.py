@@ -1,0 +1,41 @@
+"""Runs a `Suite` under pytest."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack
+
+import pytest
+
+from bunqueue_py.testing.suite import Mode, Suite
+
+_NAME = "bunqueue_py suite"
+
+
+def plugin_for(mode: Mode) -> Callable[[pytest.Config], None]:
+    """Returns the hook `pytest_configure`. It precedes the import of the test modules."""
+
+    def pytest_configure(config: pytest.Config) -> None:
+        if config.pluginmanager.has_plugin(_NAME):
+            raise pytest.UsageError(
+                "name only one of bunqueue_py.testing.recording, eager and eager_raising"
+            )
+        suite = Suite(mode)
+        running = ExitStack()
+        running.enter_context(suite.running())
+        config.add_cleanup(running.close)
+        config.pluginmanager.import_plugin("bunqueue_py.testing.pytest_plugin")
+        config.pluginmanager.register(_EachTest(suite), _NAME)
+
+    return pytest_configure
+
+
+class _EachTest:
+    def __init__(self, suite: Suite) -> None:
+        self._suite = suite
+
+    # A hook would also enclose the fixtures of classes and modules, which outlive the test.
+    @pytest.fixture(autouse=True)
+    def _bunqueue_harness_of_test(self) -> Iterator[None]:
+        with self._suite.test():
+            yield

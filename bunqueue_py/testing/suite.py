@@ -1,0 +1,164 @@
+"""Gives every test of a suite its own Harness, in place of the storage of each application.
+
+The plugins for pytest and the runners for Django tell a `Suite` when its tests begin and end.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Iterator
+from contextlib import ExitStack, contextmanager
+from enum import Enum
+from typing import Protocol
+from weakref import WeakKeyDictionary
+
+from bunqueue_py._util.durations import ms_to_datetime
+from bunqueue_py.client import redirection
+from bunqueue_py.client.manager import QueueManager
+from bunqueue_py.client.redirection import Application
+from bunqueue_py.clock import SystemClock
+from bunqueue_py.config import ManagerConfig
+from bunqueue_py.errors import BunqueueError
+from bunqueue_py.storage.choice import storage_key
+from bunqueue_py.testing.harness import Harness
+from bunqueue_py.testing.manager import SimulatedManager
+
+
+class Mode(Enum):
+    """What happens to a job when it is added."""
+
+    RECORDING = "it waits"
+    EAGER = "it runs"
+    EAGER_RAISING = "it runs, and its exception is raised"
+
+
+class _HasManager(Protocol):
+    @property
+    def manager(self) -> QueueManager: ...
+
+
+_active: Suite | None = None
+_replaced: WeakKeyDictionary[QueueManager, Hashable] = WeakKeyDictionary()
+"""The storage that each manager of a suite stands for. An application may keep such a manager
+beyond its test, as `Tasks(other_tasks.manager)` does."""
+
+
+def current_harness(application: _HasManager | None = None) -> Harness:
+    """Returns the harness of the running test, in a suite that gives each test its own.
+
+    An application with several storages has a harness for each. Then pass the `Tasks` object or the
+    Django backend whose harness you need. Raises `BunqueueError` outside such a suite.
+    """
+    if _active is None:
+        raise BunqueueError(
+            'this suite has no harness for each test. Add pytest_plugins = ["bunqueue_py.testing.'
+            'recording"] to conftest.py, or TEST_RUNNER = "bunqueue_py.django.testing.'
+            "RecordingRunner\" to Django's settings"
+        )
+    scope = _active.scope
+    return scope.only_harness() if application is None else scope.harness_of(application.manager)
+
+
+def active_suite() -> Suite | None:
+    return _active
+
+
+class Suite:
+    """Code that runs outside of any test, such as `setUpClass`, has a scope of its own."""
+
+    def __init__(self, mode: Mode) -> None:
+        self.scope = _Scope(mode, None)
+
+    @contextmanager
+    def running(self) -> Iterator[None]:
+        global _active
+        before = _active, redirection.manager_for
+        _active = self
+        redirection.manager_for = lambda application: self.scope.manager_for(application)
+        try:
+            with self.scope.closers:
+                yield
+        finally:
+            _active, redirection.manager_for = before
+
+    @contextmanager
+    def test(self) -> Iterator[None]:
+        outer = self.scope
+        self.scope = _Scope(outer.mode, outer)
+        try:
+            with self.scope.closers:
+                yield
+        finally:
+            self.scope = outer
+
+
+class _Scope:
+    """The harnesses of one test, which are created at their first use. Each storage has its own,
+    since two storages may have different serializers, and different queues of the same name."""
+
+    def __init__(self, mode: Mode, outer: _Scope | None) -> None:
+        self.mode = mode
+        self.closers = ExitStack()
+        self._outer = outer
+        self._by_storage: dict[Hashable, Harness] = {}
+        #: The test has asked for this harness before it has used a storage. It goes to the first.
+        self._unassigned: Harness | None = None
+
+    def only_harness(self) -> Harness:
+        if len(self._by_storage) > 1:
+            raise BunqueueError(
+                "this test uses several storages, and each has a harness: pass the Tasks object "
+                "or the Django backend, as in current_harness(tasks)"
+            )
+        if self._by_storage:
+            return next(iter(self._by_storage.values()))
+        self._unassigned = self._unassigned or self._new_harness(None)
+        return self._unassigned
+
+    def harness_of(self, manager: QueueManager) -> Harness:
+        for harness in (*self._by_storage.values(), self._unassigned):
+            if harness is not None and harness.manager is manager:
+                return harness
+        raise BunqueueError("the test has given this application another manager than the suite's")
+
+    def manager_for(self, application: Application) -> QueueManager:
+        storage = application.storage
+        if isinstance(storage, SimulatedManager) and storage not in _replaced:
+            return storage  # The test has brought a harness of its own.
+        key = _key_of(storage)
+        if key not in self._by_storage:
+            is_open = isinstance(storage, QueueManager)
+            self._assign(key, storage._config if is_open else application.config)  # type: ignore[attr-defined]
+        harness = self._by_storage[key]
+        harness._simulation.automatic_workers.applications[application.name] = application
+        return harness.manager
+
+    def _assign(self, key: Hashable, config: ManagerConfig | None) -> None:
+        harness = self._unassigned
+        if harness is None:
+            harness = self._new_harness(config)
+        elif config is not None:
+            harness._simulation.reconfigure(config)
+        self._unassigned = None
+        self._by_storage[key] = harness
+        _replaced[harness.manager] = key
+        if self._outer is not None and (outer := self._outer._by_storage.get(key)) is not None:
+            harness._simulation.automatic_workers.outer = outer._simulation.automatic_workers
+
+    def _new_harness(self, config: ManagerConfig | None) -> Harness:
+        harness = Harness(
+            start=ms_to_datetime(SystemClock().wall_ms()),  # Existing tests use the real clock.
+            immediate=self.mode is not Mode.RECORDING,
+            raise_errors=self.mode is Mode.EAGER_RAISING,
+            config=config,
+            app_loop=True,
+        )
+        harness._simulation.is_of_suite = True
+        return self.closers.enter_context(harness)
+
+
+def _key_of(storage: object) -> Hashable:
+    if not isinstance(storage, QueueManager):
+        return storage_key(storage)
+    if storage in _replaced:
+        return _replaced[storage]
+    return storage if storage._source is None else storage_key(storage._source)

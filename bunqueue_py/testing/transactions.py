@@ -1,0 +1,105 @@
+"""`joining` on a Harness in memory, for connections whose database cannot hold its outbox."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from bunqueue_py.engines.interface import Transaction
+from bunqueue_py.engines.memory.ops.outbox import take_row
+from bunqueue_py.engines.outbox import OutboxRows, RowWriter
+from bunqueue_py.errors import ValidationError
+from bunqueue_py.storage.async_connections import ConnectionBridge
+from bunqueue_py.storage.transactions import is_in_transaction
+
+if TYPE_CHECKING:
+    from bunqueue_py.job import JobManager
+    from bunqueue_py.testing.memory import SteppedMemoryEngine
+
+_DATABASE = "held by the Harness"
+"""Names the receipts, which keep a callback that runs twice from adding its jobs twice."""
+
+
+def transaction_for(
+    connection: Any,
+    manager: JobManager,
+    owner: SteppedMemoryEngine,
+    with_outbox: Callable[[object], Transaction],
+) -> Transaction:
+    """Returns the transaction for `manager`. `with_outbox` makes the one of production."""
+    simulation = owner.simulation
+    if owner.state.storage is not None:
+        return with_outbox(connection)
+    if hasattr(connection, "validate_thread_sharing"):  # Django's connection, or its proxy
+        has_file = connection.vendor == "sqlite" and not connection.is_in_memory_db()
+        if has_file and not simulation.is_of_suite:
+            return with_outbox(connection)
+        return _HeldUntilCommit(manager, owner, connection)
+    try:
+        return with_outbox(connection)
+    except ValidationError:
+        if not simulation.is_of_suite or not _is_known(connection):
+            raise
+    return HeldUntilEnd(manager, owner, is_async=isinstance(connection, ConnectionBridge))
+
+
+def _is_known(connection: object) -> bool:
+    try:
+        if not isinstance(connection, ConnectionBridge):
+            is_in_transaction(connection)
+    except ValidationError:
+        return False
+    return True
+
+
+class _Held(RowWriter):
+    def __init__(self, manager: JobManager, owner: SteppedMemoryEngine) -> None:
+        state = owner.state
+        super().__init__(manager, state.config, state.clock, state.ids)
+        self._simulation = owner.simulation
+
+    def _take(self, rows: OutboxRows) -> None:
+        engine: Any = self._simulation.engine  # A simulated crash replaces the engine.
+        for row_id, body in rows:
+            take_row(engine.state, _DATABASE, row_id, body)
+
+
+class _HeldUntilCommit(_Held):
+    """Adds the jobs through Django's `on_commit`."""
+
+    def __init__(self, manager: JobManager, owner: SteppedMemoryEngine, connection: Any) -> None:
+        super().__init__(manager, owner)
+        self._connection = sys.modules["django.db"].connections[connection.alias]
+        self._check_atomic()
+
+    def _check_atomic(self) -> None:
+        if not self._connection.in_atomic_block:
+            raise ValidationError(
+                "the connection is outside transaction.atomic(), so there is no transaction to join"
+            )
+
+    def _write_rows(self, rows: OutboxRows) -> None:
+        self._check_atomic()
+        self._connection.on_commit(partial(self._add, rows))
+
+    def _add(self, rows: OutboxRows) -> None:
+        self._take(rows)
+        self._simulation.jobs_added(())
+
+
+class HeldUntilEnd(_Held):
+    """Adds the jobs if the `joining` block ends without an exception. Other libraries than Django
+    do not all report their commits. The jobs do not run at once, as the commit is still to come."""
+
+    def __init__(self, manager: JobManager, owner: SteppedMemoryEngine, *, is_async: bool) -> None:
+        super().__init__(manager, owner)
+        self.is_async = is_async
+        self._rows: OutboxRows = []
+
+    def _write_rows(self, rows: OutboxRows) -> None:
+        self._rows += rows
+
+    def end(self) -> None:
+        self._take(self._rows)

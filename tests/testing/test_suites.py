@@ -1,0 +1,301 @@
+"""One line gives every test of a pytest suite its own harness. Each test here runs such a suite."""
+
+from textwrap import dedent
+
+import pytest
+
+from tests.servers.programs import needs, python
+
+pytestmark = pytest.mark.slow
+
+APP = """
+import asyncio
+from bunqueue_py import ManagerConfig, PickleSerializer, RateLimit, Tasks
+
+tasks = Tasks("real.db", attempts=2, backoff=60)
+tasks.limits("default", rate_limit=RateLimit(1, per=3600))
+seen = []
+
+@tasks.lifespan
+async def resources():
+    seen.append("open")
+    yield
+    seen.append("close")
+
+@tasks.task
+def send(to):
+    seen.append(to)
+    return to
+
+@tasks.task(queue="images", executor="process")
+def resize():
+    return send.delay("resized").id
+
+@tasks.task(queue="async")
+async def which_loop():
+    return id(asyncio.get_running_loop())
+
+@tasks.task
+def fail():
+    raise LookupError("a bug")
+
+@tasks.periodic(every=3600, immediately=True, queue="periodic")
+def clean_up():
+    seen.append("clean")
+
+other = Tasks("real-too.db", config=ManagerConfig(serializer=PickleSerializer(allow_unsafe=True)))
+
+@other.task
+def echo(value):
+    return value
+"""
+IMPORTS = """
+import asyncio, unittest
+from datetime import datetime, timedelta, timezone
+import pytest
+from bunqueue_py import *
+from bunqueue_py.testing import Harness, current_harness
+from app import *
+
+@pytest.fixture(autouse=True)
+def forget():
+    seen.clear()
+"""
+
+
+@pytest.fixture
+def run_suite(tmp_path):
+    def run(plugin, tests, *arguments, conftest=""):
+        line = f'pytest_plugins = ["bunqueue_py.testing.{plugin}"]\n'
+        (tmp_path / "conftest.py").write_text(line + dedent(conftest))
+        (tmp_path / "app.py").write_text(APP)
+        (tmp_path / "test_app.py").write_text(IMPORTS + dedent(tests))
+        # pytest-asyncio warns of an unset option, which pytest does not know without that plugin.
+        options = ["-q", "-Werror", "-Wignore::pytest.PytestDeprecationWarning", *arguments]
+        output = python(tmp_path, "-m", "pytest", *options)
+        assert " passed" in output, output
+        assert "skipped" not in output, output
+        assert list(tmp_path.glob("real*")) == []
+
+    return run
+
+
+RECORDING = """
+    @pytest.mark.parametrize("again", range(3))
+    def test_each_test_begins_empty_and_runs_nothing(bunqueue, again):
+        job = send.delay("ada")
+        assert bunqueue is current_harness() is current_harness(tasks)
+        assert bunqueue.added("default") == [job]
+        assert seen == []
+        with pytest.raises(BunqueueError, match=r"run_until_idle\\(\\) runs it"):
+            job.result()
+
+    def test_jobs_run_on_request_inside_the_lifespan_without_schedules_and_limits(bunqueue):
+        send.delay("ada")
+        resize.delay()
+        assert len(bunqueue.run_until_idle().completed) == 3
+        assert seen == ["open", "ada", "resized", "close"]
+
+    def test_the_clock_starts_at_the_real_time(bunqueue):
+        job = send.at(datetime.now(timezone.utc) + timedelta(hours=2), "ada")
+        bunqueue.advance(hours=1)
+        assert job.refresh().state == "delayed"
+        bunqueue.drain()
+        assert job.result() == "ada"
+
+    def test_the_workers_of_the_test_replace_the_automatic_ones(bunqueue):
+        with tasks.workers("periodic"):
+            job = send.delay("ada")
+            bunqueue.advance(minutes=90)
+        assert seen == ["open", "clean", "clean", "close"]
+        assert job.refresh().state == "waiting"
+
+    def test_the_serializer_of_the_application_applies(bunqueue):
+        job = echo.delay(3j)
+        bunqueue.drain()
+        assert job.result() == 3j
+        with pytest.raises(SerializationError):
+            send.delay(3j)
+
+    def test_each_storage_has_a_harness():
+        first, second = send.delay("ada"), echo.delay(1)
+        assert current_harness(tasks).drain().completed == [first]
+        assert current_harness(other).drain().completed == [second]
+        with pytest.raises(BunqueueError, match="several storages"):
+            current_harness()
+
+    def test_a_serializer_is_never_ignored(bunqueue):
+        bunqueue.queue("default").pause()
+        with pytest.raises(BunqueueError, match=r"current_harness\\(tasks\\)"):
+            echo.delay(1)
+
+    def test_a_test_can_bring_another_manager(bunqueue):
+        with QueueManager() as manager, tasks.on(manager), tasks.workers("default"):
+            assert send.delay("ada").result(30) == "ada"
+        with Harness() as h:
+            assert Tasks(h.manager).manager is h.manager
+        assert not bunqueue.added("default")
+
+    def test_the_default_manager_is_replaced(bunqueue, monkeypatch):
+        monkeypatch.setenv("BUNQUEUE_DATA_PATH", "real-default.db")
+        assert [Queue("q").add("x")] == bunqueue.added("q")
+
+    opened = QueueManager()
+    given = Tasks(opened)
+    derived = Tasks(tasks.manager, queue=Queue("derived", tasks.manager))
+
+    def test_tasks_with_an_open_manager_are_redirected():
+        assert given.manager is not opened
+        assert derived.manager is tasks.manager
+        opened.close()
+
+    class SetUp(unittest.TestCase):
+        @classmethod
+        def setUpClass(cls):
+            cls.job = send.delay("class")
+
+        def setUp(self):
+            send.delay("test")
+
+        def test_only_its_own_jobs(self):
+            assert [job.data for job in current_harness().added("default")] == [{"to": "test"}]
+            assert self.job.refresh().state == "waiting"
+"""
+
+
+@pytest.mark.parametrize("arguments", [[], ["-n2"]], ids=["serial", "parallel"])
+def test_a_recording_suite(run_suite, arguments):
+    run_suite("recording", RECORDING, *arguments, conftest="import app")
+
+
+def test_an_eager_suite(run_suite):
+    tests = """
+    def test_a_job_runs_at_once():
+        assert [send.delay(to).result() for to in "ab"] == ["a", "b"]
+
+    def test_a_failure_is_not_raised(bunqueue):
+        assert fail.delay().refresh().attempts_made == 1
+        with pytest.raises(LookupError):
+            bunqueue.drain()
+
+    def test_a_lifespan_can_add_jobs():
+        own = Tasks("real-own.db")
+        note = own.task(send.__wrapped__)
+
+        @own.lifespan
+        def adding():
+            note.delay("first")
+            yield
+            note.delay("last")
+
+        note.delay("added")
+        assert seen == ["added", "first"]
+        with own.workers():
+            pass
+        assert current_harness().added("default", data={"to": "last"})
+
+    @pytest.fixture(scope="module")
+    def client():
+        with tasks.workers("default", "async"):
+            yield which_loop.delay().result()
+
+    @pytest.mark.parametrize("again", range(2))
+    def test_the_lifespan_of_a_client_for_all_tests_is_used(client, again, bunqueue):
+        assert which_loop.delay().result() == client
+        assert len(bunqueue.added("async")) == 1
+        assert seen == []
+    """
+    run_suite("eager", tests)
+
+
+def test_an_eager_suite_that_raises(run_suite):
+    tests = """
+    def test_the_add_raises():
+        with pytest.raises(LookupError, match="a bug"):
+            fail.delay()
+        assert seen == ["open", "close"]
+    """
+    run_suite("eager_raising", tests)
+
+
+ASYNC = """
+    @pytest.fixture
+    async def served():
+        async with tasks.workers("async"):
+            yield
+
+    async def check(h):
+        job = await which_loop.aio.delay()
+        if RECORDS:
+            assert job.refresh().state == "waiting"
+            await h.aio.run_until_idle()
+        assert job.result() == id(asyncio.get_running_loop())
+
+    async def test_with_the_workers_of_the_application(served, bunqueue):
+        await check(bunqueue)
+        assert seen == ["open"]
+
+    async def test_with_automatic_workers(bunqueue):
+        await check(bunqueue)
+        assert seen == ["open", "close"]
+"""
+
+
+@pytest.mark.parametrize("plugin", ["recording", "eager"])
+@pytest.mark.parametrize(
+    "runner",
+    [
+        pytest.param(["-pno:anyio", "-oasyncio_mode=auto"], marks=needs("pytest_asyncio")),
+        pytest.param(["-pno:asyncio", "-oanyio_mode=auto"], marks=needs("anyio")),
+    ],
+    ids=["pytest-asyncio", "anyio"],
+)
+def test_async_tasks_run_on_the_loop_of_an_async_test(run_suite, plugin, runner):
+    backend = "@pytest.fixture\ndef anyio_backend(): return 'asyncio'\n"
+    run_suite(plugin, f"{backend}RECORDS = {plugin == 'recording'}{dedent(ASYNC)}", *runner)
+
+
+@needs("sqlalchemy", "asyncpg")
+def test_joining_takes_connections_to_postgres(run_suite, address):
+    tests = f"""
+    import asyncpg, psycopg, sqlalchemy.orm
+
+    def added():
+        return [job.data["to"] for job in current_harness().added("default")]
+
+    def test_psycopg_and_sqlalchemy():
+        with psycopg.connect({address!r}) as connection:
+            engine = sqlalchemy.create_engine("postgresql+psycopg://", creator=lambda: connection)
+            with sqlalchemy.orm.Session(engine) as session:
+                for each in (connection, session):
+                    with pytest.raises(LookupError), tasks.manager.joining(each):
+                        send.delay("dropped")
+                        raise LookupError
+                    with tasks.manager.joining(each):
+                        job = send.delay("kept")
+                    current_harness().drain()
+                    assert job.result() == "kept"
+        assert added() == ["kept", "kept"]
+
+    def test_asyncpg():
+        async def add():
+            connection = await asyncpg.connect({address!r})
+            async with connection.transaction(), tasks.manager.aio.joining(connection):
+                await send.aio.delay("kept")
+                assert added() == []
+            await connection.close()
+
+        asyncio.run(add())
+        assert added() == ["kept"]
+
+    def test_other_objects_are_refused():
+        with pytest.raises(ValidationError), tasks.manager.joining(object()):
+            pass
+    """
+    run_suite("eager", tests)
+
+
+def test_without_the_line_there_is_no_current_harness(tmp_path):
+    program = "from bunqueue_py.testing import current_harness; current_harness()"
+    with pytest.raises(AssertionError, match="pytest_plugins"):
+        python(tmp_path, "-c", program)
