@@ -63,8 +63,15 @@ def use_backport(project: Path) -> None:
         path.write_text(re.sub(r"InvalidTask\b", "InvalidTaskError", code), "utf-8")
 
 
+def run_tests(project: Path) -> None:
+    python(project, "manage.py", "test", "shop.tests")
+    # The cases bring their own storages, which the manual's runner would replace.
+    runner = "--testrunner=django.test.runner.DiscoverRunner"
+    python(project, "manage.py", "test", "django_cases", runner)
+
+
 def test_the_django_cases_for_the_manual_and_the_backend_pass(project: Path) -> None:
-    python(project, "manage.py", "test", "shop.tests", "django_cases")
+    run_tests(project)
     assert not (project / "jobs.db").exists()
 
 
@@ -72,7 +79,7 @@ def test_the_django_cases_for_the_manual_and_the_backend_pass(project: Path) -> 
 @current_manual_only
 def test_the_django_cases_pass_with_the_backport_on_django_6(project: Path) -> None:
     use_backport(project)
-    python(project, "manage.py", "test", "shop.tests", "django_cases")
+    run_tests(project)
 
 
 BOTH_PACKAGES = """

@@ -2,6 +2,7 @@
 processes."""
 
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -16,6 +17,10 @@ from tests.support.servers import serve
 
 pytestmark = [pytest.mark.slow, needs("django")]
 
+ON_POSTGRES = "PostgresStorage.from_django()"
+PLAIN_RUNNER = "django.test.runner.DiscoverRunner"
+ON_FILE = 'settings.BASE_DIR / "jobs.db"'
+
 
 @pytest.fixture
 def project(manual: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
@@ -24,6 +29,9 @@ def project(manual: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Pa
     monkeypatch.delenv("DJANGO_SETTINGS_MODULE", raising=False)
     python(tmp_path, "-m", "django", "startproject", "shop", ".")
     write_page(manual, "tasks_in_django", tmp_path)
+    jobs = tmp_path / "shop" / "jobs.py"
+    on_file = jobs.read_text().replace(ON_POSTGRES, ON_FILE)
+    jobs.write_text(f"from django.conf import settings\n{on_file}")
     return tmp_path
 
 
@@ -196,7 +204,7 @@ def test_plain_and_async_tasks_on_the_harness_see_the_rows_of_plain_and_async_te
     project: Path,
 ) -> None:
     (project / "counting.py").write_text(HARNESS_TESTS)
-    code, output = run(project, "manage.py", "test", "counting")
+    code, output = run(project, "manage.py", "test", "counting", f"--testrunner={PLAIN_RUNNER}")
     assert (code, "Ran 2 tests" in output) == (0, True), output
 
 
@@ -352,9 +360,48 @@ def test_a_program_without_django_imports_nothing_of_django(tmp_path: Path) -> N
 def test_the_django_test_of_the_manual_leaves_the_real_file_alone(project: Path) -> None:
     code, output = run(project, "manage.py", "test", "shop.tests")
     assert code == 0, output
-    assert "Ran 1 test" in output
+    assert re.search("Ran [12] test", output), output
     assert "real queue" not in output
     assert not (project / "jobs.db").exists()
+
+
+RENAME = """
+from django.contrib.auth.models import User
+from django.core.management import call_command
+from django.test import Client
+from shop.jobs import tasks
+
+call_command("migrate")
+ada, bob = Client(SERVER_NAME="localhost"), Client(SERVER_NAME="localhost")
+ada.force_login(User.objects.create_user("ada"))
+bob.force_login(User.objects.create_user("bob"))
+ada.post("/rename/", {"name": "lovelace"})
+[job] = tasks.manager.iter_jobs("default", name="greeting")
+job.result(30)
+assert [row["result"] for row in ada.get("/jobs/").json()["jobs"]] == ["Welcome, lovelace"]
+assert bob.get("/jobs/").json() == {"jobs": []}
+"""
+
+
+@on_todays_manual
+@pytest.mark.posix
+def test_the_project_runs_and_is_tested_on_postgres(project, manual, address, sql, schema):
+    from psycopg.conninfo import conninfo_to_dict
+
+    write_page(manual, "tasks_in_django", project)
+    options = {key: value for key, value in conninfo_to_dict(address).items() if key != "dbname"}
+    database = {"ENGINE": "django.db.backends.postgresql", "NAME": schema, "OPTIONS": options}
+    with (project / "shop" / "settings.py").open("a", encoding="utf-8") as settings:
+        settings.write(f"DATABASES['default'] = {database!r}\n")
+    sql(f"create database {schema} template template0")
+    try:
+        with serve(project, "manage", "bunqueue", "--app", "shop.jobs:tasks") as command:
+            command.read_until("runs until SIGTERM")
+            shell(project, RENAME)
+        code, output = run(project, "manage.py", "test", "shop.tests")
+    finally:
+        sql(f"drop database {schema} with (force)")
+    assert (code, "Ran 2 tests" in output) == (0, True), output
 
 
 WARNINGS = """

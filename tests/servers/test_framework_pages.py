@@ -8,6 +8,7 @@ import socket
 from contextlib import closing
 from itertools import pairwise
 from pathlib import Path
+from urllib.parse import parse_qsl, urlencode
 
 import pytest
 
@@ -101,12 +102,15 @@ def test_fastapi(manual: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) 
         assert manager.counts().completed == 2
 
 
-@pytest.fixture
-def database(address, sql, schema, monkeypatch):
+@pytest.fixture(params=["psycopg", "asyncpg"])
+def database(request, address, sql, schema, monkeypatch):
     """Gives the FastAPI application a database of its own, for its tables and its jobs."""
-    url = f"{address}{'&' if '?' in address else '?'}dbname={schema}"
+    pytest.importorskip(request.param)
+    server, _, query = address.partition("?")
+    options = urlencode([pair for pair in parse_qsl(query) if pair[0] != "dbname"])
+    url = f"{server.rpartition('/')[0]}/{schema}?{options}"
     monkeypatch.setenv("JOBS_URL", url)
-    monkeypatch.setenv("DATABASE_URL", url.replace("postgresql:", "postgresql+psycopg:"))
+    monkeypatch.setenv("DATABASE_URL", url.replace("postgresql:", f"postgresql+{request.param}:"))
     sql(f"create database {schema} template template0")
     yield
     sql(f"drop database {schema} with (force)")

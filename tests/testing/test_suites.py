@@ -1,10 +1,13 @@
 """One line gives every test of a pytest suite its own harness. Each test here runs such a suite."""
 
+import re
 from textwrap import dedent
 
 import pytest
 
 from tests.servers.programs import needs, python
+from tests.support import ROOT
+from tests.support.manual import blocks_of
 
 pytestmark = pytest.mark.slow
 
@@ -299,3 +302,11 @@ def test_without_the_line_there_is_no_current_harness(tmp_path):
     program = "from bunqueue_py.testing import current_harness; current_harness()"
     with pytest.raises(AssertionError, match="pytest_plugins"):
         python(tmp_path, "-c", program)
+
+
+def test_the_suite_of_the_manual_passes(tmp_path):
+    for block in blocks_of((ROOT / "docs" / "testing.md").read_text("utf-8")):
+        if named := re.match(r"# (\w+\.py)\n", block.code):
+            (tmp_path / named[1]).write_text(block.code)
+    assert "1 passed" in python(tmp_path, "-m", "pytest", "-q")
+    assert not (tmp_path / "jobs.db").exists()
