@@ -129,7 +129,7 @@ def load_service(path: str | None, arguments: Mapping[str, Any]) -> Service:
     workers. Raises `ValidationError`."""
     address = None if arguments["metrics"] is None else parse_address(str(arguments["metrics"]))
     with starting_service():
-        source = import_target(path, arguments["backend"])
+        source, modules = import_target(path, arguments["backend"])
         # This follows the imports, so that the application's own logging.basicConfig() wins.
         logs.show(arguments["log_level"])
         queues = arguments["queue"] or []
@@ -148,21 +148,22 @@ def load_service(path: str | None, arguments: Mapping[str, Any]) -> Service:
             )
     workers = [source] if isinstance(source, Worker) else list(source)
     for worker in workers:
-        worker._extend(Extensions(closes_when_stuck=True))
+        worker._extend(Extensions(closes_when_stuck=True, modules=modules))
     alive_file = AliveFile(arguments["alive_file"], workers)
     metrics = cast(QueueManager, workers[0]._manager).metrics
     server = None if address is None else MetricsServer(address, metrics)
     return Service(source, workers, alive_file, server)
 
 
-def import_target(path: str | None, backend: str | None) -> Any:
-    """Returns the object at `path`, or without one the Django backend with that alias."""
+def import_target(path: str | None, backend: str | None) -> tuple[Any, list[str]]:
+    """Returns the object at `path`, or without one the Django backend with that alias. Also returns
+    the modules that worker processes must import to do the same, in order."""
     search_current_folder()
     set_up_django()
     if path is None:
-        return _find_backend(backend or "default")
-    _import_tasks_of_django_apps()
-    return import_from_here(path)
+        return _find_backend(backend or "default"), []  # Its tasks run only on threads.
+    modules = [*_imported_django_urls(), *_import_tasks_of_django_apps(), path.partition(":")[0]]
+    return import_from_here(path), modules
 
 
 def _workers_of_backend(backend: Any, queues: list[str], options: dict[str, Any]) -> TaskWorkers:
@@ -181,10 +182,22 @@ def _django_apps() -> Any:
     return apps if apps is not None and apps.ready else None
 
 
-def _import_tasks_of_django_apps() -> None:
+def _imported_django_urls() -> list[str]:
+    """The project's URL module if it has been imported, usually by Django's system checks."""
+    if _django_apps() is None:
+        return []
+    urls = getattr(import_module("django.conf").settings, "ROOT_URLCONF", None)
+    return [urls] if isinstance(urls, str) and urls in sys.modules else []
+
+
+def _import_tasks_of_django_apps() -> list[str]:
+    """Returns the names of the modules that it has found."""
     apps = _django_apps()
-    if apps is not None and apps.is_installed(_DJANGO_APP):
-        import_module("django.utils.module_loading").autodiscover_modules("tasks")
+    if apps is None or not apps.is_installed(_DJANGO_APP):
+        return []
+    import_module("django.utils.module_loading").autodiscover_modules("tasks")
+    names = [f"{app.name}.tasks" for app in apps.get_app_configs()]
+    return [name for name in names if name in sys.modules]
 
 
 def _find_backend(alias: str) -> Any:

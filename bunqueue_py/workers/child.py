@@ -9,18 +9,20 @@ from __future__ import annotations
 
 import asyncio
 import io
+import logging
 import multiprocessing
 import multiprocessing.util
 import os
 import select
 import sys
 import threading
-from collections.abc import Callable, Coroutine
+from collections.abc import Callable, Coroutine, Sequence
 from contextlib import suppress
 from contextvars import Context
 from dataclasses import dataclass
 from datetime import datetime
 from functools import partial
+from importlib import import_module
 from inspect import iscoroutine
 from queue import SimpleQueue
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, NoReturn, SupportsFloat, TypeVar
@@ -126,6 +128,8 @@ class ProcessSettings(NamedTuple):
     test_databases: Databases | None = None
     #: the folder in which the worker was started, if the parent has left it since
     folder: str | None = None
+    #: see `Extensions.modules`
+    modules: Sequence[str] = ()
 
 
 def run_process(pipe: Connection, settings: ProcessSettings) -> None:
@@ -160,6 +164,7 @@ def _load_and_serve(pipe: Connection, settings: ProcessSettings) -> None:
     try:
         is_prepared = databases is None or enter_django_test(databases)
         set_up_django()
+        failures = _import_modules(settings.modules)
         serializer = unpack_serializer(settings.serializer)
         call = _import_handler(settings, serializer)
         if databases is not None and not is_prepared:
@@ -169,8 +174,28 @@ def _load_and_serve(pipe: Connection, settings: ProcessSettings) -> None:
         send(pipe, "unusable", [text, list(stack)])
         return
     logs.show_as_in_parent()
+    for name, text in failures.items():
+        logging.getLogger("bunqueue_py.worker").warning(
+            "a worker process runs without the module %r, so its signal receivers and other "
+            "set-up may be missing. The import raised %s",
+            name,
+            text,
+        )
     child_is_ready.set()
     HandlerProcess(pipe, call, serializer, settings).serve()
+
+
+def _import_modules(names: Sequence[str]) -> dict[str, str]:
+    """Imports the modules, and returns the error of each one that fails. A failure is not fatal:
+    the module may do what only the parent can, such as adding a job or binding a port, and the
+    handler may not need the module."""
+    failures = {}
+    for name in names:
+        try:
+            import_module(name)
+        except (Exception, SystemExit) as error:  # The application's modules may raise anything.
+            failures[name] = describe(error)[0]
+    return failures
 
 
 def _import_handler(settings: ProcessSettings, serializer: Serializer) -> Callable[[Any], Any]:

@@ -40,6 +40,8 @@ class Extensions(NamedTuple):
     announced_names: Sequence[str] = ()
     #: whether a worker with `max_hung` closes with `StuckWorkerError` when all its slots hang
     closes_when_stuck: bool = False
+    #: the modules that the command has imported, which each worker process imports too
+    modules: Sequence[str] = ()
 
     def merged_with(self, added: Extensions) -> Extensions:
         """Returns a copy in which the fields that `added` sets are replaced."""

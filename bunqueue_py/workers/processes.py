@@ -445,7 +445,9 @@ class ProcessExecutor(ThreadExecutor):
     def _start_child(self, slot: Slot) -> bool:
         """Starts a process, and returns whether it has become ready."""
         number = self.slots.index(slot)
-        settings = self._settings._replace(test_databases=databases_of_test())
+        settings = self._settings._replace(
+            test_databases=databases_of_test(), modules=self._extensions().modules
+        )
         # A handler on a thread may have called `os.chdir`, which affects the whole program.
         folder = _current_folder()
         if self._start_folder is not None and folder != self._start_folder:
