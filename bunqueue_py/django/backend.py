@@ -24,7 +24,12 @@ from bunqueue_py.client.default_manager import LazyManager
 from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.client.queue import Queue
 from bunqueue_py.client.redirection import Application
-from bunqueue_py.django.misconfiguration import check_old_key, check_overlap, warn_if_testing
+from bunqueue_py.django.misconfiguration import (
+    check_alias,
+    check_old_key,
+    check_overlap,
+    warn_if_testing,
+)
 from bunqueue_py.django.packages import (
     MAIN,
     BaseTaskBackend,
@@ -245,6 +250,7 @@ class Backend(BaseTaskBackend):
         ]
         try:
             self._manager_source()
+            check_alias(self)
             checked_bool(self.options.get("on_commit", False), "OPTIONS['on_commit']")
             for queue in self.queues:
                 checked_queue_name(queue)

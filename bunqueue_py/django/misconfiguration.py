@@ -15,6 +15,7 @@ from bunqueue_py._util.callers import in_django_test
 from bunqueue_py.client import redirection
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.storage.choice import storage_key
+from bunqueue_py.storage.postgres import AliasStorage
 
 if TYPE_CHECKING:
     from bunqueue_py.django.backend import Backend
@@ -32,6 +33,14 @@ def check_old_key(backend: Backend) -> list[checks.Warning]:
             id="bunqueue.W003",
         )
     ]
+
+
+def check_alias(backend: Backend) -> None:
+    """Raises `ValidationError` if `PostgresStorage.from_django` names no PostgreSQL database."""
+    if redirection.manager_for is not None:
+        return  # The test suite replaces the storage, so its settings may use SQLite.
+    if isinstance(storage := backend.options.get("path"), AliasStorage):
+        storage._database()
 
 
 def check_overlap(backend: Backend, other: Backend) -> list[checks.Warning]:
@@ -76,12 +85,17 @@ def warn_if_testing(backend: Backend) -> None:
     if options.get("path") is None or not backend.options.get("warn_in_tests", True):
         return
     key = _storage_key(options)
-    if isinstance(key, (str, tuple)) and key == _storage_key(backend.options):
-        warnings.warn(
-            f"a test adds a job to the real queue in TASKS[{backend.alias!r}]['OPTIONS']['path'], "
-            "which Django's test runner does not replace. Set TEST_RUNNER = "
-            '"bunqueue_py.django.testing.RecordingRunner", or '
-            'set "warn_in_tests": False in OPTIONS if this path is only used by tests',
-            RuntimeWarning,
-            stacklevel=4,  # the caller of `Task.enqueue`
-        )
+    if not isinstance(key, (str, tuple)) or key != _storage_key(backend.options):
+        return
+    if isinstance(options["path"], AliasStorage):
+        database = backend.manager._django_database
+        if database is None or database.is_for_tests:
+            return
+    warnings.warn(
+        f"a test adds a job to the real queue in TASKS[{backend.alias!r}]['OPTIONS']['path'], "
+        "which Django's test runner does not replace. Set TEST_RUNNER = "
+        '"bunqueue_py.django.testing.RecordingRunner", or '
+        'set "warn_in_tests": False in OPTIONS if this path is only used by tests',
+        RuntimeWarning,
+        stacklevel=4,  # the caller of `Task.enqueue`
+    )

@@ -39,5 +39,5 @@ def storage_key(storage: object) -> Hashable:
     """Returns a value that is equal for arguments that name the same file or schema."""
     checked = checked_storage(storage)
     if isinstance(checked, PostgresStorage):
-        return checked._address, checked.schema
+        return checked._key
     return storage if checked is None else os.path.realpath(checked._path)

@@ -7,6 +7,7 @@ from bunqueue_py._util.locations import address_and_schema, checked_address, spl
 from bunqueue_py._util.reprs import shown
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.model.checks import checked_bool, checked_int
+from bunqueue_py.storage.django_databases import DjangoDatabase
 from bunqueue_py.types import Duration
 
 MAX_TIMEOUT_MS = 300_000
@@ -55,5 +56,73 @@ class PostgresStorage:
             raise ValidationError(f"timeout must be at most 300 seconds, not {shown(timeout)}")
         self._duties = checked_bool(duties, "duties")
 
+    @staticmethod
+    def from_django(
+        alias: str = "default",
+        *,
+        schema: str | None = None,
+        connections: int = 8,
+        timeout: Duration = 30,
+        listen_address: str | None = None,
+        duties: bool = True,
+    ) -> PostgresStorage:
+        """Returns a storage in the database that has this alias in Django's `DATABASES`, or in
+        tests, in its test database. The other arguments are those of `PostgresStorage`.
+
+        Django's settings are read when a manager opens, so they may contain this call. The manager
+        raises `ValidationError` if the alias is unknown or its database is not PostgreSQL.
+
+        >>> PostgresStorage.from_django(schema="jobs")
+        PostgresStorage.from_django('default', schema='jobs')
+        """
+        if not isinstance(alias, str) or "://" in alias:
+            # The message leaves out the value, which may be a dict or a URL with a password.
+            raise ValidationError('alias must be a key of DATABASES, such as "default"')
+        settings = PostgresStorage(
+            "postgresql://",
+            schema=schema,
+            connections=connections,
+            timeout=timeout,
+            listen_address=listen_address,
+            duties=duties,
+        )
+        return AliasStorage(alias, settings)
+
+    @property
+    def _key(self) -> tuple[str, str]:
+        """A value that is equal for storages that name the same queues in the same way."""
+        return self._address, self.schema
+
     def __repr__(self) -> str:
         return f"PostgresStorage('postgresql://...', schema={self.schema!r})"
+
+
+class AliasStorage(PostgresStorage):
+    """What `PostgresStorage.from_django` returns: its address follows Django's settings."""
+
+    def __init__(self, alias: str, settings: PostgresStorage) -> None:
+        vars(self).update(vars(settings))
+        self._alias = alias
+
+    @property
+    def _address(self) -> str:  # type: ignore[override]
+        return self._database().address()
+
+    @property
+    def _key(self) -> tuple[str, str]:
+        return self._alias, self.schema
+
+    def _database(self) -> DjangoDatabase:
+        return DjangoDatabase(self._alias)
+
+    def _fixed_to(self, database: DjangoDatabase) -> PostgresStorage:
+        """Returns a storage whose address no longer changes, since all connections of a manager
+        must reach one database."""
+        storage = PostgresStorage("postgresql://")
+        vars(storage).update(vars(self), _address=database.address())
+        if database.is_for_tests:
+            storage._listen_address = None  # It names the real database.
+        return storage
+
+    def __repr__(self) -> str:
+        return f"PostgresStorage.from_django({self._alias!r}, schema={self.schema!r})"

@@ -73,12 +73,19 @@ class ServerError(Exception):
         super().__init__(message or "the connection was lost")
 
 
+class _Options(dict[str, Any]):
+    """Hides the password from error reports, which show the `repr` of local variables."""
+
+    def __repr__(self) -> str:
+        return f"<the options {', '.join(self)}>"
+
+
 class Address:
     """A parsed URL. Its `str` leaves out the password."""
 
     def __init__(self, url: str) -> None:
         try:
-            parts: dict[str, Any] | None = dict(conninfo_to_dict(url))
+            parts: dict[str, Any] | None = _Options(conninfo_to_dict(url))
         except (psycopg.Error, UnicodeError):  # its text would show the URL
             parts = None
         if parts is None and (unknown := _unknown_option(url)):
@@ -89,13 +96,13 @@ class Address:
             )
         host, port, name = ((parts or {}).get(part, "") for part in ("host", "port", "dbname"))
         # a password with @ or / in it ends up in these
-        if parts is None or "@" in host + name or port.strip("0123456789,"):
+        if parts is None or ("@" in url and "@" in host + name) or port.strip("0123456789,"):
             raise ValidationError(
                 "the address does not have the form "
                 "postgresql://user:password@host:port/database?option=value; in a password, write "
                 "@ as %40, / as %2F and % as %25"
             )
-        self.options: dict[str, Any] = {**_DEFAULTS, **parts}
+        self.options: dict[str, Any] = _Options({**_DEFAULTS, **parts})
         if "connect_timeout" not in parts and os.environ.get("PGCONNECT_TIMEOUT"):
             del self.options["connect_timeout"]
         self.options.update(client_encoding="UTF8", autocommit=True)

@@ -1,0 +1,120 @@
+"""Reads a database of Django's setting `DATABASES`, for `PostgresStorage.from_django`.
+
+Django is imported only inside functions, because the storage may be created in the settings.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Callable
+from importlib import import_module
+from typing import Any
+from urllib.parse import quote, urlencode
+
+from bunqueue_py._util.callers import in_django_test
+from bunqueue_py.errors import ValidationError
+
+_DRIVER_ARGUMENTS = frozenset(
+    "autocommit connection_factory context cursor_factory prepare_threshold row_factory".split()
+)
+"""What Django passes to psycopg itself, rather than to libpq."""
+
+
+class _Url(str):
+    """Hides its password from error reports, which show the `repr` of local variables."""
+
+    def __repr__(self) -> str:
+        return "'postgresql://...'"
+
+
+class DjangoDatabase:
+    """The database that an alias names now. Connects to nothing. Raises `ValidationError` unless
+    the database is PostgreSQL."""
+
+    def __init__(self, alias: str) -> None:
+        self._place = f"PostgresStorage.from_django({alias!r})"
+        self._connection = self._find_connection(alias)
+        self._name = self._connection.settings_dict["NAME"]
+        self._close_manager: Callable[[], object] | None = None
+        self._is_released = False
+
+    def _find_connection(self, alias: str) -> Any:
+        try:
+            connections = import_module("django.db").connections
+        except ImportError as error:
+            raise ValidationError(f"{self._place} needs Django: {error}") from None
+        try:
+            if alias not in connections:
+                raise ValidationError(
+                    f"{self._place}: DATABASES has no such alias. It has {', '.join(connections)}"
+                )
+            connection = connections[alias]
+        except import_module("django.core.exceptions").ImproperlyConfigured as error:
+            raise ValidationError(f"{self._place}: {error}") from None
+        if connection.vendor != "postgresql":
+            raise ValidationError(
+                f"{self._place} needs a PostgreSQL database, but its ENGINE is "
+                f"{connection.settings_dict['ENGINE']!r}: name another alias, or keep the jobs in "
+                'a file, such as BASE_DIR / "jobs.db"'
+            )
+        return connection
+
+    @property
+    def is_for_tests(self) -> bool:
+        """Whether this is a test database or one of its clones. Django tells that only by name."""
+        test = self._connection.settings_dict["TEST"]
+        if mirror := test["MIRROR"]:
+            test = import_module("django.db").connections[mirror].settings_dict["TEST"]
+        return str(self._name).startswith(test["NAME"] or "test_")
+
+    def address(self) -> str:
+        """The URL for libpq. Raises `ValidationError` if a test would reach the real database."""
+        if _is_test_run() and not self.is_for_tests:
+            raise ValidationError(
+                f"{self._place}: a test would use the real queue, because {self._name!r} is not a "
+                "test database. Django creates one after it has imported the tests, and only if a "
+                "test asks for it: use a TestCase that lists the alias in `databases`, pytest's "
+                "django_db, or a Harness"
+            )
+        try:
+            return _Url("postgresql://?" + urlencode(self._parameters(), quote_via=quote))
+        except import_module("django.core.exceptions").ImproperlyConfigured as error:
+            raise ValidationError(f"{self._place}: {error}") from None
+
+    def _parameters(self) -> dict[str, Any]:
+        # Django's backend removes its own options, and a wrapped engine may add credentials.
+        parameters = {
+            name: value
+            for name, value in self._connection.get_connection_params().items()
+            if name not in _DRIVER_ARGUMENTS and value is not None
+        }
+        if role := self._connection.settings_dict["OPTIONS"].get("assume_role"):
+            options = parameters.get("options", os.environ.get("PGOPTIONS", ""))
+            parameters["options"] = f"{options} -c role=" + re.sub(r"[\s\\]", r"\\\g<0>", role)
+        return parameters
+
+    @property
+    def is_outdated(self) -> bool:
+        """Whether a test runner has switched the alias to another database since, or has caused
+        the manager of this one to be closed."""
+        return self._is_released or self._connection.settings_dict["NAME"] != self._name
+
+    def release_to_test_runner(self, close_manager: Callable[[], object]) -> None:
+        """Arranges for the call before Django clones or drops this test database. PostgreSQL
+        refuses both while a manager is connected."""
+        self._close_manager = close_manager
+        import_module("django.db.backends.signals").connection_created.connect(self._on_connection)
+
+    def _on_connection(self, connection: Any, **kwargs: Any) -> None:
+        # Django has no signal for these steps. But it runs them, and nothing else, on a new
+        # connection without a database name.
+        if connection.settings_dict["NAME"] is None and self._close_manager is not None:
+            self._is_released = True
+            self._close_manager()
+
+
+def _is_test_run() -> bool:
+    # `in_django_test` can be wrong in a deployment with the mail backend `locmem`, which must
+    # still get its jobs. Only the test environment also adds this host.
+    return in_django_test() and "testserver" in import_module("django.conf").settings.ALLOWED_HOSTS
