@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from argparse import Namespace
 from typing import Any
 
@@ -9,6 +10,7 @@ from bunqueue_py._util.durations import to_ms
 from bunqueue_py.cli.app import App
 from bunqueue_py.cli.output import command_line, say
 from bunqueue_py.client.base_manager import BaseManager
+from bunqueue_py.errors import BunqueueError
 from bunqueue_py.job import Job
 from bunqueue_py.model.failure import CANCELLED_REASONS
 from bunqueue_py.model.options import Options
@@ -17,6 +19,8 @@ from bunqueue_py.tasks.task import Task
 PAGE_SIZE = 500
 MAX_CHECKED = 10_000
 """Checking more dead letters would delay a large retry, because each page filters them again."""
+MAX_JQ_DIGITS = 15
+"""Every version of jq prints an integer of this length unchanged."""
 
 
 class KeptOptions:
@@ -33,11 +37,16 @@ class KeptOptions:
             return
         if differences := _differences(job._options, task):
             self._warned.add((job.queue, job.name))
-            show = command_line(self._args, "job", job.id, "--json")
-            add = command_line(self._args, "add", job.queue, job.name, "-")
             say(f"warning: job {job.id} of {job.name!r} keeps {' and '.join(differences)}")
-            say(f"to enqueue such a job anew instead of retrying it: {show} | jq .data | {add}")
+            say(f"to enqueue such a job anew instead of retrying it: {self._way_to_enqueue(job)}")
             say("if the job has been retried, let it fail first, or its work may be done twice")
+
+    def _way_to_enqueue(self, job: Job) -> str:
+        if not _has_plain_data(job):
+            return f"call the task's delay(**tasks.manager.get_job({job.id!r}).data) in Python"
+        show = command_line(self._args, "job", job.id, "--json")
+        add = command_line(self._args, "add", job.queue, job.name, "-")
+        return f"{show} | jq .data | {add}"
 
     def check_dead_letters(self, manager: BaseManager, filters: dict[str, Any]) -> None:
         queue = self._args.all
@@ -50,6 +59,20 @@ class KeptOptions:
                     self.check(entry.job)
             if len(entries) < PAGE_SIZE:
                 return
+
+
+def _has_plain_data(job: Job) -> bool:
+    """Whether the data passes through JSON and jq unchanged. Bytes would arrive as their `repr`,
+    and jq before version 1.7 rounds large integers."""
+    try:
+        text = json.dumps(job.data, allow_nan=False)
+        return bool(json.loads(text, parse_int=_small_integer) == job.data)
+    except (BunqueueError, TypeError, ValueError):
+        return False
+
+
+def _small_integer(digits: str) -> int | None:
+    return int(digits) if len(digits.lstrip("-")) <= MAX_JQ_DIGITS else None
 
 
 def _differences(kept: Options, task: Task[..., Any]) -> list[str]:

@@ -58,6 +58,15 @@ def test_retry_says_how_to_replace_a_job_with_older_options(run, owner, flag):
     assert "keeps" not in retry(new)
 
 
+@pytest.mark.parametrize("region", [b"\xff", (1, 2), 2**62 + 1, -(2**62)])
+def test_retry_suggests_no_command_that_would_change_the_arguments(run, owner, region):
+    job = owner.push("q", {"region": region}, name="report")
+    job.cancel()
+    err = run("retry", job.id)[2]
+    assert f"delay(**tasks.manager.get_job({job.id!r}).data)" in err
+    assert "jq" not in err
+
+
 def test_retry_suggests_no_second_job_for_the_attempts_of_at_most_once(run, owner):
     @sys.modules["declaring"].tasks.task(at_most_once=True)
     def pay(): ...
