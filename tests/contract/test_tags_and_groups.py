@@ -2,7 +2,7 @@
 
 import pytest
 
-from bunqueue_py import JobSpec, ValidationError
+from bunqueue_py import FlowNode, FlowProducer, JobSpec, ValidationError
 from bunqueue_py.engines.memory.shard import copies
 from tests.support.checks import watch_lock
 
@@ -43,6 +43,29 @@ def test_a_job_must_have_all_terms_exactly(queue, terms, expected):
     assert sum(cause.count for cause in queue.dlq.causes(**terms)) == len(expected)
     assert queue.dlq.purge(**terms) == len(expected)
     assert data_of(queue.iter_jobs()) == [n for n in range(5) if n not in expected]
+
+
+@pytest.mark.parametrize("text", [{}, {"text": "report"}])
+@pytest.mark.parametrize("term", ["name", "tag", "group"])
+def test_a_search_pages_through_the_matches_among_the_newest_jobs(queue, term, text):
+    for n, label in enumerate(["even", "odd"] * 10):
+        queue.add(label, ["report", n], tags=[label], group=label)
+    found = queue.find(**{term: "odd"}, **text, look_at=10, offset=1, limit=2)
+    assert [job.data[1] for job in found.jobs] == [17, 15]
+    assert (found.matches, found.looked_at, found.total) == (5, 10, 20)
+
+
+@pytest.mark.parametrize("terms", [{"tag": "ada"}, {"group": "eu"}])
+def test_a_search_finds_jobs_however_they_were_added(manager, queue, terms):
+    labels = {"tags": ["ada"], "group": "eu"}
+    queue.add("completed", 0, **labels)
+    manager.ack(manager.pull(queue))
+    queue.add_bulk([JobSpec("bulk", 1, **labels)])
+    child = FlowNode(queue.name, "child", 2, **labels)
+    FlowProducer(manager).add(FlowNode(queue.name, "parent", 3, children=[child], **labels))
+    queue.schedulers.upsert("s", every=60, job=JobSpec("scheduled", 4, **labels))
+    queue.schedulers.run_now("s")
+    assert data_of(queue.find(**terms).jobs) == [0, 1, 2, 3, 4]
 
 
 @pytest.mark.parametrize("term", ["name", "tag", "group"])

@@ -156,6 +156,12 @@ _NEWEST_IDS = """array(
   where $1::text is null or q.name = $1
   order by entered_ms desc, arrival desc offset $3 limit $4)"""
 
+_NEWEST_MATCHING_IDS = f"""array(
+  select id from unnest({_NEWEST_IDS}) with ordinality newest(id, position) join $.job using (id)
+  where ($5::text is null or name = $5)
+    and ($6::text is null or extras->'tags' ? $6)
+    and ($7::text is null or grp = $7)
+  order by position)"""
 
 _MATCHING_IDS = """array(
   select id from $.listed
@@ -206,16 +212,36 @@ def find_jobs(
         most = max(0, min(limit, look_at - offset))
         ids = engine.db.value(_NEWEST_IDS, queue, states, offset, most)
         jobs = list(_load_in_pages(engine, ids, states, INLINE_BYTES + 1))
+    elif not (wanted.error or wanted.cause or wanted.text):
+        ids = _newest_candidates(engine, queue, states, wanted, look_at)
+        matches = len(ids)
+        jobs = list(_load_in_pages(engine, ids[offset : offset + limit], states, INLINE_BYTES + 1))
     else:
         jobs = []
         matches = 0
-        ids = engine.db.value(_NEWEST_IDS, queue, states, 0, look_at)
+        ids = _newest_candidates(engine, queue, states, wanted, look_at)
         for job in _load_in_pages(engine, ids, states, _searched_bytes(wanted)):
             if wanted.matches(record_of(job)):
                 matches += 1
                 if offset < matches <= offset + limit:
                     jobs.append(job)
     return [_without_cut_data(job) for job in jobs], matches, looked_at, total
+
+
+def _newest_candidates(
+    engine: PostgresEngine,
+    queue: str | None,
+    states: Sequence[JobState],
+    wanted: SearchFilter,
+    look_at: int,
+) -> list[str]:
+    """Those of the `look_at` newest jobs that have the name, the tag and the group. The server
+    compares these, because loading every job would take many times as long."""
+    if cannot_match(wanted):
+        return []
+    terms = exact_terms(wanted)
+    statement, values = (_NEWEST_MATCHING_IDS, terms) if any(terms) else (_NEWEST_IDS, ())
+    return list(engine.db.value(statement, queue, states, 0, look_at, *values))
 
 
 def select_ids(
