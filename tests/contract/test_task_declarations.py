@@ -81,6 +81,14 @@ def test_wrong_worker_options_are_refused_without_opening_the_storage(tmp_path):
     assert list(tmp_path.iterdir()) == []
 
 
+def test_the_error_for_a_general_option_names_the_queue_that_it_does_not_fit(h):
+    tasks, *_ = application(h.manager, "gpu", "mail")
+    tasks.worker_options(heartbeat_interval=10)
+    tasks.worker_options("mail", lock_duration=5)
+    with pytest.raises(ValidationError, match="queue 'mail': heartbeat_interval must be under"):
+        tasks.workers()
+
+
 def test_each_schedule_runs_the_task_with_its_own_arguments_and_options(h):
     tasks, task = application(h.manager, attempts=7)
     tasks.schedule("eu", task, args=["eu"], every=10, priority=3)
