@@ -97,6 +97,7 @@ nav:
       - Celery: coming_from/celery.md
       - dramatiq: coming_from/dramatiq.md
       - arq, SAQ, taskiq: coming_from/arq.md
+      - procrastinate: coming_from/procrastinate.md
       - APScheduler: coming_from/apscheduler.md
       - DBOS: coming_from/dbos.md
       - BullMQ: coming_from/bullmq.md

@@ -8,12 +8,12 @@ from datetime import timedelta
 
 import pytest
 
-from bunqueue_py import Backoff, DelayJob, Tasks
+from bunqueue_py import Backoff, Deduplication, DelayJob, Tasks
 from bunqueue_py.testing import Harness, hang
 from tests.support import ROOT
 from tests.support.manual import blocks_of
 
-PEERS = ["apscheduler", "arq", "celery", "dramatiq", "huey", "rq"]
+PEERS = ["apscheduler", "arq", "celery", "dramatiq", "huey", "procrastinate", "rq"]
 
 
 def example_of(peer):
@@ -159,3 +159,23 @@ def test_a_restored_job_does_not_keep_its_time(app):
     app.tasks.manager.cancel(job)
     job.retry()
     assert job.refresh().state == "waiting"
+
+
+@pytest.mark.parametrize("app", ["procrastinate"], indirect=True)
+def test_a_group_runs_one_job_at_a_time_but_a_delayed_job_is_overtaken(h, app):
+    app.tasks.worker_options(**options_of("procrastinate", "tasks.worker_options"))
+    locked = app.work.using(group="account-7")
+    with app.workers():
+        jobs = [locked.after(60), locked.delay(), locked.delay()]
+        h.run_until_idle()
+        assert [job.refresh().state for job in jobs] == ["delayed", "active", "waiting"]
+
+
+@pytest.mark.parametrize("app", ["procrastinate"], indirect=True)
+@pytest.mark.parametrize(("mode", "duplicate"), [("replace", False), ("skip", True)])
+def test_only_replace_adds_a_job_during_the_run_as_a_queueing_lock_does(h, app, mode, duplicate):
+    once = app.work.using(deduplication=Deduplication("k", mode=mode))
+    with app.workers():
+        once.delay()
+        h.run_until_idle()
+        assert once.delay().duplicate is duplicate
