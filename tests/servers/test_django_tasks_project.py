@@ -385,10 +385,11 @@ assert bob.get("/jobs/").json() == {"jobs": []}
 
 @on_todays_manual
 @pytest.mark.posix
-def test_the_project_runs_and_is_tested_on_postgres(project, manual, address, sql, schema):
+def test_the_project_runs_and_is_tested_on_postgres(project, address, sql, schema):
     from psycopg.conninfo import conninfo_to_dict
 
-    write_page(manual, "tasks_in_django", project)
+    jobs = project / "shop" / "jobs.py"
+    jobs.write_text(jobs.read_text().replace(ON_FILE, ON_POSTGRES))
     options = {key: value for key, value in conninfo_to_dict(address).items() if key != "dbname"}
     database = {"ENGINE": "django.db.backends.postgresql", "NAME": schema, "OPTIONS": options}
     with (project / "shop" / "settings.py").open("a", encoding="utf-8") as settings:
