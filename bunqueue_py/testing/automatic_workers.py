@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterator
 from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING
-from weakref import WeakSet
+from weakref import WeakKeyDictionary
 
 from bunqueue_py.client.redirection import Application
 from bunqueue_py.workers.lifespan import Lifespan
@@ -28,8 +28,8 @@ class AutomaticWorkers:
         self.applications: dict[Hashable, Application] = {}
         #: those of the harness for fixtures that outlive a test
         self.outer: AutomaticWorkers | None = None
-        #: all workers of the harness, including those that have not started yet
-        self.created: WeakSet[Worker] = WeakSet()
+        #: the workers of the test, oldest first, including those that have not started yet
+        self.created: WeakKeyDictionary[Worker, None] = WeakKeyDictionary()
         #: whether workers are starting or closing, so that a lifespan may be the caller
         self.is_changing = False
         self._own: list[Worker] = []
@@ -72,6 +72,9 @@ class AutomaticWorkers:
         workers = application.make_workers(*missing)
         if next(iter(workers))._manager is not simulation.manager:
             return  # The application uses another manager by now, as inside `tasks.on`.
+        for worker in workers:
+            # A closed worker that shares an open lifespan would pass for a worker of the test.
+            del self.created[worker]
         loop = next(iter(simulation.off_loop.callers_loops), None)
         workers._start_without_declarations(loop, self._open_lifespan(queues))
         closers.callback(workers.close)
@@ -81,7 +84,7 @@ class AutomaticWorkers:
         """Empty if the test has started a worker of its own for one of them."""
         named = application.queues
         queues = set(self._simulation.queue_names() if named is None else named)
-        of_test = {each._queue for each in self._open_workers() if each not in self._own}
+        of_test = {each._queue for each in self._open_workers()}
         return set() if queues & of_test else queues
 
     def _open_workers(self) -> list[Worker]:
@@ -93,8 +96,9 @@ class AutomaticWorkers:
 
     def _open_lifespan(self, queues: set[str]) -> Lifespan | None:
         """A lifespan that the application has open already, as under a client that serves all tests
-        of a module. A second one would close the resources of the first."""
-        workers = self._own + ([] if self.outer is None else self.outer._open_workers())
+        of a module. A second one would close the resources of the first. Of several, the newest has
+        set the application's globals last, so their connections belong to its event loop."""
+        workers = self._own + ([] if self.outer is None else self.outer._open_workers()[::-1])
         return next((worker._lifespan for worker in workers if worker._queue in queues), None)
 
     @contextmanager

@@ -145,7 +145,7 @@ class Simulation:
 
     def worker_created(self, worker: ManagedWorker) -> None:
         assert isinstance(worker, Worker)
-        self.automatic_workers.created.add(worker)
+        self.automatic_workers.created[worker] = None
 
     def worker_started(self, worker: ManagedWorker) -> None:
         assert isinstance(worker, Worker)

@@ -211,6 +211,49 @@ def test_an_eager_suite(run_suite):
     run_suite("eager", tests)
 
 
+def test_every_call_runs_jobs_under_a_client_for_all_tests(run_suite):
+    tests = """
+    import gc
+
+    @pytest.fixture(scope="module")
+    def client():
+        gc.disable()  # The closed workers of earlier calls then stay in memory.
+        with tasks.workers("default"):
+            yield
+
+    def test_several_calls(client, bunqueue):
+        for to in "abc":
+            job = send.delay(to)
+            bunqueue.run_until_idle()
+            assert job.result() == to
+    """
+    run_suite("recording", tests)
+
+
+def test_tasks_run_on_the_loop_of_the_newest_client_for_all_tests(run_suite):
+    tests = """
+    from contextlib import ExitStack
+
+    @pytest.fixture(scope="module")
+    def newest_loop():
+        loops = []
+
+        @tasks.lifespan
+        async def note_loop():
+            loops.append(id(asyncio.get_running_loop()))
+            yield
+
+        with ExitStack() as clients:
+            for _ in range(50):
+                clients.enter_context(tasks.workers("async"))
+            yield loops[-1]
+
+    def test_loop(newest_loop):
+        assert which_loop.delay().result() == newest_loop
+    """
+    run_suite("eager", tests)
+
+
 def test_an_eager_suite_that_raises(run_suite):
     tests = """
     def test_the_add_raises():
