@@ -9,7 +9,7 @@ import unittest
 from contextlib import ExitStack
 from typing import Any
 
-from django.test.runner import DiscoverRunner
+from django.test.runner import DiscoverRunner, ParallelTestSuite
 
 from bunqueue_py.testing.suite import Mode, Suite
 
@@ -62,10 +62,25 @@ class _EagerRaisingTests(_RecordingTests):
     mode = Mode.EAGER_RAISING
 
 
+_until_exit = ExitStack()
+
+
+def _record_until_exit(*args: object) -> None:
+    _until_exit.enter_context(Suite(Mode.RECORDING).running())
+
+
+class _ParallelTests(ParallelTestSuite):
+    """A spawned process imports the tests again before it runs them. Without a `Suite`, those
+    imports would open the real storage."""
+
+    process_setup = _record_until_exit
+
+
 class RecordingRunner(DiscoverRunner):
     """Jobs wait until the test runs them."""
 
     test_suite = _RecordingTests
+    parallel_test_suite = _ParallelTests
 
     def setup_test_environment(self, **kwargs: Any) -> None:
         super().setup_test_environment(**kwargs)

@@ -129,6 +129,21 @@ def test_the_recording_runner(project, arguments):
     python(project(RECORDING, runner("RecordingRunner")), "manage.py", "test", *arguments)
 
 
+def test_imports_in_spawned_test_processes_do_not_reach_the_real_storage(project):
+    tests = """
+    count.delay()
+    count_by_backend.enqueue()
+
+    class First(TestCase):
+        def test_begins_empty(self):
+            assert not current_harness(tasks).added("default")
+
+    class Second(First):
+        pass
+    """
+    python(project(tests, runner("RecordingRunner")), "manage.py", "test", "--parallel=2", "spawn")
+
+
 @needs("pytest_django")
 def test_the_recording_plugin_with_pytest_django(project):
     folder = project(RECORDING)
