@@ -116,6 +116,13 @@ class Job(JobSnapshot, Generic[R]):
     def __hash__(self) -> int:
         return hash(self._id)
 
+    def __deepcopy__(self, memo: dict[int, Any]) -> Self:
+        # Django's `TestCase` copies the attributes that `setUpTestData` sets. A manager cannot be
+        # copied, so both snapshots share it.
+        job = self.of(self._manager, self._row, self._state)
+        job.token, job.duplicate = self.token, self.duplicate
+        return job
+
     # -- values --------------------------------------------------------------------------------
 
     @property
@@ -737,6 +744,14 @@ class UncommittedJob(Job[R]):
     @duplicate.setter
     def duplicate(self, value: bool) -> None:
         self._duplicate = value
+
+    def __deepcopy__(self, memo: dict[int, Any]) -> Self:
+        job = self.of(self._manager, self._row, self._state)
+        job._id, job._duplicate = self._id, self._duplicate
+        proxy: object = self._manager
+        if isinstance(proxy, _AfterCommit):
+            job._manager = _AfterCommit(job, proxy.manager, proxy.find_id)
+        return job
 
     def _find_in_queue(self) -> None:
         proxy: object = self._manager

@@ -188,6 +188,27 @@ def test_the_eager_runners(project, name):
     python(project(tests, runner(name)), "manage.py", "test", "--parallel=2", "spawn")
 
 
+def test_set_up_test_data_can_keep_jobs(project):
+    tests = """
+    class Kept(TestCase):
+        @classmethod
+        def setUpTestData(cls):
+            cls.job = count.using(custom_id="one").delay()
+            with cls.captureOnCommitCallbacks(execute=True), tasks.manager.joining(connection):
+                cls.joined = count.using(custom_id="one").delay()
+            with tasks.manager.joining(connection):
+                cls.uncommitted = count.using(custom_id="one").delay()
+            current_harness().drain()
+
+        def test_each_test_gets_a_copy(self):
+            assert self.job.refresh().state == "completed"
+            assert type(self).job.state == "waiting"
+            assert self.joined.refresh().id == self.job.id
+            self.assertRaises(JobStateError, self.uncommitted.refresh)
+    """
+    python(project(tests, runner("RecordingRunner")), "manage.py", "test")
+
+
 def test_a_runner_reports_failures_and_skips(project):
     tests = """
     class Outcomes(TestCase):
