@@ -209,6 +209,23 @@ def test_set_up_test_data_can_keep_jobs(project):
     python(project(tests, runner("RecordingRunner")), "manage.py", "test")
 
 
+def test_jobs_that_a_task_adds_at_the_commit_need_captured_callbacks(project):
+    tests = """
+    @tasks.task
+    def parent():
+        create("staff")
+
+    class Chain(TestCase):
+        def test_the_recipe_of_the_manual(self):
+            parent.delay()
+            with self.captureOnCommitCallbacks(execute=True):
+                current_harness().run_until_idle()
+            [child] = current_harness().run_until_idle().completed
+            assert child.result() == 1
+    """
+    python(project(tests, runner("RecordingRunner")), "manage.py", "test")
+
+
 def test_a_runner_reports_failures_and_skips(project):
     tests = """
     class Outcomes(TestCase):
