@@ -5,6 +5,7 @@ The plugins for pytest and the runners for Django tell a `Suite` when its tests 
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Hashable, Iterator
 from contextlib import ExitStack, contextmanager
 from enum import Enum
@@ -99,6 +100,8 @@ class _Scope:
         self.mode = mode
         self.closers = ExitStack()
         self._outer = outer
+        #: Threads of a test may use a storage for the first time together.
+        self._assigning = threading.RLock()
         self._by_storage: dict[Hashable, Harness] = {}
         #: The test has asked for this harness before it has used a storage. It goes to the first.
         self._unassigned: Harness | None = None
@@ -125,9 +128,10 @@ class _Scope:
         if isinstance(storage, SimulatedManager) and storage not in _replaced:
             return storage  # The test has brought a harness of its own.
         key = _key_of(storage)
-        if key not in self._by_storage:
-            is_open = isinstance(storage, QueueManager)
-            self._assign(key, storage._config if is_open else application.config)  # type: ignore[attr-defined]
+        with self._assigning:
+            if key not in self._by_storage:
+                is_open = isinstance(storage, QueueManager)
+                self._assign(key, storage._config if is_open else application.config)  # type: ignore[attr-defined]
         harness = self._by_storage[key]
         harness._simulation.automatic_workers.applications[application.name] = application
         return harness.manager

@@ -353,3 +353,26 @@ def test_the_suite_of_the_manual_passes(tmp_path):
             (tmp_path / named[1]).write_text(block.code)
     assert "1 passed" in python(tmp_path, "-m", "pytest", "-q")
     assert not (tmp_path / "jobs.db").exists()
+
+
+THREADS = """
+    import sys, threading
+    from concurrent.futures import ThreadPoolExecutor
+
+    sys.setswitchinterval(1e-6)
+
+    @pytest.mark.parametrize("again", range(10))
+    def test_threads_find_one_harness(again):
+        together = threading.Barrier(6)
+
+        def find_manager(_):
+            together.wait()
+            return tasks.manager
+
+        with ThreadPoolExecutor(6) as pool:
+            assert set(pool.map(find_manager, range(6))) == {current_harness().manager}
+"""
+
+
+def test_threads_that_use_a_storage_first_together_get_one_harness(run_suite):
+    run_suite("recording", THREADS)
