@@ -72,6 +72,8 @@ def extras_parts(extras: ExtrasRow, *, every_edge: bool = False) -> dict[str, An
     each change of the job would write them again. If there are many edges, they have rows of their
     own on disk and this has only their number, unless `every_edge` is true.
     """
+    if tags := only_tags(extras):
+        return {"tags": tags}
     parts: dict[str, Any] = {
         name: value
         for name, value, usual in zip(_EXTRAS_NAMES, extras, _NO_EXTRAS, strict=False)
@@ -115,11 +117,29 @@ _EXTRAS_NAMES = (
 )
 """The names of the fields of `ExtrasRow` in JSON, without the last field."""
 _EXTRAS_PLACES = {name: place for place, name in enumerate(_EXTRAS_NAMES)}
+_TAGS = _EXTRAS_PLACES["tags"]
+_BEFORE_TAGS = _NO_EXTRAS[:_TAGS]
+_AFTER_TAGS = _NO_EXTRAS[_TAGS + 1 :]
+
+
+def only_tags(extras: ExtrasRow) -> tuple[str, ...]:
+    """The tags if the job has no other extras, which is usual for a task with `on_failure`."""
+    tags = extras.tags
+    if tags and extras[:_TAGS] == _BEFORE_TAGS and extras[_TAGS + 1 :] == _AFTER_TAGS:
+        return tags
+    return ()
 
 
 def extras_text(extras: ExtrasRow) -> str:
     """Returns `extras_parts` as compact JSON."""
+    if tags := only_tags(extras):
+        return _text_of_tags(tags)
     return "".join(encode(extras_parts(extras), 0))
+
+
+@lru_cache(256)
+def _text_of_tags(tags: tuple[str, ...]) -> str:
+    return "".join(encode({"tags": tags}, 0))
 
 
 # Cached for messages: a process sends thousands a second, with the same few options.

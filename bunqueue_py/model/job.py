@@ -8,6 +8,7 @@ record is valid in the state that it names even if an exception such as Ctrl-C i
 from __future__ import annotations
 
 from dataclasses import dataclass
+from functools import lru_cache
 from types import SimpleNamespace
 from typing import Any, Generic, NamedTuple, Protocol
 
@@ -350,6 +351,12 @@ class JobRecord(Generic[QueueT]):
             extras = self.extras = extras.own_copy()
         return extras
 
+    def set_tags(self, tags: tuple[str, ...]) -> None:
+        if self.extras is None:
+            self.extras = extras_for_tags(tags)
+        else:
+            self.need_extras().tags = tags
+
     def attempt_row(self, failure: Failure, now: int, error_type: str | None = None) -> AttemptRow:
         """Returns what the history would have of the current run if it failed now."""
         owner = None if self.delivery is None else self.delivery.owner
@@ -457,9 +464,9 @@ class JobExtras:
     `retired`: the tokens of earlier deliveries, each with whether that run was lost. `timeline`:
     the job's steps, if they cannot be worked out from the times of its record. An integer is short
     for a job that was added to wait for other jobs: the time at which it stopped waiting, or
-    `STILL_BLOCKED`. `common`: set if several children of one parent share this object, to its
-    ready-made row. Call `JobRecord.need_extras` before a change, which gives the job an object of
-    its own.
+    `STILL_BLOCKED`. `common`: set if several jobs share this object, to its ready-made row. Those
+    are the children of one parent, or jobs that have only the same tags. Call
+    `JobRecord.need_extras` before a change, which gives the job an object of its own.
     """
 
     by_wall_clock: bool = False
@@ -492,9 +499,11 @@ class JobExtras:
     unknown: tuple[tuple[str, Any], ...] = ()
 
     def own_copy(self) -> JobExtras:
-        """Returns a copy with the same links, for one job alone. Nothing else is ever shared."""
+        """Returns a copy with the same links and tags, for one job alone. Nothing else is ever
+        shared."""
         made = JobExtras()
         made.links = self.links
+        made.tags = self.tags
         return made
 
 
@@ -554,6 +563,12 @@ def extras_row(extras: JobExtras, *, anew: bool = False) -> ExtrasRow:
             extras.unknown,
         ),
     )
+
+
+@lru_cache(256)
+def extras_for_tags(tags: tuple[str, ...]) -> JobExtras:
+    """Shared extras. All jobs of a task with `on_failure` have a tag, and most have no more."""
+    return JobExtras(tags=tags, common=ExtrasRow(tags=tags))
 
 
 def extras_from(row: ExtrasRow, max_timeline: int) -> JobExtras:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field, fields, replace
 from datetime import datetime, timedelta
+from functools import lru_cache
 from typing import Any, Literal, NamedTuple, TypedDict
 
 from typing_extensions import Unpack
@@ -268,6 +269,8 @@ def per_job_options(
         custom_id = checked_name(custom_id, "custom_id")
     delay_ms = 0 if delay is None else to_ms(delay, "delay")
     tags = _checked_tags(given.pop("tags", ()))
+    if _PER_JOB.isdisjoint(given) and not (delay_ms or run_at_ms is not None):
+        return _with_tags(tags), custom_id, None, None
     key, dedup = checked_key(given.pop("deduplication", None))
     group, limit = _group_and_limit(given.pop("group", None), given.pop("group_limit", None))
     trace = _checked_trace(given.pop(TRACE, None))
@@ -277,17 +280,16 @@ def per_job_options(
         depends_on, policy = dependency_options(
             given.pop("depends_on", ()), given.pop("on_dependency_failure", "fail")
         )
-    per_job = ONLY_NAMES
-    if (
-        delay_ms
-        or run_at_ms is not None
-        or tags
-        or group is not None
-        or trace is not None
-        or depends_on
-    ):
+    if delay_ms or run_at_ms is not None or group is not None or trace is not None or depends_on:
         per_job = PerJobOptions(delay_ms, run_at_ms, tags, group, limit, trace, depends_on, policy)
+    else:
+        per_job = _with_tags(tags)
     return per_job, custom_id, key, dedup
+
+
+@lru_cache(256)
+def _with_tags(tags: tuple[str, ...]) -> PerJobOptions:
+    return PerJobOptions(tags=tags) if tags else ONLY_NAMES
 
 
 def _checked_run_at(run_at: Any, wall: Callable[[], int]) -> int:
@@ -354,11 +356,18 @@ class StoredTags(tuple[str, ...]):
 
 
 def _checked_tags(tags: Sequence[str]) -> tuple[str, ...]:
-    if isinstance(tags, str) or not isinstance(tags, Sequence):
+    is_usual = tags.__class__ is list or tags.__class__ is tuple  # The test for `Sequence` is slow.
+    if not is_usual and (isinstance(tags, str) or not isinstance(tags, Sequence)):
         raise ValidationError(f"tags must be a sequence of names, not {shown(tags)}")
     if len(tags) > MAX_TAGS and not isinstance(tags, StoredTags):
         raise ValidationError(f"tags takes at most {MAX_TAGS:,} names, not {len(tags):,}")
-    return tuple(checked_name(tag, f"tags[{i}]") for i, tag in enumerate(tags))
+    checked: list[str] = []
+    for tag in tags:
+        # recognizes most valid tags without another call
+        if tag.__class__ is not str or not tag.isprintable() or not 0 < len(tag) <= MAX_NAME:
+            tag = checked_name(tag, f"tags[{len(checked)}]")
+        checked.append(tag)
+    return tuple(checked)
 
 
 # -- checking them all -----------------------------------------------------------------------------

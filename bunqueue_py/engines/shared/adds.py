@@ -3,6 +3,10 @@
 Web processes send little else, and packing a `Request` and a `Job` would take more time than the
 add itself. So both sides pack this request by hand, and the reply usually has only what the sender
 cannot know.
+
+Options with plain values are sent as a JSON object, and so are their tags. Older processes never
+send tags in that form, and expect them in the reply. So the reply leaves out only tags that came
+in that form.
 """
 
 from __future__ import annotations
@@ -12,13 +16,28 @@ from typing import Any
 from bunqueue_py.engines.shared.codec import Codec
 from bunqueue_py.engines.shared.protocol import Packed
 from bunqueue_py.job import Job, JobManager
-from bunqueue_py.model.codec import cached_options, cached_options_text
-from bunqueue_py.model.job import PENDING
-from bunqueue_py.model.rows import CREATED, CUSTOM_ID, DATA, OPTIONS, PRIORITY, RUN_AT, JobRow
+from bunqueue_py.model.codec import cached_options, cached_options_text, only_tags
+from bunqueue_py.model.job import PENDING, extras_for_tags
+from bunqueue_py.model.rows import (
+    CREATED,
+    CUSTOM_ID,
+    DEDUP,
+    EXTRAS,
+    OPTIONS,
+    PRIORITY,
+    RUN_AT,
+    JobRow,
+)
 from bunqueue_py.types import JobState
 
 ADD = "add_one"
 """The name of the request."""
+
+_OPTIONS = 5
+"""The index of the options among the values of the request."""
+_LISTS = (list, tuple)
+_TEXT = frozenset({str})
+_PLAIN = frozenset({str, int, float, bool, type(None)})
 
 # Reading a member from an enum's class is slow.
 _WAITING = JobState.WAITING
@@ -32,20 +51,47 @@ def pack_add(
     values = [ADD, "change", job_id, queue, name]
     if not options:
         return values, [data]
+    if (plain := _as_json_object(options)) is not None:
+        return [*values, plain, 0], [data]
     packed_options, blobs = codec.pack((options,))
     return values + packed_options, [*blobs, data]
 
 
+def _as_json_object(options: dict[str, Any]) -> dict[str, Any] | None:
+    """A copy of the options, or `None` if JSON would change them."""
+    plain = options.copy()
+    tags = plain.pop("tags", ())
+    if tags.__class__ not in _LISTS or not _TEXT.issuperset(map(type, tags)):
+        return None
+    if not _PLAIN.issuperset(map(type, plain.values())):
+        return None
+    if tags:
+        plain["tags"] = [*tags]
+    return plain
+
+
 def unpack_options(codec: Codec, values: list[Any], blobs: list[bytes]) -> dict[str, Any]:
     """The options of a request that `pack_add` has made."""
-    options: dict[str, Any] = codec.unpack(values[5:], blobs)[0] if len(values) > 5 else {}
-    return options
+    if len(values) == _OPTIONS:
+        return {}
+    options: dict[str, Any] = values[_OPTIONS]
+    if options.__class__ is dict:
+        return options.copy()  # The add empties its options, and `pack_added` needs the tags.
+    return codec.unpack(values[_OPTIONS:], blobs)[0]  # type: ignore[no-any-return]
 
 
-def pack_added(codec: Codec, job: Job) -> Packed:
+def _plain_tags(values: list[Any]) -> list[str] | None:
+    """The tags of a request, if they were sent in a JSON object."""
+    options = values[_OPTIONS] if len(values) > _OPTIONS else None
+    return options.get("tags") if options.__class__ is dict else None
+
+
+def pack_added(codec: Codec, request_values: list[Any], job: Job) -> Packed:
     """The reply. It has the whole job only if `job_from_summary` could not build that job."""
     row = job._row
-    has_own_values = row[CUSTOM_ID:DATA] != (None, None, None)
+    extras = row[EXTRAS]
+    is_known = extras is None or (_plain_tags(request_values) and only_tags(extras))
+    has_own_values = not is_known or row[CUSTOM_ID] is not None or row[DEDUP] is not None
     if has_own_values or job.duplicate or row[RUN_AT] != row[CREATED]:
         return codec.pack((True, job))
     summary = f"{row[PRIORITY]} {row[CREATED]} {cached_options_text(row[OPTIONS])}"
@@ -59,6 +105,7 @@ def job_from_summary(manager: JobManager, codec: Codec, request: Packed, summary
     priority_text, created_text, options_text = summary.split(" ", 2)
     priority = int(priority_text)
     created_ms = int(created_text)
+    tags = _plain_tags(values)
     row: JobRow = (
         job_id,
         queue,
@@ -74,7 +121,7 @@ def job_from_summary(manager: JobManager, codec: Codec, request: Packed, summary
         cached_options(options_text, codec.max_timeline),
         None,  # CUSTOM_ID
         None,  # DEDUP
-        None,  # EXTRAS
+        extras_for_tags(tuple(tags)).common if tags else None,
         blobs[-1],
         None,  # RESULT
         -1,  # RESULT_SIZE
