@@ -41,15 +41,7 @@ from bunqueue_py.errors import (
     WaitForChildren,
     WaitTimeoutError,
 )
-from bunqueue_py.job import Ack, DlqEntry, Job, JobLogFilter, SearchResult, current_job
-from bunqueue_py.model.events import JobEvent
-from bunqueue_py.model.flow_node import FlowNode
-from bunqueue_py.model.options import JobOptions, JobSpec
-from bunqueue_py.model.schedule import ScheduledJob, Scheduler
-from bunqueue_py.model.steps import Step
-from bunqueue_py.model.timing import Backoff
 from bunqueue_py.serializers import JsonSerializer, PickleSerializer, Serializer
-from bunqueue_py.tasks import Task, Tasks, TaskWorkers
 from bunqueue_py.types import (
     ANY,
     Attempt,
@@ -83,6 +75,8 @@ if _typing.TYPE_CHECKING:
     from bunqueue_py.client.manager import QueueManager
     from bunqueue_py.client.queue import Queue
     from bunqueue_py.client.queue_events import QueueEvents
+    from bunqueue_py.job import Ack, DlqEntry, Job, JobLogFilter, SearchResult, current_job
+    from bunqueue_py.model.events import JobEvent
     from bunqueue_py.model.figures import (
         HealthReport,
         Latency,
@@ -101,10 +95,16 @@ if _typing.TYPE_CHECKING:
         Totals,
         WorkerInfo,
     )
+    from bunqueue_py.model.flow_node import FlowNode
+    from bunqueue_py.model.options import JobOptions, JobSpec
+    from bunqueue_py.model.schedule import ScheduledJob, Scheduler
+    from bunqueue_py.model.steps import Step
+    from bunqueue_py.model.timing import Backoff
     from bunqueue_py.model.webhooks import Webhook, WebhookTest
     from bunqueue_py.storage.base import MemoryStorage
     from bunqueue_py.storage.postgres import PostgresStorage
     from bunqueue_py.storage.sqlite.storage import SqliteStorage
+    from bunqueue_py.tasks import Task, Tasks, TaskWorkers
     from bunqueue_py.workers.worker import Worker
 else:
     __getattr__ = _lazy.load_name

@@ -1,5 +1,5 @@
-"""Imports the public names that need an engine, a storage or a worker when a program first uses
-them. A program that only defines tasks does not pay for these imports."""
+"""Imports most public names when a program first uses them. So a program that only defines tasks
+imports no engine, storage or worker, and `bunqueue-py --help` not even the tasks."""
 
 import sys
 from importlib import import_module
@@ -14,17 +14,26 @@ NAMES_BY_MODULE = {
     "client.manager": "QueueManager",
     "client.queue": "Queue",
     "client.queue_events": "QueueEvents",
+    "job": "Ack DlqEntry Job JobLogFilter SearchResult current_job",
+    "model.events": "JobEvent",
     "model.figures": """HealthReport Latency ListenerBuffer ListenerStats ManagerStats MinuteCount
         OverdueHandler QueueOverview QueueStats StorageStats StorageStatus TaskHealth TaskOverview
         Throughput Totals WorkerInfo""",
+    "model.flow_node": "FlowNode",
+    "model.options": "JobOptions JobSpec",
+    "model.schedule": "ScheduledJob Scheduler",
+    "model.steps": "Step",
+    "model.timing": "Backoff",
     "model.webhooks": "Webhook WebhookTest",
     "storage.base": "MemoryStorage",
     "storage.postgres": "PostgresStorage",
     "storage.sqlite.storage": "SqliteStorage",
+    "tasks": "Task Tasks TaskWorkers",
     "workers.worker": "Worker",
 }
 _MODULE_OF = {name: module for module, names in NAMES_BY_MODULE.items() for name in names.split()}
-_SUBMODULES = {name.partition(".")[0] for name in (*NAMES_BY_MODULE, *FORMER_MODULES, "engines")}
+_SUBMODULES = {name.partition(".")[0] for name in (*NAMES_BY_MODULE, *FORMER_MODULES)}
+_SUBMODULES |= {"clock", "engines"}
 
 _package = vars(sys.modules["bunqueue_py"])
 sys.meta_path.append(FormerNames())

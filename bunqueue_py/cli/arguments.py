@@ -1,4 +1,4 @@
-"""The commands and their arguments."""
+"""The arguments of the commands. Nothing here imports an engine, so `--help` is quick."""
 
 from __future__ import annotations
 
@@ -8,21 +8,12 @@ from typing import NoReturn
 
 from bunqueue_py._util.display import visible
 from bunqueue_py._util.version import library_version
-from bunqueue_py.cli import (
-    adding,
-    bulk,
-    commands,
-    monitoring,
-    running,
-    schedules,
-    services,
-    storage,
-    task_overview,
-)
-from bunqueue_py.cli.app import APP
-from bunqueue_py.cli.inputs import STATES, number, seconds, state_name
 from bunqueue_py.cli.output import without_password
+from bunqueue_py.cli.values import APP, STATES, UNFINISHED, number, seconds, state_name
 from bunqueue_py.client.default_manager import DATA_PATH
+
+_LOG_LEVELS = ("DEBUG", "INFO", "WARNING", "ERROR", "CRITICAL")
+_SCHEDULE_ACTIONS = ("list", "run", "run-now", "pause", "resume", "remove")
 
 
 def parse(arguments: list[str]) -> Namespace:
@@ -67,13 +58,11 @@ def _parser() -> ArgumentParser:
     parser.add_argument("--version", action="version", version=f"%(prog)s {library_version()}")
     choices = parser.add_subparsers(required=True, metavar="COMMAND")
 
-    def command(
-        name: str, run: Callable[[Namespace], int], text: str, has_file: bool = True
-    ) -> Callable[..., object]:
+    def command(name: str, text: str, has_file: bool = True) -> Callable[..., object]:
         subparser = choices.add_parser(
             name, help=text, description=text, parents=[common if has_file else with_app]
         )
-        subparser.set_defaults(command=run, command_name=name, parser=subparser)
+        subparser.set_defaults(command_name=name, parser=subparser)
         return subparser.add_argument
 
     def filters(option: Callable[..., object]) -> None:
@@ -94,33 +83,33 @@ def _parser() -> ArgumentParser:
     count = {"type": number, "metavar": "N"}
     job_help = "an id, its last 8 characters, or QUEUE/CUSTOM-ID"
 
-    option = command("status", monitoring.show_status, "show one line for each queue")
+    option = command("status", "show one line for each queue")
     option("queues", nargs="*", metavar="QUEUE")
     option("--watch", action="store_true", help="refresh every 2 seconds, until Ctrl-C")
     option("--max-wait", **time, help="exit with 1 if a job or a schedule is later than this")
     option("--max-failed", **count, help="exit with 1 if there are more than N dead letters")
 
-    option = command("tasks", task_overview.show_tasks, "show counts and run times for each task")
+    option = command("tasks", "show counts and run times for each task")
     option("queue", nargs="?", metavar="QUEUE", help="default: all queues")
 
-    command("health", monitoring.show_health, "print problems, and exit with 1 if there are any")
-    command("workers", monitoring.show_workers, "list the running workers")
+    command("health", "print problems, and exit with 1 if there are any")
+    command("workers", "list the running workers")
 
-    option = command("events", monitoring.follow_events, "print events as they happen")
+    option = command("events", "print events as they happen")
     option("queue", nargs="?", metavar="QUEUE", help="default: all queues")
     option("--type", action="append", type=str.lower, help="such as failed; may be repeated")
 
-    option = command("jobs", commands.show_jobs, "list jobs, newest first")
+    option = command("jobs", "list jobs, newest first")
     option("queue", nargs="?", metavar="QUEUE", help="default: all queues")
     option("--state", type=state_name, choices=STATES, metavar="STATE", help="%(choices)s")
     filters(option)
     option("--limit", **count, default=20, help="number of jobs to show (default: 20)")
     option("--look-at", **count, default=10_000, help="number of jobs to search (default: 10000)")
 
-    option = command("job", commands.show_job, "show one job with its attempts, log and data")
+    option = command("job", "show one job with its attempts, log and data")
     option("job", metavar="JOB", help=job_help)
 
-    option = command("add", adding.add_jobs, "add a job, and print its id")
+    option = command("add", "add a job, and print its id")
     option("queue", metavar="QUEUE")
     option("name", metavar="NAME")
     option("data", nargs="?", metavar="JSON", help="the job's data; - reads stdin")
@@ -136,79 +125,111 @@ def _parser() -> ArgumentParser:
     option("--wait", action="store_true", help="wait for the job, and print its result instead")
     option("--timeout", **time, help="maximum time to wait")
 
-    option = command("retry", commands.retry_jobs, "run finished jobs or dead letters again")
+    option = command("retry", "run finished jobs or dead letters again")
     selection(option)
     option("--one", action="store_true", help="retry only the newest job, as a trial")
     option("--skip-cancelled", action="store_true", help="leave out cancelled and discarded jobs")
     option("--fresh", action="store_true", help="forget the jobs' steps, and start over")
     option("--spread", **time, help="spread the retries evenly over this duration")
 
-    option = command("remove", commands.remove_jobs, "delete jobs")
+    option = command("remove", "delete jobs")
     selection(option)
     states = [name for name, each in STATES.items() if "active" not in each]
     option(
         "--state", type=state_name, choices=states, metavar="STATE", help="with --all: %(choices)s"
     )
 
-    option = command(
-        "cancel", commands.cancel_jobs, "fail unfinished jobs, and stop their handlers"
-    )
+    option = command("cancel", "fail unfinished jobs, and stop their handlers")
     selection(option)
-    states = [name for name, each in STATES.items() if set(each).issubset(bulk.UNFINISHED)]
+    states = [name for name, each in STATES.items() if set(each).issubset(UNFINISHED)]
     option(
         "--state", type=state_name, choices=states, metavar="STATE", help="with --all: %(choices)s"
     )
     option("--reason", metavar="TEXT", help="is stored in the error of each job")
 
-    option = command("signal", commands.send_signal, "send a signal to a job's steps.wait")
+    option = command("signal", "send a signal to a job's steps.wait")
     option("job", metavar="JOB", help=job_help)
     option("name", metavar="NAME")
     option("value", nargs="?", default="null", metavar="JSON", help="its value; - reads stdin")
 
-    option = command("promote", commands.promote_jobs, "make delayed jobs ready now")
+    option = command("promote", "make delayed jobs ready now")
     option("jobs", nargs="*", metavar="JOB", help=job_help + "; - reads them from stdin")
     option("--all", metavar="QUEUE", help="all delayed jobs of this queue")
 
-    option = command("pause", commands.pause_queues, "stop starting jobs; running jobs continue")
+    option = command("pause", "stop starting jobs; running jobs continue")
     option("queues", nargs="+", metavar="QUEUE")
-    option = command("resume", commands.resume_queues, "resume paused queues")
+    option = command("resume", "resume paused queues")
     option("queues", nargs="+", metavar="QUEUE")
 
-    option = command(
-        "schedules", schedules.manage_schedules, "list, run, pause, resume or remove schedules"
-    )
-    option("action", nargs="?", default="list", choices=schedules.ACTIONS)
+    option = command("schedules", "list, run, pause, resume or remove schedules")
+    option("action", nargs="?", default="list", choices=_SCHEDULE_ACTIONS)
     option("schedules", nargs="*", metavar="SCHEDULE", help="ID, QUEUE/ID, or its name or task")
 
-    option = command("backup", storage.back_up, "copy the file, also while it is in use")
+    option = command("backup", "copy the file, also while it is in use")
     option("target", metavar="TARGET", help="a new file, or an earlier backup")
 
-    option = command("restore", storage.restore_backup, "replace the file with a backup")
+    option = command("restore", "replace the file with a backup")
     option("backup", metavar="BACKUP", help="is verified, and left unchanged")
     option("--yes", "-y", action="store_true", help="do not ask for confirmation")
 
-    command("upgrade", storage.upgrade_storage, "upgrade the schema, and change nothing else")
+    command("upgrade", "upgrade the schema, and change nothing else")
 
-    option = command(
-        "move", storage.move_queues, "copy a file's queues into PostgreSQL", has_file=False
-    )
+    option = command("move", "copy a file's queues into PostgreSQL", has_file=False)
     option("file", nargs="?", metavar="FILE", help="must not be open; is left unchanged")
     option("address", metavar="ADDRESS", help="postgresql://...[?schema=NAME]")
     option("--json", action="store_true", default=SUPPRESS, help="print JSON")
 
-    option = command("run", services.run_workers, "run workers until SIGTERM", has_file=False)
-    running.add_options(option)
-    running.add_worker_options(option)
-    running.add_backend_option(option)
+    option = command("run", "run workers until SIGTERM", has_file=False)
+    add_service_options(option)
+    add_worker_options(option)
+    add_backend_option(option)
 
-    option = command(
-        "keep", services.keep_file, "own the file until SIGTERM, and run no jobs", has_file=False
-    )
-    running.add_options(option)
-    running.add_backend_option(option)
+    option = command("keep", "own the file until SIGTERM, and run no jobs", has_file=False)
+    add_service_options(option)
+    add_backend_option(option)
 
-    option = command("web", services.serve_dashboard, "serve the dashboard on 127.0.0.1")
+    option = command("web", "serve the dashboard on 127.0.0.1")
     option("--port", **count, default=0, help="default: a free port")
     option("--hide", action="append", default=[], metavar="KEY", help="a key or pattern to hide")
     option("--read-only", action="store_true", help="allow no changes")
     return parser
+
+
+def add_service_options(option: Callable[..., object]) -> None:
+    """Adds the arguments of every service, except for `--app`. `option` is `add_argument`."""
+    option(
+        "target", nargs="?", metavar="MODULE:NAME", help="a Tasks, its workers(...), or a Worker"
+    )
+    option("--log-level", type=str.upper, choices=_LOG_LEVELS, help="default: INFO")
+
+
+def add_worker_options(option: Callable[..., object]) -> None:
+    option("--queue", action="append", help="only this queue; may be repeated")
+    option("--concurrency", type=number, metavar="N", help="concurrent jobs per queue (default: 1)")
+    option(
+        "--executor",
+        choices=("thread", "process"),
+        help="for tasks that set no executor (default: thread)",
+    )
+    option(
+        "--close-timeout",
+        type=seconds,
+        metavar="TIME",
+        help="how long a shutdown waits for running jobs (default: 30 s)",
+    )
+    option(
+        "--max-hung",
+        type=number,
+        metavar="N",
+        help="replace up to N hung threads per queue; exit with 4 if all slots hang even so",
+    )
+    option("--alive-file", metavar="PATH", help="touch this file while no worker is stuck")
+    option(
+        "--metrics",
+        metavar="[HOST:]PORT",
+        help="serve metrics for Prometheus (default host: 127.0.0.1)",
+    )
+
+
+def add_backend_option(option: Callable[..., object]) -> None:
+    option("--backend", metavar="ALIAS", help="run the Django tasks of this key of TASKS")

@@ -8,10 +8,11 @@ from collections.abc import Callable, Sequence
 
 from bunqueue_py._util.display import counted
 from bunqueue_py._util.durations import datetime_to_ms, to_ms
-from bunqueue_py.cli.inputs import STATES, require_queues
+from bunqueue_py.cli.inputs import require_queues
 from bunqueue_py.cli.location import find_location
 from bunqueue_py.cli.output import say
 from bunqueue_py.cli.progress import showing_progress
+from bunqueue_py.cli.values import STATES, UNFINISHED
 from bunqueue_py.engines.operations import Queries
 from bunqueue_py.model.links import dependencies_first
 from bunqueue_py.model.search import ALL_JOBS, SearchTerms, job_filter
@@ -22,8 +23,6 @@ BATCH = 500
 MAX_CANCEL_BATCH = 50
 """Cancelling a job can copy its data for an `on_failure` call. With long data, a whole `BATCH`
 could take longer than a call may wait for its reply."""
-
-UNFINISHED = (*STATES["later"], *STATES["waiting"], *STATES["running"])
 
 
 def select(args: Namespace, terms: SearchTerms) -> list[str]:

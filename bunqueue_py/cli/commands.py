@@ -23,7 +23,7 @@ from bunqueue_py._util.durations import to_ms
 from bunqueue_py._util.json_tags import for_display
 from bunqueue_py.cli import bulk
 from bunqueue_py.cli.app import load_app
-from bunqueue_py.cli.inputs import STATES, look_up, parse_json, read_text, require_queues
+from bunqueue_py.cli.inputs import look_up, parse_json, read_text, require_queues
 from bunqueue_py.cli.kept_options import KeptOptions
 from bunqueue_py.cli.location import find_location, known_queues
 from bunqueue_py.cli.output import (
@@ -40,6 +40,7 @@ from bunqueue_py.cli.output import (
     say,
 )
 from bunqueue_py.cli.progress import showing_decrease, showing_progress
+from bunqueue_py.cli.values import STATES
 from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.errors import (
     BunqueueError,

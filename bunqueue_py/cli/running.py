@@ -15,7 +15,6 @@ from bunqueue_py._util.service_start import starting_service
 from bunqueue_py.cli.announcement import Announcement, log_line
 from bunqueue_py.cli.app import import_from_here, search_current_folder
 from bunqueue_py.cli.ending import end_abandoned_work, save
-from bunqueue_py.cli.inputs import number, seconds
 from bunqueue_py.cli.liveness import AliveFile
 from bunqueue_py.cli.metrics_server import MetricsServer, parse_address
 from bunqueue_py.client.manager import QueueManager
@@ -25,49 +24,8 @@ from bunqueue_py.workers.django_support import set_up_django
 from bunqueue_py.workers.extensions import Extensions
 from bunqueue_py.workers.worker import Worker
 
-_LOG_LEVELS = ("DEBUG", "INFO", "WARNING", "ERROR", "CRITICAL")
 _WORKER_OPTIONS = ("concurrency", "executor", "close_timeout", "max_hung")
 _DJANGO_APP = "bunqueue_py.django"
-
-
-def add_options(option: Callable[..., object]) -> None:
-    """Adds the arguments of every service, except for `--app`. `option` is `add_argument`."""
-    option(
-        "target", nargs="?", metavar="MODULE:NAME", help="a Tasks, its workers(...), or a Worker"
-    )
-    option("--log-level", type=str.upper, choices=_LOG_LEVELS, help="default: INFO")
-
-
-def add_worker_options(option: Callable[..., object]) -> None:
-    option("--queue", action="append", help="only this queue; may be repeated")
-    option("--concurrency", type=number, metavar="N", help="concurrent jobs per queue (default: 1)")
-    option(
-        "--executor",
-        choices=("thread", "process"),
-        help="for tasks that set no executor (default: thread)",
-    )
-    option(
-        "--close-timeout",
-        type=seconds,
-        metavar="TIME",
-        help="how long a shutdown waits for running jobs (default: 30 s)",
-    )
-    option(
-        "--max-hung",
-        type=number,
-        metavar="N",
-        help="replace up to N hung threads per queue; exit with 4 if all slots hang even so",
-    )
-    option("--alive-file", metavar="PATH", help="touch this file while no worker is stuck")
-    option(
-        "--metrics",
-        metavar="[HOST:]PORT",
-        help="serve metrics for Prometheus (default host: 127.0.0.1)",
-    )
-
-
-def add_backend_option(option: Callable[..., object]) -> None:
-    option("--backend", metavar="ALIAS", help="run the Django tasks of this key of TASKS")
 
 
 def has_worker_options(arguments: Mapping[str, Any]) -> bool:

@@ -24,8 +24,6 @@ from bunqueue_py.errors import BunqueueError, ValidationError
 from bunqueue_py.model.schedule import Scheduler
 from bunqueue_py.tasks.registry import PERIODIC_PREFIX
 
-ACTIONS = ("list", "run", "run-now", "pause", "resume", "remove")
-
 
 def manage_schedules(args: Namespace) -> int:
     if args.action == "list":

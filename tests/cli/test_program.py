@@ -234,3 +234,10 @@ def test_events_prints_one_object_per_line_until_its_reader_goes():
             process.stderr.readline()
             job = manager.push("q")
             assert process.stdout.readline().endswith(f'q  pushed  {job.id}  state="waiting"\n')
+
+
+def test_help_imports_no_engine_worker_or_task():
+    command = [sys.executable, "-X", "importtime", "-m", "bunqueue_py", "--help"]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT, check=True)
+    assert "bunqueue_py.cli.arguments" in done.stderr
+    assert re.findall(r"bunqueue_py\.(?:engines|storage|workers|tasks)\b", done.stderr) == []

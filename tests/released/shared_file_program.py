@@ -67,6 +67,11 @@ class Commands:
     def enqueue(self, task, text, attempts=1):
         return globals()[task].using(attempts=attempts).delay(text).id
 
+    def tags_of_new_job(self, tags):
+        """The tags of the job that the add returns, and of the stored job."""
+        job = echo.using(tags=tags, timeout=20).delay("text")
+        return [job.tags, self.queue.get_job(job.id).tags]
+
     def enqueue_bulk(self, task, texts):
         return [job.id for job in self.queue.add_bulk([globals()[task].spec(t) for t in texts])]
 

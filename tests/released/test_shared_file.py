@@ -99,6 +99,11 @@ def test_one_version_runs_the_jobs_of_the_other_and_returns_results(producer_and
     assert producer.call("final_counts") == {"completed": 4, "failed": 0}
 
 
+def test_a_new_job_has_its_tags_whichever_version_has_added_it(connected):
+    for tags in ([], ["l"], ["naïve", "t"]):
+        assert connected.call("tags_of_new_job", tags) == [tags, tags]
+
+
 def test_failures_call_on_failure_and_are_retried_in_bulk(producer_and_worker):
     producer, worker = producer_and_worker
     jobs = {producer.call("enqueue", "fail", text): text for text in ("short", LONG)}

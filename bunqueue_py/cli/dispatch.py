@@ -1,0 +1,68 @@
+"""Which function runs which command, and which error becomes which exit code."""
+
+from __future__ import annotations
+
+import logging
+from argparse import Namespace
+from collections.abc import Callable
+
+from bunqueue_py.cli import (
+    adding,
+    commands,
+    monitoring,
+    schedules,
+    services,
+    storage,
+    task_overview,
+)
+from bunqueue_py.cli.ending import exit_code_of
+from bunqueue_py.cli.output import EXIT_USAGE, say, without_password
+from bunqueue_py.errors import BunqueueError, SerializationError, ValidationError
+
+EXIT_INTERRUPTED = 130
+
+COMMANDS: dict[str, Callable[[Namespace], int]] = {
+    "status": monitoring.show_status,
+    "tasks": task_overview.show_tasks,
+    "health": monitoring.show_health,
+    "workers": monitoring.show_workers,
+    "events": monitoring.follow_events,
+    "jobs": commands.show_jobs,
+    "job": commands.show_job,
+    "add": adding.add_jobs,
+    "retry": commands.retry_jobs,
+    "remove": commands.remove_jobs,
+    "cancel": commands.cancel_jobs,
+    "signal": commands.send_signal,
+    "promote": commands.promote_jobs,
+    "pause": commands.pause_queues,
+    "resume": commands.resume_queues,
+    "schedules": schedules.manage_schedules,
+    "backup": storage.back_up,
+    "restore": storage.restore_backup,
+    "upgrade": storage.upgrade_storage,
+    "move": storage.move_queues,
+    "run": services.run_workers,
+    "keep": services.keep_file,
+    "web": services.serve_dashboard,
+}
+
+
+def run_command(args: Namespace) -> int:
+    """Returns the exit code."""
+    # a manager's warnings, such as about the owner's different settings, are for applications
+    log = logging.getLogger("bunqueue_py.share")
+    level = log.level
+    if args.command_name not in ("run", "keep"):
+        log.setLevel(logging.ERROR)
+    try:
+        return COMMANDS[args.command_name](args)
+    except KeyboardInterrupt:
+        return EXIT_INTERRUPTED
+    except BunqueueError as error:
+        say(f"bunqueue-py: {without_password(str(error))}")
+        if isinstance(error, (ValidationError, SerializationError)):
+            return EXIT_USAGE
+        return exit_code_of(error)
+    finally:
+        log.setLevel(level)
