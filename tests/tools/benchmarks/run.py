@@ -22,6 +22,7 @@ from typing import Any
 from harness import ROOT, Row, Settings, progress, table
 
 BENCHMARKS = {
+    "everyday": "everyday",
     "deployment": "deployment",
     "cycle": "cycle",
     "push": "push",
