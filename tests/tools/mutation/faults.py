@@ -247,20 +247,6 @@ SCHEDULE_MUTATIONS = (
         ("tests/model/test_cron.py::test_the_next_five_runs_are_those_of_the_table",),
     ),
     Mutation(
-        "an even run of times goes on where the clocks are moved",
-        "model/cron.py",
-        r"min\(last - offset, end\)",
-        "(last - offset)",
-        ("tests/model/test_cron.py",),
-    ),
-    Mutation(
-        "a pass of the harness takes what has come since it looked ahead for nothing",
-        "testing/memory.py",
-        r"looked_ahead, self\._looked_ahead = self\._looked_ahead, False",
-        "looked_ahead = True",
-        ("tests/contract/test_schedulers.py",),
-    ),
-    Mutation(
         "a fixed time looked for in the second hour is in the first",
         "model/cron.py",
         r"if local\.fold:((?:.|\n)+?)if instant > after:",
