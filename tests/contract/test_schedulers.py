@@ -742,7 +742,6 @@ def test_health_counts_the_background_passes_of_the_harness() -> None:
 
 
 def test_timers_created_by_scheduled_jobs_fire_on_time_in_the_harness() -> None:
-    """Its passes look only at timers that were known when it looked ahead."""
     with Harness() as h:
         queue, other = h.queue("q"), h.queue("other")
         h.worker(queue, lambda job: other.add("y", ttl=30) and None)

@@ -68,6 +68,6 @@ def measure(settings: Settings) -> list[Row]:
             Row(f"{kind}: all fired, in memory", "s", found["memory"], floor=2, note=note),
             Row(f"{kind}: all fired, on a file", "s", found["file"], floor=2, note=note),
             Row(f"{kind}: upsert", "us", found["upsert"], note=f"{MANY:,} of them, in memory"),
-            Row(f"{kind}: a year of one a minute", "s", found["year"], floor=60, note=NOTE),
+            Row(f"{kind}: a year of one a minute", "s", found["year"], floor=120, note=NOTE),
         ]
     return rows
