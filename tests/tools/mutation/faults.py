@@ -99,7 +99,7 @@ BULK_MUTATIONS = (
     Mutation(
         "bulk: a filter gets a field that older owners ignore",
         "model/search.py",
-        r"(    text: str \| None = None\n)",
+        r"(    text: str \| None = None\n)(?=\n    def matches\(self, record: JobRecord, payload)",
         r"\1    tag: str | None = None\n",
         WIRE_FORMAT,
     ),
