@@ -24,7 +24,7 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version: "3.11"
-      - uses: mamba-org/setup-micromamba@v2 # for actionlint, and other versions of Python (also for Windows) and SQLite
+      - uses: mamba-org/setup-micromamba@v3 # for actionlint, and other versions of Python (also for Windows) and SQLite
       - run: bash .ci/run ${{ matrix.step }}
 
   # .ci/run needs bash 4 and GNU timeout.

@@ -26,13 +26,9 @@ import threading
 from collections.abc import Callable, Iterator
 from functools import partial
 from itertools import repeat, starmap
-from typing import TYPE_CHECKING, Any, Protocol
+from typing import Any, Protocol
 
 from bunqueue_py._util import forks
-
-if TYPE_CHECKING:
-    pass
-
 
 MANAGER = 10
 WORKER = 20

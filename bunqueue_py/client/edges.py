@@ -2,14 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
-
 from bunqueue_py.errors import ResultExpiredError
 from bunqueue_py.job import Job
 from bunqueue_py.model.links import MET, UNLINKED, links_from, status_of
-
-if TYPE_CHECKING:
-    pass
 
 
 def had_completed(job: Job, other: str) -> bool:

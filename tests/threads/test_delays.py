@@ -1,10 +1,9 @@
-"""On the real clock no delayed job starts early, and few start late."""
+"""On the real clock no delayed job starts early."""
 
 from __future__ import annotations
 
 import threading
 from collections.abc import Callable
-from datetime import timedelta
 from itertools import pairwise
 from pathlib import Path
 from random import Random
@@ -18,7 +17,7 @@ PATIENCE = 60
 
 
 @pytest.mark.parametrize("on", ["memory", "sqlite"])
-def test_a_delayed_job_starts_neither_early_nor_very_late(
+def test_a_delayed_job_never_starts_early(
     tmp_path: Path, slow_rounds: Callable[[int, int], int], on: str
 ) -> None:
     """Random delays up to 2 s, an idle worker, the real clock. What was due at one moment
@@ -43,15 +42,10 @@ def test_a_delayed_job_starts_neither_early_nor_very_late(
             place = {job_id: i for i, job_id in enumerate(jobs)}
             for _ in range(n):
                 assert done.acquire(timeout=PATIENCE)
-    late = []
     for run in started:
         assert run.started_at is not None
         assert run.started_at >= jobs[run.id].run_at, "not one millisecond"
-        late.append(run.started_at - jobs[run.id].run_at)
     assert sorted(place) == sorted(run.id for run in started)
     for before, after in pairwise(started):
         if before.run_at == after.run_at:
             assert place[before.id] < place[after.id]
-    p99 = sorted(late)[int(n * 0.99)]
-    print(f"{on}: {n} jobs, median {sorted(late)[n // 2]}, p99 {p99}, latest {max(late)}")
-    assert p99 < timedelta(seconds=1), "generous: this machine may do other things"

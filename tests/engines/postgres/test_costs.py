@@ -59,7 +59,7 @@ def test_a_manager_without_threads_announces_its_jobs(manager, await_notify):
 
 @pytest.mark.slow
 @pytest.mark.threads
-def test_a_job_await_notify_if_no_thread_can_start(manager, await_notify, monkeypatch):
+def test_a_job_is_announced_if_no_thread_can_start(manager, await_notify, monkeypatch):
     def refuse(name, work):
         raise RuntimeError("can't create new thread at interpreter shutdown")
 
