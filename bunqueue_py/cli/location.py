@@ -235,7 +235,7 @@ class FileLocation:
     def open_for_writing(self) -> QueueManager:
         """Connects to the owner, or becomes the owner, so that a service can still start."""
         storage = SqliteStorage(self.path, lock_timeout=1, answer_timeout=ANSWER_TIMEOUT)
-        storage._leaves_schedules = True
+        storage._is_for_command = True
         return QueueManager(storage, config=self._config, share=True)
 
 

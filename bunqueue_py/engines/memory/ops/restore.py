@@ -465,7 +465,9 @@ def _restore_schedules(
     state: State, bodies: dict[str, dict[str, Any]], shift: int, *, clean: bool
 ) -> None:
     schedules = state.schedules
-    schedules.is_dormant = state.storage is not None and state.storage._leaves_schedules
+    # Commands leave schedules alone. If they advanced them, `status` could not show that the
+    # service is down.
+    schedules.is_dormant = state.storage is not None and state.storage._is_for_command
     # A process that died may not have fired the schedulers that were due in its last minute.
     grace_ms = 0 if clean else LATE_MS
     schedules.missed_by_time = state.now() - grace_ms

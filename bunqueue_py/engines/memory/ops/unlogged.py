@@ -19,8 +19,8 @@ def save_unlogged(state: State, records: list[dict[str, Any]]) -> None:
 
 def log_unlogged(state: State, records: list[dict[str, Any]]) -> None:
     """Logs the records of that row, and deletes the row."""
-    # A command such as `add` does not have the application's log handlers.
-    is_command = state.storage is not None and state.storage._leaves_schedules
+    # A command such as `add` lacks the application's log handlers, so it leaves the row alone.
+    is_command = state.storage is not None and state.storage._is_for_command
     if records and not is_command:
         _mark_row(state, None)
         for attributes in records:

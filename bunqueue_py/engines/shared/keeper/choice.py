@@ -57,7 +57,7 @@ class KeeperChoice:
             setting is not False
             and type(clock) is SystemClock
             and type(storage) is SqliteStorage
-            and not storage._leaves_schedules
+            and not storage._is_for_command
             and _can_start_python()
         )
         self._is_wanted = bool(setting) or is_starting_service()
