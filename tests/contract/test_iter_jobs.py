@@ -6,6 +6,7 @@ import tracemalloc
 from collections import Counter
 from collections.abc import Callable
 from datetime import datetime, timedelta, timezone
+from functools import partial
 from itertools import islice
 from types import FrameType
 from typing import Any
@@ -24,6 +25,7 @@ from bunqueue_py import (
     ValidationError,
 )
 from bunqueue_py.testing import VirtualClock
+from tests.support.checks import peak_bytes
 from tests.support.internals import memory_engine
 
 START = datetime(2030, 1, 1, tzinfo=timezone.utc)
@@ -320,7 +322,7 @@ PACKAGE = bunqueue_py.__path__[0]
 
 def steps(call: Callable[[], Any]) -> int:
     """How many lines of the package, and of what it builds on, the call runs; each round of a
-    generator is one at least."""
+    generator is one at least. A copy is only one line, so check `peak_bytes` too."""
     count = 0
 
     def line(frame: FrameType, event: str, arg: Any) -> Any:
@@ -392,6 +394,10 @@ def test_the_cost_of_a_read_does_not_grow_with_the_queue(clock: VirtualClock, ki
             many = steps(lambda call=call: call(long))  # type: ignore[misc]
             if many > 1.8 * few + 60:
                 dear.append(f"{read}: {few} steps with 500 jobs, {many} with 16,000")
+            few = peak_bytes(partial(call, short))
+            many = peak_bytes(partial(call, long))
+            if many > few + 16_000:  # A copy of the long queue takes at least 96,000 bytes.
+                dear.append(f"{read}: {few} bytes with 500 jobs, {many} with 16,000")
         assert not dear, "\n".join(dear)
 
 
@@ -447,6 +453,23 @@ def test_the_cost_of_iter_jobs_per_page_does_not_grow_with_the_queue(
         walk = queue.iter_jobs()
         pages[n] = [steps(lambda walk=walk: list(islice(walk, PAGE))) for _ in range(n // PAGE)]  # type: ignore[misc]
     assert max(pages[16_000]) <= 1.5 * max(pages[2000])
+
+
+@pytest.mark.not_on("file shared postgres", reason="it looks into the memory engine")
+@pytest.mark.parametrize("kind", ["waiting", "low", "prioritized", "delayed"])
+def test_a_page_of_iter_jobs_does_not_copy_the_queue(
+    manager: QueueManager, monkeypatch: pytest.MonkeyPatch, kind: str
+) -> None:
+    # The jobs of a full page take more memory than a copy of the queue, and would hide the copy.
+    monkeypatch.setattr("bunqueue_py.engines.memory.ops.query.PAGE", 2)
+
+    def peak_of_first_pages(n: int) -> int:
+        queue = Queue(f"q{n}", manager)
+        fill(queue, n, [kind])
+        return peak_bytes(lambda: list(islice(queue.iter_jobs(), 6)))
+
+    with_few = peak_of_first_pages(100)
+    assert peak_of_first_pages(4000) < with_few + 8000
 
 
 @pytest.mark.slow

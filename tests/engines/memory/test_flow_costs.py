@@ -7,24 +7,24 @@ import pytest
 
 from bunqueue_py import Ack, FlowNode, FlowProducer, ManagerConfig, QueueManager, StorageStats
 from bunqueue_py.testing import VirtualClock
-from tests.support.checks import steps, watch_lock
+from tests.support.checks import peak_bytes, steps, watch_lock
 
 
 @pytest.mark.parametrize("queue", ["q", "elsewhere"])
 def test_the_cost_of_a_completion_does_not_depend_on_the_number_of_blocked_jobs(queue: str) -> None:
-    def completion(others: int) -> int:
+    def completion(others: int, measure: Callable[..., int] = steps) -> int:
         with two_shards() as manager:
             blocker = manager.push("blocked", delay=3600)
             nodes = [FlowNode("blocked", "x", depends_on=[blocker]) for _ in range(others)]
             FlowProducer(manager).add_bulk(nodes)
-            first = manager.push("q")
-            manager.push(queue, depends_on=[first])
-            job = manager.pull("q")
-            assert job is not None
-            return steps(lambda: manager.ack(job))
+            for first in [manager.push("q") for _ in range(3)]:
+                manager.push(queue, depends_on=[first])
+            jobs = manager.pull_batch("q", 3)
+            return measure(lambda: manager.ack(jobs.pop()))
 
     completion(1)  # the interpreter specialises
     assert completion(500) <= 1.1 * completion(1)
+    assert completion(500, peak_bytes) < completion(1, peak_bytes) + 500 * 4
 
 
 @pytest.mark.parametrize("queues", [("q",), ("q", "elsewhere")])

@@ -6,7 +6,7 @@ import pytest
 
 from bunqueue_py import JobSpec, JobState
 from bunqueue_py.model.search import ALL_JOBS
-from tests.support.checks import steps, watch_lock
+from tests.support.checks import peak_bytes, steps, watch_lock
 
 READY = [JobState.WAITING, JobState.PRIORITIZED]
 WATCHES = {
@@ -28,8 +28,10 @@ def test_watching_does_not_visit_every_group(manager, queue, watch):
     add_groups(queue, range(100))
     watch(manager, queue)
     with_few = steps(lambda: watch(manager, queue))
+    bytes_with_few = peak_bytes(lambda: watch(manager, queue))
     add_groups(queue, range(100, 1000))
     assert steps(lambda: watch(manager, queue)) < with_few + 900
+    assert peak_bytes(lambda: watch(manager, queue)) < bytes_with_few + 900 * 4
 
 
 def test_an_overview_reads_only_the_first_of_many_held_groups(manager, queue):
