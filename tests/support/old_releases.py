@@ -1,6 +1,7 @@
 """The package as a released commit has it, for tests that run its processes beside today's."""
 
 import io
+import os
 import shutil
 import subprocess
 import zipfile
@@ -16,11 +17,15 @@ SHARING_RELEASES = ("3f31529", LAST_RELEASE)
 
 def export_release(commit, folder):
     """Writes that commit's package into `folder`, and returns the folder. Skips the test if the
-    history of the repository is unavailable, as in an sdist."""
+    history of the repository is unavailable, as in an sdist. Under `.ci/run` the test fails
+    instead, or a shallow clone would pass without any check of compatibility."""
     command = ["git", "archive", "--format=zip", commit, "bunqueue_py"]
     done = shutil.which("git") and subprocess.run(command, cwd=ROOT, capture_output=True)
     if not done or done.returncode:
-        pytest.skip(f"needs a clone of the repository that has commit {commit}")
+        reason = f"needs a clone of the repository that has commit {commit}"
+        if os.environ.get("BUNQUEUE_TEST_RELEASES") == "required":
+            pytest.fail(f"This test {reason}. In a shallow clone, run `git fetch --unshallow`.")
+        pytest.skip(reason)
     zipfile.ZipFile(io.BytesIO(done.stdout)).extractall(folder)
     return folder
 
