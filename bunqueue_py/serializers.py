@@ -8,7 +8,6 @@ Tagged JSON begins with a space.
 from __future__ import annotations
 
 import json
-import json.encoder
 import pickle
 from collections.abc import Callable, Iterable
 from contextlib import suppress
@@ -17,6 +16,7 @@ from functools import partial
 from types import BuiltinFunctionType
 from typing import Any, Final, NoReturn, Protocol, TypeVar, cast
 
+from bunqueue_py._util import cpython
 from bunqueue_py._util.json_tags import MAX_DEPTH, Mode, Tags, brief, type_text
 from bunqueue_py._util.models import is_model
 from bunqueue_py._util.reprs import shown
@@ -378,18 +378,13 @@ def _survey(value: object, tags: Tags) -> tuple[bool, int]:
 def _make_encode(*, any_value: bool = False) -> Callable[[Any, int], Iterable[str]]:
     """Returns Python's C encoder for JSON, which is faster without the wrapper `json.dumps`.
     `any_value`: it writes ASCII, so also lone surrogates, and takes NaN."""
-    make = getattr(json.encoder, "c_make_encoder", None)
-    quote = getattr(json.encoder, "c_encode_basestring" + "_ascii" * any_value, None)
-    if make is None or quote is None:  # an interpreter without the C accelerator
+    # Neither encoder checks for cycles, since the callers have excluded them.
+    encode = cpython.c_json_encoder(_no_default, ensure_ascii=any_value, allow_nan=any_value)
+    if encode is None:
         encoder = json.JSONEncoder(
             ensure_ascii=any_value, check_circular=False, allow_nan=any_value, separators=(",", ":")
         )
         return lambda value, _: (encoder.encode(value),)
-    # markers, default, encoder, indent, key_separator, item_separator, sort_keys, skipkeys,
-    # allow_nan. Without markers, since cycles are excluded before
-    encode: Callable[[Any, int], Iterable[str]] = make(
-        None, _no_default, quote, None, ":", ",", False, False, any_value
-    )
     return encode
 
 
@@ -408,5 +403,4 @@ def _malformed(why: str | Exception) -> NoReturn:
     raise SerializationError(f"The payload cannot be read: {detail}.") from cause
 
 
-_decoder: Any = json.JSONDecoder(parse_constant=_no_constant)
-_scan: Final[Callable[[str, int], tuple[Any, int]]] = _decoder.scan_once
+_scan: Final = cpython.json_scanner(json.JSONDecoder(parse_constant=_no_constant))

@@ -9,13 +9,10 @@ import traceback
 from collections.abc import Callable
 from contextvars import Context
 from types import TracebackType
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from bunqueue_py._util import forks
 from bunqueue_py.clock import wait_in_steps
-
-if TYPE_CHECKING:
-    import asyncio
 
 
 class LibraryThread(threading.Thread):
@@ -133,10 +130,3 @@ def join_thread(thread: threading.Thread, timeout_s: float | None) -> bool:
 def on_main_thread() -> bool:
     """Whether this is the main thread, the only one that Ctrl-C interrupts."""
     return threading.current_thread() is threading.main_thread()
-
-
-def running_loop() -> asyncio.AbstractEventLoop | None:
-    """The event loop that runs on this thread, if any. Never imports asyncio: that takes long, and
-    Ctrl-C in between leaves it broken. Another thread may be importing it right now."""
-    ask = getattr(sys.modules.get("asyncio.events"), "_get_running_loop", None)
-    return None if ask is None else ask()

@@ -12,6 +12,7 @@ from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 from typing import NoReturn
 
+from bunqueue_py._util import cpython
 from bunqueue_py._util.log_calls import log
 from bunqueue_py._util.open_files import flush_open_files
 from bunqueue_py._util.threads import flush_output, spawn
@@ -110,10 +111,9 @@ def _pools_stay_busy(seconds: float) -> bool:
 def _limit_exit_of_multiprocessing(seconds: float) -> None:
     """The `atexit` function of `multiprocessing` waits for all children. This replacement kills
     the children that take too long."""
-    multiprocessing_util = sys.modules.get("multiprocessing.util")
-    if multiprocessing_util is None:
+    exit_function = cpython.multiprocessing_exit_function()
+    if exit_function is None:
         return
-    exit_function = multiprocessing_util._exit_function
     is_exiting = threading.Event()
 
     def clean_up() -> None:
@@ -165,5 +165,5 @@ def _hard_exit(error: Exception | None) -> NoReturn:
         exit_now()
 
     spawn("exit", exit_when_overdue)
-    atexit._run_exitfuncs()
+    cpython.run_atexit_functions()
     exit_now()

@@ -14,7 +14,7 @@ from functools import cache
 from importlib import import_module
 from typing import TYPE_CHECKING
 
-from bunqueue_py._util import forks
+from bunqueue_py._util import cpython, forks
 from bunqueue_py._util.process_role import in_multiprocessing_child
 from bunqueue_py._util.threads import LibraryThread
 from bunqueue_py.engines.base import HOST
@@ -28,7 +28,6 @@ _log = logging.getLogger("bunqueue_py.manager")
 EXIT_TIMEOUT = 5.0
 """Timeout, in seconds, of the close at the end of the program."""
 _POLL_SECONDS = 0.01
-_POOL_MODULES = ("concurrent.futures.thread", "concurrent.futures.process")
 
 _opened: weakref.WeakSet[QueueManager] = weakref.WeakSet()
 
@@ -52,13 +51,12 @@ class AtExit:
 
 @cache
 def _call_before_pools_end() -> None:
-    # `_register_atexit` is private, but `concurrent.futures` itself uses it. If a version of Python
-    # lacks it, `atexit` closes the managers.
+    # If a version of Python lacks this hook, `atexit` closes the managers.
     with contextlib.suppress(AttributeError, RuntimeError):
         # The pools must register first, because Python calls these functions in reverse order.
         with forks.barrier:  # A forked child could never finish this import.
             import_module("concurrent.futures.thread")
-        threading._register_atexit(_before_pools_end)  # type: ignore[attr-defined]
+        cpython.register_threading_exit(_before_pools_end)
 
 
 def _before_pools_end() -> None:
@@ -144,14 +142,9 @@ def find_activity(*, with_pools_of_handlers: bool = False) -> tuple[bool, bool]:
     for thread in threading.enumerate():
         if thread is threading.current_thread() or (thread.daemon and not with_pools_of_handlers):
             continue
-        frame = top = frames.get(thread.ident or 0)
-        while frame is not None and frame.f_globals.get("__name__") not in _POOL_MODULES:
-            frame = frame.f_back
-        if frame is None:
+        is_busy = cpython.pool_thread_has_tasks(thread, frames.get(thread.ident or 0))
+        if is_busy is None:  # The thread is not in a pool.
             has_threads = has_threads or not thread.daemon
-        elif hasattr(thread, "pending_work_items"):  # The thread manages a pool of processes.
-            has_tasks = has_tasks or bool(thread.pending_work_items)
         else:
-            # An idle thread of a pool waits in the function `_worker`.
-            has_tasks = has_tasks or frame is not top or frame.f_code.co_name != "_worker"
+            has_tasks = has_tasks or is_busy
     return has_threads, has_tasks

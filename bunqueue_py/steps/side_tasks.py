@@ -11,6 +11,7 @@ import sys
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
+from bunqueue_py._util import cpython
 from bunqueue_py.errors import UnrecoverableError
 from bunqueue_py.model.steps import HANDLER_TASK, RunNote, Suspension
 
@@ -20,8 +21,7 @@ if TYPE_CHECKING:
 
 def _current_task() -> Task[Any] | None:
     # Look asyncio up in `sys.modules`, so that a program without coroutines never imports it.
-    find_loop = getattr(sys.modules.get("asyncio"), "_get_running_loop", None)
-    return sys.modules["asyncio"].current_task() if find_loop and find_loop() else None
+    return sys.modules["asyncio"].current_task() if cpython.running_loop() else None
 
 
 def _handler_on_loop_of(task: Task[Any]) -> Task[Any] | None:
@@ -49,16 +49,8 @@ def race_error(name: str) -> UnrecoverableError:
 
 def _races(waiter: Task[Any], task: Task[Any]) -> bool:
     """Whether `waiter` is in an `asyncio.wait(FIRST_COMPLETED)` for `task` and other tasks."""
-    import asyncio
-
-    coroutine: Any = waiter.get_coro()
-    while (frame := getattr(coroutine, "cr_frame", None)) is not None:
-        if frame.f_code is asyncio.wait.__code__:
-            given = frame.f_locals
-            tasks = given["fs"] if given["return_when"] == asyncio.FIRST_COMPLETED else ()
-            return len(tasks) > 1 and task in tasks
-        coroutine = coroutine.cr_await
-    return False
+    raced = cpython.raced_futures(waiter)
+    return len(raced) > 1 and task in raced
 
 
 def is_in_race() -> bool:
@@ -89,7 +81,7 @@ def stop_handler(run: RunNote, has_running_steps: Callable[[], bool]) -> None:
         return
     import asyncio
 
-    awaited = getattr(handler, "_fut_waiter", None)
+    awaited = cpython.awaited_future(handler)
 
     def stop(_: object) -> None:
         # Search all tasks for a race. `is_in_race` checks only the handler, as this search is slow.
@@ -108,10 +100,7 @@ def stop_handler(run: RunNote, has_running_steps: Callable[[], bool]) -> None:
 
 def _would_go_on(handler: Task[Any], awaited: Future[Any] | None) -> bool:
     """Whether the handler still waits for the future `awaited`, and no exception is on its way."""
-    if (
-        getattr(handler, "_fut_waiter", None) is not awaited
-        or getattr(handler, "cancelling", int)()
-    ):
+    if cpython.awaited_future(handler) is not awaited or getattr(handler, "cancelling", int)():
         return False
     if awaited is None or not awaited.done():
         return True

@@ -10,7 +10,7 @@ from dataclasses import replace
 from typing import Any, TypeVar
 
 from bunqueue_py._util.callers import level_of_application
-from bunqueue_py._util.threads import running_loop
+from bunqueue_py._util.cpython import running_loop
 from bunqueue_py.client.listeners import Listeners
 from bunqueue_py.clock import SystemClock
 from bunqueue_py.config import ManagerConfig

@@ -28,7 +28,7 @@ from queue import SimpleQueue
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple, NoReturn, SupportsFloat, TypeVar
 
 from bunqueue_py import errors
-from bunqueue_py._util import logs, windows
+from bunqueue_py._util import cpython, logs, windows
 from bunqueue_py._util.durations import ms_to_datetime, to_ms
 from bunqueue_py._util.json_tags import Mode
 from bunqueue_py._util.log_calls import LogThrottle
@@ -147,9 +147,7 @@ def _shut_down_pools() -> None:
     Older versions of multiprocessing first wait for the idle processes of these pools. The parent
     would then kill this process, and they would stay behind.
     """
-    exit_functions = getattr(threading, "_threading_atexits", [])
-    while exit_functions:
-        exit_functions.pop()()
+    cpython.run_threading_exits()
 
 
 def _load_and_serve(pipe: Connection, settings: ProcessSettings) -> None:

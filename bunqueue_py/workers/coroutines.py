@@ -12,8 +12,9 @@ from contextvars import Context, copy_context
 from functools import partial
 from typing import Any
 
+from bunqueue_py._util.cpython import running_loop
 from bunqueue_py._util.log_calls import LogThrottle
-from bunqueue_py._util.threads import ExitForkedChild, running_loop
+from bunqueue_py._util.threads import ExitForkedChild
 from bunqueue_py.engines.interface import Engine, FinishAckAndClaim
 from bunqueue_py.engines.runtime.worker_registry import RunningHandler
 from bunqueue_py.errors import BunqueueError, ManagerClosedError, RateLimited, StorageError

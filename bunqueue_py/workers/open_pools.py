@@ -6,11 +6,10 @@ kills that process, and the pool can then neither work nor end until the lock is
 
 from __future__ import annotations
 
-import sys
 from contextlib import suppress
 from functools import partial
-from typing import Any, NamedTuple
 
+from bunqueue_py._util import cpython
 from bunqueue_py._util.threads import spawn
 
 _DEAD_LOCK_S = 0.4
@@ -19,36 +18,18 @@ time after which a stopping worker process is killed."""
 _POLL_S = 0.002
 
 
-class _Pool(NamedTuple):
-    reader: Any
-    lock: Any
-    has_tasks: bool
-
-
-def _open_pools() -> list[_Pool]:
-    """There is no public list of pools. If Python changes these names, no pool is found."""
-    util = sys.modules.get("multiprocessing.util")
-    pools = []
-    for finalizer in getattr(util, "_finalizer_registry", {}).copy().values():
-        with suppress(AttributeError, TypeError, ValueError):
-            if finalizer._callback.__qualname__ == "Pool._terminate_pool":
-                _, queue, *_, tasks = finalizer._args
-                pools.append(_Pool(queue._reader, queue._rlock, bool(tasks)))
-    return pools
-
-
 def open_pools_have_tasks() -> bool:
     """A task whose process was killed never finishes, so `Pool.join` would wait forever."""
-    return any(pool.has_tasks for pool in _open_pools())
+    return any(pool.has_tasks for pool in cpython.open_pools())
 
 
 def unlock_killed_pools() -> None:
     """Releases the lock of each open pool in the background, if the lock's holder is dead."""
-    for pool in _open_pools():
+    for pool in cpython.open_pools():
         spawn("pool-lock", partial(_release_dead_lock, pool))
 
 
-def _release_dead_lock(pool: _Pool) -> None:
+def _release_dead_lock(pool: cpython.OpenPool) -> None:
     with suppress(OSError, ValueError):  # The pool has ended.
         pool.reader.poll(None)
         # A live holder now reads the waiting message, and then releases the lock.

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import sys
 from concurrent.futures import BrokenExecutor
 
+from bunqueue_py._util import cpython
 from bunqueue_py.clock import elapsed
 from bunqueue_py.errors import JobInterrupted
 from bunqueue_py.model.cancel import CLOSING
@@ -55,6 +55,5 @@ def is_interpreter_shutdown(error: BaseException) -> bool:
         return False
     text = str(error)
     return text.endswith("interpreter shutdown") or (
-        text.startswith("cannot schedule new futures")
-        and getattr(sys.modules.get("concurrent.futures.thread"), "_shutdown", False)
+        text.startswith("cannot schedule new futures") and cpython.thread_pools_are_shut_down()
     )

@@ -150,6 +150,7 @@ nav:
           - internals/decisions/overlapping-releases.md
           - internals/decisions/packages.md
           - internals/decisions/stack-frames.md
+          - internals/decisions/cpython-names.md
           - internals/decisions/repair-after-exceptions.md
           - internals/decisions/runs.md
           - internals/decisions/shared-files.md

@@ -6,8 +6,8 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
+from bunqueue_py._util.cpython import running_loop
 from bunqueue_py._util.display import counted, time_span
-from bunqueue_py._util.threads import running_loop
 from bunqueue_py.errors import JobNotFoundError, WaitTimeoutError
 from bunqueue_py.model.failure import one_line
 from bunqueue_py.model.job import ACTIVE, BLOCKED, PENDING, JobRecord, links_of, max_attempts

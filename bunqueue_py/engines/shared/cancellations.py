@@ -7,8 +7,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 
+from bunqueue_py._util.cpython import running_loop
 from bunqueue_py._util.thread_pool import ThreadPool
-from bunqueue_py._util.threads import running_loop
 from bunqueue_py.engines.interface import (
     Engine,
 )

@@ -14,9 +14,9 @@ from functools import partial
 from math import inf
 from weakref import WeakValueDictionary
 
+from bunqueue_py._util.cpython import running_loop
 from bunqueue_py._util.sync import LEAF, make_lock
 from bunqueue_py._util.thread_pool import ThreadPool
-from bunqueue_py._util.threads import running_loop
 from bunqueue_py.engines.interface import (
     Engine,
     FinishAckAndClaim,
