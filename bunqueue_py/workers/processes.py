@@ -346,6 +346,8 @@ class ProcessExecutor(ThreadExecutor):
     """An executor with a process for each slot. The slot's thread sends jobs to the process and
     receives their outcomes. Only the parent talks to the engine and renews locks."""
 
+    _uses_processes = True
+
     def __init__(self, setup: ExecutorSetup, handler: Any, call: Handler) -> None:
         super().__init__(setup, call)
         engine = setup.engine
@@ -537,7 +539,7 @@ class ProcessExecutor(ThreadExecutor):
             except BaseException as error:  # raised by the handler
                 self._handler_failed(job, error, work_done=child.work_done)
             else:
-                self._completed(slot, job, data)
+                self._report_completed(slot, job, data)
         finally:
             self._kill_at.pop(slot, None)
             slot.current = None
@@ -595,16 +597,6 @@ class ProcessExecutor(ThreadExecutor):
                 child.stacks.put(message.values)
             elif (reply := handle_call(self._engine, jobs, message)) is not None:
                 child.send("reply", *reply)
-
-    def _completed(self, slot: Slot, job: Job, data: bytes | None) -> None:
-        if not slot.prefetched and self._may_claim_with_ack_of(slot, job):
-            self._ack_with_next_claim(slot, (job, data))
-        elif job._options.durable:
-            self._acks.send(slot, (job, data))
-        else:
-            self._acks.hold(slot, (job, data))
-            if not slot.prefetched or job._id in self._watched:
-                self._acks.send(slot)
 
     def _may_claim_with_ack_of(self, slot: Slot, completed: Job) -> bool:
         # A job's timeout would run while a new process starts for it.

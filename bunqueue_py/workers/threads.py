@@ -62,6 +62,10 @@ class ThreadExecutor(Executor):
     round then continues with `slot.next_jobs`, without the claim lock.
     """
 
+    _uses_processes = False
+    """Whether the handlers run in worker processes. Their acks then wait neither for other slots
+    nor for other threads, which helps only handlers that take microseconds."""
+
     def __init__(self, setup: ExecutorSetup, call: Handler) -> None:
         super().__init__(setup)
         engine = setup.engine
@@ -492,8 +496,7 @@ class ThreadExecutor(Executor):
             self._acks.send(slot)
 
     def _run(self, slot: Slot, job: Job) -> None:
-        """Calls the handler. Reports a failure at once. Sends the ack of a completed job, or holds
-        it back so that it is sent with the acks of the next jobs."""
+        """Calls the handler, and reports its outcome."""
         slot.current = job
         if self.stopping:  # `stop` has missed this job if its claim was still under way.
             self._announce_closing([job])
@@ -517,22 +520,36 @@ class ThreadExecutor(Executor):
             data = None if result is None else outcome_of(result, self._engine.encode)
             if data is not None and isinstance(data, RunError):
                 self._handler_failed(job, data.error, work_done=data.work_done)
-            elif not slot.prefetched and self._may_claim_with_ack_of(slot, job):
-                self._ack_with_next_claim(slot, (job, data))
-            elif job._row[OPTIONS].durable:
-                # Ack it here, because the heartbeat thread must never wait for a durable ack.
-                self._acks.send(slot, (job, data))
-            elif self._joint_claims.jobs or self._acks.joint:
-                self._ack_jointly(slot, (job, data))
             else:
-                self._acks.hold(slot, (job, data))
-                if not slot.prefetched or job._id in self._watched:
-                    if self._contended():
-                        self._let_others_run()
-                    self._acks.send(slot)
+                self._report_completed(slot, job, data)
         if job._steps is not None:
             job._steps.forget_errors()
         slot.current = None
+
+    def _report_completed(self, slot: Slot, job: Job, data: bytes | None) -> None:
+        """Sends the job's ack, or holds it back so that one call serves several jobs. The first of
+        these ways that applies is taken:
+
+        1. Shared file: the ack of the slot's last job also claims the slot's next jobs.
+        2. All engines: the ack of a durable job is sent by this thread, because the heartbeat
+           thread must never wait for the disk.
+        3. PostgreSQL: the ack waits for the other jobs of a joint claim.
+        4. All engines: the ack waits for the slot's prefetched jobs, unless a caller waits for the
+           job's outcome.
+        """
+        finished = job, data
+        if not slot.prefetched and self._may_claim_with_ack_of(slot, job):
+            slot.next_jobs = self._acks.send_and_claim(slot, finished)
+        elif job._row[OPTIONS].durable:
+            self._acks.send(slot, finished)
+        elif (self._joint_claims.jobs or self._acks.joint) and not self._uses_processes:
+            self._ack_jointly(slot, finished)
+        else:
+            self._acks.hold(slot, finished)
+            if not slot.prefetched or job._id in self._watched:
+                if not self._uses_processes and self._contended():
+                    self._let_others_run()
+                self._acks.send(slot)
 
     def _may_claim_with_ack_of(self, slot: Slot, completed: Job) -> bool:
         """Whether the slot claims its next jobs together with the ack of its last one. Very short
@@ -558,9 +575,6 @@ class ThreadExecutor(Executor):
             self._engine.beat_at(self._engine.clock.timeline_ms() + self._engine.batch_ms)
         else:
             self._acks.send_with_joint(slot)
-
-    def _ack_with_next_claim(self, slot: Slot, finished: Finished) -> None:
-        slot.next_jobs = self._acks.send_and_claim(slot, finished)
 
     def _ack_and_claim_for(self, slot: Slot, batch: list[Finished]) -> list[Job]:
         # The claim reports what the worker is running, so clear `current`. If that happened before
