@@ -130,6 +130,8 @@ class ProcessSettings(NamedTuple):
     folder: str | None = None
     #: see `Extensions.modules`
     modules: Sequence[str] = ()
+    #: whether the parent needs the size of the process after each run
+    reports_memory: bool = False
 
 
 def run_process(pipe: Connection, settings: ProcessSettings) -> None:
@@ -256,6 +258,8 @@ class HandlerProcess:
         self._serializer = serializer
         self._max_bytes = settings.max_bytes
         self._takes_batches = settings.takes_batches
+        self._reports_memory = settings.reports_memory
+        self._manager = ChildManager(self)
         self._make_send_locks()
         #: for each held report of progress, its run's token and the time at which it is due
         self._held_progress: SimpleQueue[tuple[str, int]] = SimpleQueue()
@@ -387,7 +391,7 @@ class HandlerProcess:
                 self._jobs.put(message)
 
     def _run(self, message: Message) -> None:
-        jobs = unpack_jobs(ChildManager(self), message)
+        jobs = unpack_jobs(self._manager, message)
         argument = jobs if self._takes_batches else jobs[0]
         # Each run gets a new context, so that it does not see the variables of earlier runs.
         context = Context()
@@ -417,7 +421,8 @@ class HandlerProcess:
             note.forget_errors()
             if note.ending is not None:
                 note.ending.__traceback__ = note.ending.__context__ = None
-        self.send("outcomes", [resident_mib(), observed, *values], blob)
+        memory_mib = resident_mib() if self._reports_memory else None
+        self.send("outcomes", [memory_mib, observed, *values], blob)
 
     def _pack_failures(self, jobs: list[Job], outcomes: list[RunOutcome]) -> list[tuple[int, Any]]:
         """What the observers have to tell the parent, with the index of each failed outcome."""

@@ -26,6 +26,7 @@ from bunqueue_py.serializers import (
     JsonSerializer,
     PickleSerializer,
     Serializer,
+    _make_encode,
 )
 from bunqueue_py.types import JobState
 from bunqueue_py.workers.outcomes import (
@@ -40,6 +41,10 @@ else:
     from multiprocessing.connection import Connection
 
 NO_BLOB = b""
+
+# These are made once. `json.dumps` would make an encoder for every message.
+_to_json = _make_encode(any_value=True)
+_from_json = json.JSONDecoder().raw_decode
 
 Notification = Literal["update_progress", "add_log"]
 """The calls of `RunManager` that a worker process sends to its parent without awaiting a reply."""
@@ -67,15 +72,24 @@ class Message(NamedTuple):
 
 def send(pipe: Connection, kind: str, values: list[Any], blob: bytes = NO_BLOB) -> None:
     """Raises `OSError` if the other process has ended."""
-    pipe.send_bytes(json.dumps([kind, *values]).encode() + b"\n" + blob)
+    pipe.send_bytes("".join(_to_json([kind, *values], 0)).encode() + b"\n" + blob)
 
 
 def receive(pipe: Connection) -> Message:
     """Waits for the next message. Raises `EOFError` or `OSError` if the other process has ended."""
     data = pipe.recv_bytes()
     end = data.index(b"\n")
-    kind, *values = json.loads(data[:end])
+    (kind, *values), _ = _from_json(data[:end].decode())
     return Message(kind, values, data[end + 1 :])
+
+
+def is_readable(pipe: Connection, seconds: float) -> bool:
+    """Like `pipe.poll`, which is slower because it builds a selector for each call."""
+    if sys.platform == "win32" or not hasattr(select, "poll"):
+        return pipe.poll(seconds)
+    poll = select.poll()
+    poll.register(pipe.fileno(), select.POLLIN)
+    return bool(poll.poll(seconds * 1000))
 
 
 def is_writable(pipe: Connection) -> bool:
@@ -93,9 +107,11 @@ def is_writable(pipe: Connection) -> bool:
 def pack_jobs(jobs: Sequence[Job], trace: str | None) -> tuple[list[Any], bytes]:
     """Packs jobs into the values and the blob of a message. `trace`: the trace context in which
     they run."""
-    payloads = [job._row[DATA] or NO_BLOB for job in jobs]
     values = []
-    for job, data in zip(jobs, payloads, strict=True):
+    payloads = []
+    for job in jobs:
+        data = job._row[DATA] or NO_BLOB
+        payloads.append(data)
         values.append([len(data), job.token, trace, row_parts(job._row)])
     return values, NO_BLOB.join(payloads)
 
@@ -106,10 +122,10 @@ def unpack_jobs(manager: RunManager, message: Message) -> list[Job]:
     offset = 0
     for size, token, trace, parts in message.values:
         row = row_from_parts(parts, message.blob[offset : offset + size])
-        extras = row[EXTRAS]
-        if extras is not None or trace is not None:
-            extras = (extras or ExtrasRow())._replace(trace=trace)
-        jobs.append(Job.of(manager, (*row[:EXTRAS], extras, *row[DATA:]), JobState.ACTIVE, token))
+        if row[EXTRAS] is not None or trace is not None:
+            extras = (row[EXTRAS] or ExtrasRow())._replace(trace=trace)
+            row = (*row[:EXTRAS], extras, *row[DATA:])
+        jobs.append(Job.of(manager, row, JobState.ACTIVE, token))
         offset += size
     return jobs
 

@@ -45,6 +45,7 @@ from bunqueue_py.workers.messages import (
     Message,
     Notification,
     Request,
+    is_readable,
     is_writable,
     pack_jobs,
     pack_serializer,
@@ -153,7 +154,7 @@ class ChildProcess:
         `EOFError` if the process has died."""
         try:
             # The child's death causes no EOF while one of its forks holds the pipe, so poll.
-            while not self._pipe.poll(_CHECK_S):
+            while not is_readable(self._pipe, _CHECK_S):
                 if not self.is_alive and not self._pipe.poll():
                     raise EOFError
                 if while_waiting is not None:
@@ -353,6 +354,7 @@ class ProcessExecutor(ThreadExecutor):
         engine = setup.engine
         options = setup.options
         self._tuner.shares_gil = False
+        self._recycle = options.recycle or Recycle()
         self._settings = ProcessSettings(
             _handler_paths(handler),
             pack_serializer(engine.serializer),
@@ -361,11 +363,11 @@ class ProcessExecutor(ThreadExecutor):
             setup.tracing.in_process,
             dict(declared_files),
             [_function_path(hook, "hook") for hook in options.hooks],
+            reports_memory=self._recycle.memory_mib is not None,
         )
         wrap: Callable[[Callable[..., Any]], Callable[..., Any]] = setup.tracing.wrap
         self._calls = {slot: wrap(partial(self._run_in_child, slot)) for slot in self.slots}
         self._trace_context = setup.tracing.carried
-        self._recycle = options.recycle or Recycle()
         self._close_for_error = setup.close_for_error
         self._children: dict[Slot, ChildProcess] = {}
         self._start_folder: str | None = None
