@@ -97,16 +97,18 @@ class PrefetchTuner:
         self._rounds += 1
         return not self._handlers_wait or not self._rounds % PROBE_EVERY
 
-    def record(self, ran: int, took_ms: float, cpu_ms: float, *, alone: bool) -> None:
-        """Records how long `ran` jobs took. `alone`: the slot kept the claim lock meanwhile."""
+    def record(self, ran: int, took_ms: float) -> None:
+        """Records how long `ran` jobs took."""
         if took_ms > self.batch_ms:
             self.jobs_at_once = max(1, min(self.jobs_at_once, int(ran * self.batch_ms / took_ms)))
         elif ran >= self.jobs_at_once and took_ms * 2 <= self.batch_ms:
             self.jobs_at_once = min(AUTO_PREFETCH, self.jobs_at_once * 2)
-        if alone:
-            # Handlers count as waiting for I/O if they use the CPU less than a third of the time.
-            # Half would be too strict: a busy handler gets only half beside one other busy thread.
-            self._handlers_wait = cpu_ms * 3 < took_ms
+
+    def record_cpu(self, took_ms: float, cpu_ms: float) -> None:
+        """Records the CPU time of jobs that ran while their slot kept the claim lock."""
+        # Handlers count as waiting for I/O if they use the CPU less than a third of the time.
+        # Half would be too strict: a busy handler gets only half beside one other busy thread.
+        self._handlers_wait = cpu_ms * 3 < took_ms
 
 
 class JointClaims:

@@ -376,17 +376,6 @@ class Executor:
             and not (self.stopping or self.status.paused or self._isolation.tokens)
         )
 
-    def _ack_and_claim(self, batch: Sequence[Finished], limit: int) -> list[Job]:
-        """Completes the jobs, and returns up to `limit` others that were ready and may start now.
-        Raises only if the acks were not sent."""
-        items = [(job._id, job.token, data) for job, data in batch]
-        return self._finish_ack_and_claim(
-            batch,
-            lambda: self._engine.ack_and_claim(
-                items, self._queue, limit, self._options.lease_ms, self._holder, start_all=False
-            ),
-        )
-
     def _finish_ack_and_claim(
         self, batch: Sequence[Finished], finish: FinishAckAndClaim
     ) -> list[Job]:
@@ -398,25 +387,27 @@ class Executor:
             self._after_ack(batch, [APPLIED] * len(batch), error)
             return []
         self._after_ack(batch, outcomes, problem)
-        # The worker may have been paused meanwhile. A job that must run alone is left to an
-        # ordinary claim, which arranges that.
-        if not self._may_claim_with_acks() or any(needs_isolation(job._extras) for job in jobs):
-            self._requeue_unstarted(jobs)
-            return []
+        may_start = self._may_claim_with_acks()  # The worker may have been paused meanwhile.
+        for job in jobs:
+            # A job that must run alone is left to an ordinary claim, which arranges that.
+            if not may_start or (job._extras is not None and needs_isolation(job._extras)):
+                self._requeue_unstarted(jobs)
+                return []
         return jobs
 
     def _after_ack(
         self, batch: Sequence[Finished], outcomes: Sequence[Outcome], problem: StorageError | None
     ) -> None:
         """Counts the jobs that were acked, and emits their events."""
-        completed = [job for (job, _), each in zip(batch, outcomes, strict=True) if each.applied]
+        completed = []
+        for (job, _), outcome in zip(batch, outcomes, strict=True):
+            if outcome.applied:
+                completed.append(job)
+            else:
+                self._note_refusal(job)
         if completed:
             self.status.count(len(completed))
             self._runs.end(completed, COMPLETED)
-        if len(completed) < len(batch):
-            for (job, _), outcome in zip(batch, outcomes, strict=True):
-                if not outcome.applied:
-                    self._note_refusal(job)
         if problem is not None:
             self._report(problem)
         if "completed" in self.wanted_events:

@@ -426,12 +426,15 @@ class ThreadExecutor(Executor):
         if not self._tuner.is_adaptive:
             self._run_all(slot, jobs)
             return
-        effort = self._engine.clock.effort
-        wall, cpu = effort()
+        clock = self._engine.clock
+        # Reading the CPU time is a system call, and only a slot that keeps the lock needs it.
+        cpu_before_ms = clock.effort()[1] if keeps_lock else 0
+        began_ns = clock.elapsed_ns()
         self._run_all(slot, jobs)
-        wall_after, cpu_after = effort()
-        self._tuner.record(len(jobs), wall_after - wall, cpu_after - cpu, alone=keeps_lock)
+        took_ms = (clock.elapsed_ns() - began_ns) / 1e6
+        self._tuner.record(len(jobs), took_ms)
         if keeps_lock:
+            self._tuner.record_cpu(took_ms, clock.effort()[1] - cpu_before_ms)
             slot.has_claim_lock = self._claim_lock.stop_keeping(slot)
 
     def _claim_jobs(self, slot: Slot) -> list[Job]:
@@ -556,7 +559,10 @@ class ThreadExecutor(Executor):
         jobs go through the claim lock instead: they save little, and should run on one thread."""
         if not self._may_claim_with_acks() or slot.is_spare:
             return False
-        return self._tuner.jobs_at_once < KEEP_CLAIM_LOCK_AT or completed._options.forbids_prefetch
+        return (
+            self._tuner.jobs_at_once < KEEP_CLAIM_LOCK_AT
+            or completed._row[OPTIONS].forbids_prefetch
+        )
 
     def _handler_failed(self, job: Job, error: BaseException, *, work_done: bool = False) -> None:
         while self._expects_stop(error):
@@ -577,10 +583,19 @@ class ThreadExecutor(Executor):
             self._acks.send_with_joint(slot)
 
     def _ack_and_claim_for(self, slot: Slot, batch: list[Finished]) -> list[Job]:
+        """Completes the jobs, and returns others that were ready and may start now. Raises only if
+        the acks were not sent."""
         # The claim reports what the worker is running, so clear `current`. If that happened before
         # `PendingAcks` had the batch, `beat` could find no job and stop renewing the leases.
         slot.current = None
-        return self._ack_and_claim(batch, self._tuner.jobs_at_once)
+        items = [(job._id, job.token, data) for job, data in batch]
+        limit = self._tuner.jobs_at_once
+        return self._finish_ack_and_claim(
+            batch,
+            lambda: self._engine.ack_and_claim(
+                items, self._queue, limit, self._options.lease_ms, self._holder, start_all=False
+            ),
+        )
 
     def _requeue_prefetched(self, slot: Slot, engine: Engine | None = None) -> None:
         """Requeues the jobs that the slot has not started."""

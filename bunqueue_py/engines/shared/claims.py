@@ -128,18 +128,20 @@ class Claims:
         if isinstance(holder, DeliveryOwner):
             holder_number = id(holder)
             wants_progress = holder.on_progress is not None
-            self._holders[holder_number] = holder
+            if self._holders.get(holder_number) is None:
+                self._holders[holder_number] = holder
+        # Every job passes here, and keywords would double the cost of this call.
         return Claim(
-            queue=queue,
-            limit=limit,
-            timeout_ms=timeout_ms,
-            lease_ms=lease_ms,
-            holder=None if holder is None else str(holder),
-            holder_number=holder_number,
-            wants_progress=wants_progress,
-            group=handle.group,
-            wait_number=handle.number,
-            start_all=start_all,
+            queue,
+            limit,
+            timeout_ms,
+            lease_ms,
+            None if holder is None else str(holder),
+            holder_number,
+            wants_progress,
+            handle.group,
+            handle.number,
+            start_all,
         )
 
     def start_ack_and_claim(
