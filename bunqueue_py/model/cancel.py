@@ -119,7 +119,7 @@ class Cancellation:
         self._call = call
 
 
-class DeliveryOwner(str):
+class Holder(str):
     """The lock owner of a worker's deliveries: its name, and functions that notify the worker.
 
     `on_end(job_id, token, reason)` is called if something other than the worker has ended a

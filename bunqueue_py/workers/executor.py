@@ -30,7 +30,7 @@ from bunqueue_py.errors import (
     WaitForChildren,
 )
 from bunqueue_py.job import Job
-from bunqueue_py.model.cancel import CANCELLED, LOCK_LOST, STALLED, TIMEOUT, DeliveryOwner
+from bunqueue_py.model.cancel import CANCELLED, LOCK_LOST, STALLED, TIMEOUT, Holder
 from bunqueue_py.model.failure import (
     Failure,
     describe,
@@ -237,7 +237,7 @@ class Executor:
         self._ended = setup.ended
         self._runs = setup.runs
         #: the lock owner of the jobs that this executor claims
-        self._holder = DeliveryOwner(setup.name)
+        self._holder = Holder(setup.name)
         self._holder.on_end = self._note_run_end
         self._holder.on_progress = None
         #: why recent runs were ended from outside (as by a timeout), by token. The engine may
@@ -286,7 +286,7 @@ class Executor:
         self._holder.on_progress = self._progress_reported if "progress" in events else None
 
     def _note_run_end(self, job_id: str, token: str, reason: str) -> Callable[[], None] | None:
-        """See `DeliveryOwner.on_end`."""
+        """See `Holder.on_end`."""
         # Store the reason first. A run that is just starting then either finds the reason, or is
         # stopped by `_run_ended`.
         self._end_reasons[token] = reason
@@ -335,7 +335,7 @@ class Executor:
             self._emit("progress", job)
 
     def _job_of(self, token: str) -> Job | None:
-        """The running job with that token. Called under a shard lock; see `DeliveryOwner`."""
+        """The running job with that token. Called under a shard lock; see `Holder`."""
         raise NotImplementedError
 
     # -- the start and end of runs -------------------------------------------------------------

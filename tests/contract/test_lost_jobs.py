@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from bunqueue_py import BatchOptions, Queue, Worker
-from bunqueue_py.model.cancel import DeliveryOwner
+from bunqueue_py.model.cancel import Holder
 from bunqueue_py.workers import isolation
 from bunqueue_py.workers.isolation import process_isolation
 from tests.support.waiting import TIMEOUT, Gate, until
@@ -19,7 +19,7 @@ ONLY_IN_THE_WORKER = pytest.mark.not_on("postgres", reason="the engine has no pa
 
 def claim(queue, limit):
     backend = queue.manager.backend
-    owner = DeliveryOwner("w")
+    owner = Holder("w")
     owner.on_end = lambda *run: None
     owner.on_progress = None
     return backend.claim(queue.name, limit, 30_000, owner, backend.wait_handle(), timeout_ms=0)

@@ -27,7 +27,7 @@ from bunqueue_py import (
     StorageError,
     Worker,
 )
-from bunqueue_py.engines.memory.ops.locking import log_changes
+from bunqueue_py.engines.memory.ops.locking import journal_changes
 from bunqueue_py.engines.memory.ops.marks import mark
 from bunqueue_py.model.job import ACTIVE, COMPLETED, PENDING
 from bunqueue_py.storage.sqlite import journal, unflushed, writer
@@ -170,7 +170,7 @@ def test_a_later_record_of_a_completed_job_keeps_its_result(path: Path, is_commi
         record = memory_engine(manager).state.index[job.id]
         with record.queue.lock:
             mark(record.queue, record)
-        assert log_changes(memory_engine(manager).state)
+        assert journal_changes(memory_engine(manager).state)
         assert bodies_in(path)[-1].startswith(b"\0")
         copy = copy_as_killed(path, path.with_name("killed.db"))
     for file in (path, copy):
@@ -367,13 +367,13 @@ def test_health_says_when_the_disk_fails_and_the_journal_is_full(
         with pytest.raises(StorageError):
             manager.flush()
         manager.push("q")
-        assert log_changes(memory_engine(manager).state)
+        assert journal_changes(memory_engine(manager).state)
         assert journal_problems(manager) == ""
         assert len(rows_after_kill(path)["jobs"]) == 2
 
         for _ in range(60):
             manager.push("q")
-        assert not log_changes(memory_engine(manager).state)
+        assert not journal_changes(memory_engine(manager).state)
         assert "is full and writing fails" in journal_problems(manager)
 
         disk.mend()

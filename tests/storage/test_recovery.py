@@ -34,7 +34,7 @@ from bunqueue_py import (
     StorageFullError,
     StorageLockedError,
 )
-from bunqueue_py.model.cancel import DeliveryOwner
+from bunqueue_py.model.cancel import Holder
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import SystemClock, check
 from tests.support.faulty_disk import Disk
@@ -246,7 +246,7 @@ def claimed_to_run_alone(bench: Bench) -> tuple[QueueManager, Any]:
     for _ in range(2):
         pulled(manager)
         manager = bench.reopen(manager)
-    owner = DeliveryOwner("worker")
+    owner = Holder("worker")
     owner.on_end = lambda job_id, token, reason: None
     owner.on_progress = None
     (job,) = manager.backend.claim("q", 1, 30_000, owner, manager.backend.wait_handle())

@@ -34,7 +34,7 @@ from bunqueue_py.model.cancel import (
     CLOSING,
     LOCK_LOST,
     Cancellation,
-    DeliveryOwner,
+    Holder,
     reason_for_handler,
 )
 from bunqueue_py.model.codec import cached_options
@@ -140,7 +140,7 @@ class Runs:
             until = now + RESCAN_MS
         only_group = None if group is ANY else group or ""
         tokens = f"{engine.context.new_token()}."
-        if isinstance(holder, DeliveryOwner):
+        if isinstance(holder, Holder):
             tokens += WORKER_MARK
         values = queue, limit, only_group, tokens, lease_ms, holder, prefetch, cursor
         with engine.timed("pull"):
@@ -150,7 +150,7 @@ class Runs:
             self._cursors[queue] = cursor, until
         jobs = jobs_from(engine.context, self._with_long_jobs(claim, rows), claimed=True)
         if jobs:
-            if isinstance(holder, DeliveryOwner) or engine.context.timings is not None:
+            if isinstance(holder, Holder) or engine.context.timings is not None:
                 self._runs.update({job.token: _Run(job._id, holder, job) for job in jobs})
             if timeouts := [ms for job in jobs if (ms := job._row[OPTIONS].timeout_ms)]:
                 engine.maintenance.deadlines_due.arm(jobs[0]._entered_ms + min(timeouts))
@@ -309,7 +309,7 @@ class Runs:
             cancellation = run.cancellation
         if cancellation is not None:
             cancellation.set(reason_for_handler(reason))
-        if isinstance(run.holder, DeliveryOwner):
+        if isinstance(run.holder, Holder):
             after = run.holder.on_end(run.job_id, token, reason)
             if after is not None:
                 after()
@@ -347,7 +347,7 @@ class Runs:
 
     def progressed(self, token: str | None) -> None:
         run = self._runs.get(token)
-        if run and isinstance(run.holder, DeliveryOwner) and run.holder.on_progress is not None:
+        if run and isinstance(run.holder, Holder) and run.holder.on_progress is not None:
             run.holder.on_progress(run.job_id, str(token))
 
     def release_all_of(self, worker: str) -> None:

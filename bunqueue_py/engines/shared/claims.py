@@ -37,7 +37,7 @@ from bunqueue_py.errors import (
     StorageError,
 )
 from bunqueue_py.job import Job
-from bunqueue_py.model.cancel import DeliveryOwner
+from bunqueue_py.model.cancel import Holder
 from bunqueue_py.model.no_waiting import MAY_WAIT
 from bunqueue_py.types import ANY, GroupChoice
 
@@ -77,7 +77,7 @@ class Claims:
         self._lock = make_lock("claims of coroutines", LEAF)
         self._threads = ThreadPool("waits", MAX_WAITS, serves_application=False)
         #: the workers' callbacks for notices, by `Claim.holder_number`
-        self._holders = WeakValueDictionary[int, DeliveryOwner]()
+        self._holders = WeakValueDictionary[int, Holder]()
 
     def new_handle(self, group: GroupChoice = ANY) -> Handle:
         return Handle(next(self._numbers), group)
@@ -125,7 +125,7 @@ class Claims:
     ) -> Claim:
         holder_number = None
         wants_progress = False
-        if isinstance(holder, DeliveryOwner):
+        if isinstance(holder, Holder):
             holder_number = id(holder)
             wants_progress = holder.on_progress is not None
             if self._holders.get(holder_number) is None:

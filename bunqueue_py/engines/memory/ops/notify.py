@@ -13,7 +13,7 @@ from bunqueue_py.model.cancel import (
     LOCK_LOST,
     STALLED,
     TIMEOUT,
-    DeliveryOwner,
+    Holder,
     reason_for_handler,
 )
 from bunqueue_py.model.failure import Failure
@@ -55,7 +55,7 @@ def interrupt(shard: Shard, delivery: Delivery | None, reason: str) -> None:
     if cancellation is not None:
         cancellation.set(reason_for_handler(reason))
     owner = delivery.owner
-    if owner.__class__ is DeliveryOwner:
+    if owner.__class__ is Holder:
         after = owner.on_end(delivery.record.id, delivery.token, reason)
         if after is not None:
             shard.after.append(after)

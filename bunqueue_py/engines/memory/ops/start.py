@@ -13,7 +13,7 @@ from bunqueue_py.engines.memory.ops.locking import (
     after_lock,
     changing,
     check_open,
-    log_changes,
+    journal_changes,
     wait_for_writer,
 )
 from bunqueue_py.engines.memory.ops.marks import mark
@@ -164,7 +164,7 @@ def _payload_to_run(state: State, queue: QueueState, job: Job) -> bytes | None:
 
 def record_start(state: State) -> None:
     """Makes the start of a job survive a kill, or raises `StorageError`. Called without a lock."""
-    if state.storage is not None and not log_changes(state):
+    if state.storage is not None and not journal_changes(state):
         raise StorageError(
             "a job that was recovered after a crash is not started until its start can be saved: "
             f"{state.storage.writer.health().error}"

@@ -1,8 +1,8 @@
 """Waiting for a job's outcome, or for a queue to be empty.
 
-The call that ends a job wakes the waiting callers before it logs the change. A wait therefore makes
-the change survive a kill before it returns. Otherwise the caller could act on a result, and the job
-could still run again.
+The call that ends a job wakes the waiting callers before it journals the change. A wait therefore
+makes the change survive a kill before it returns. Otherwise the caller could act on a result, and
+the job could still run again.
 """
 
 from __future__ import annotations
@@ -15,9 +15,9 @@ from typing import TYPE_CHECKING, Any
 from bunqueue_py.engines.memory.ops import archive, reasons
 from bunqueue_py.engines.memory.ops.locking import (
     check_status,
-    log_changes,
-    log_or_commit,
-    log_without_waiting,
+    journal_changes,
+    journal_or_commit,
+    journal_without_waiting,
     look_up,
 )
 from bunqueue_py.engines.memory.ops.query import decode_result
@@ -47,16 +47,16 @@ def wait_for_result(state: State, job_id: str, timeout_ms: int | None) -> Any:
     watcher = Watcher(Waiter())
     queue = _watch(state, job_id, watcher)
     if queue is None:
-        if not _log_outcome(state, job_id, None):
-            log_or_commit(state)
+        if not _journal_outcome(state, job_id, None):
+            journal_or_commit(state)
         return _past_outcome(state, job_id)
     try:
         if watcher.outcome is None:
             if timeout_ms != 0:
                 _warn_of_endless_wait(state, queue, job_id, blocking=True)
             _sleep_until_resolved(state, watcher, job_id, timeout_ms)
-        if not _log_outcome(state, job_id, queue):
-            log_or_commit(state)
+        if not _journal_outcome(state, job_id, queue):
+            journal_or_commit(state)
         return _read_outcome(state, job_id, watcher)
     finally:
         if watcher.outcome is None:
@@ -72,8 +72,8 @@ async def wait_for_result_async(state: State, job_id: str, timeout_ms: int | Non
     watcher = Watcher(None, lambda: _set_in_loop(loop, done))
     queue = _watch(state, job_id, watcher)
     if queue is None:
-        if not _log_outcome(state, job_id, None):
-            await asyncio.to_thread(log_changes, state)
+        if not _journal_outcome(state, job_id, None):
+            await asyncio.to_thread(journal_changes, state)
         return _past_outcome(state, job_id)
     alarm = None if timeout_ms is None else loop.call_later(timeout_ms / 1000, done.set)
     try:
@@ -83,8 +83,8 @@ async def wait_for_result_async(state: State, job_id: str, timeout_ms: int | Non
             await done.wait()
         if watcher.outcome is None:
             raise _unfinished(state, job_id, blocking=False)
-        if not _log_outcome(state, job_id, queue):
-            await asyncio.to_thread(log_changes, state)
+        if not _journal_outcome(state, job_id, queue):
+            await asyncio.to_thread(journal_changes, state)
         return _read_outcome(state, job_id, watcher)
     except GeneratorExit:
         # The coroutine is garbage collected, maybe under this very lock; see `pull_async`.
@@ -99,8 +99,8 @@ async def wait_for_result_async(state: State, job_id: str, timeout_ms: int | Non
             alarm.cancel()
 
 
-def _log_outcome(state: State, job_id: str, queue: QueueState | None) -> bool:
-    """Logs the end of the job. Returns `False` if the caller must wait for a commit instead.
+def _journal_outcome(state: State, job_id: str, queue: QueueState | None) -> bool:
+    """Journals the end of the job. Returns `False` if the caller must wait for a commit instead.
     `queue` is `None` if the job is not in memory."""
     if state.storage is None:
         return True
@@ -112,7 +112,7 @@ def _log_outcome(state: State, job_id: str, queue: QueueState | None) -> bool:
         with queue.lock:
             if queue.shard.status == CLOSED:
                 return True  # The close writes all changes.
-    return log_without_waiting(state)
+    return journal_without_waiting(state)
 
 
 def call_when_done(
@@ -178,7 +178,7 @@ def wait_until_empty(state: State, queue_name: str, timeout_ms: int | None) -> N
         with queue.lock:
             if waiter in queue.empty_waiters:
                 queue.empty_waiters.remove(waiter)
-    log_or_commit(state)
+    journal_or_commit(state)
 
 
 def _watch(state: State, job_id: str, watcher: Watcher) -> QueueState | None:

@@ -37,7 +37,7 @@ from bunqueue_py.model.cancel import (
     CLOSING,
     LOCK_LOST,
     Cancellation,
-    DeliveryOwner,
+    Holder,
     reason_for_handler,
 )
 from bunqueue_py.model.failure import Failure
@@ -203,7 +203,7 @@ def _set_progress(
     extras.progress_message = message
     mark(record.queue, record)
     owner = None if record.delivery is None else record.delivery.owner
-    on_progress = owner.on_progress if owner.__class__ is DeliveryOwner else None
+    on_progress = owner.on_progress if owner.__class__ is Holder else None
     if not state.events.any and on_progress is None:
         return
     now = state.now()
