@@ -54,25 +54,39 @@ nav:
       - limits.md
       - benchmarks.md
       - install.md
-  - Use:
+  - Guide:
       - tasks.md
-      - jobs.md
-      - queues.md
-      - workers.md
-      - pulling.md
-      - transactions.md
+      - failures.md
+      - running.md
       - schedules.md
+      - testing.md
+      - watching.md
+      - production.md
+      - troubleshooting.md
+  - Recipes:
+      - recipes/rate_limited_api.md
+      - recipes/one_at_a_time.md
+      - recipes/own_jobs.md
+      - recipes/model_in_a_process.md
+      - recipes/reminders.md
+      - recipes/large_batch.md
+      - recipes/renaming_a_task.md
+  - More for your tasks:
+      - transactions.md
       - flows.md
       - steps.md
       - groups_and_limits.md
       - deduplication.md
+      - schedulers.md
       - dead_letters.md
       - events.md
       - webhooks.md
-      - testing.md
-  - Run in production:
-      - production.md
-      - troubleshooting.md
+  - Queue and Worker:
+      - jobs.md
+      - queues.md
+      - workers.md
+      - pulling.md
+  - Deploying and monitoring:
       - deployment.md
       - desktop.md
       - shared_files.md
@@ -104,6 +118,8 @@ nav:
       - bunqueue: coming_from/bunqueue.md
   - Reference:
       - api.md
+      - task_details.md
+      - harness.md
       - reference/essentials.md
       - Queues, workers and operating:
           - reference/queue.md

@@ -105,8 +105,17 @@ def test_the_index_lists_every_page_of_the_manual() -> None:
         "index.md",
         *re.findall(r"\((?!internals/)([\w/]+\.md)\)", text_of(DOCS / "index.md")),
     ]
-    pages = {*MANUAL, *DOCS.glob("with/*.md"), *DOCS.glob("coming_from/*.md")}
+    folders = ("with", "coming_from", "recipes")
+    pages = {*MANUAL, *(page for folder in folders for page in DOCS.glob(f"{folder}/*.md"))}
     assert {DOCS / link for link in linked} == pages
+
+
+def test_the_guide_needs_no_words_of_the_engines_before_its_last_page() -> None:
+    *pages, last = re.findall(r"^\d\. .*\((\S+)\)$", text_of(DOCS / "index.md"), flags=re.M)
+    assert (len(pages), last) == (6, "production.md")
+    for page in pages:
+        text = (DOCS / page).read_text(encoding="utf-8")
+        assert re.findall(r"(?i)\b(?:owner|keeper|claim|prefetch)\w*", text) == [], page
 
 
 def test_the_api_reference_has_every_public_name() -> None:
@@ -440,7 +449,7 @@ def test_every_state_and_reason_is_listed() -> None:
     assert listed("jobs.md", "state").keys() == set(JobState)
     assert [*listed("errors.md", "reason")] == [str(reason) for reason in FailureReason]
     assert {field.name for field in fields(Repeat)} <= listed(
-        "schedules.md", "field of `Repeat`"
+        "schedulers.md", "field of `Repeat`"
     ).keys()
 
 

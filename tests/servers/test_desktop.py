@@ -99,7 +99,7 @@ def test_a_script_that_runs_again_on_each_click_starts_its_workers_once(programs
 
 @needs("tzlocal")
 def test_a_schedule_runs_in_the_time_zone_of_the_machine(tmp_path, monkeypatch):
-    blocks = blocks_of((ROOT / "docs" / "schedules.md").read_text(encoding="utf-8"))
+    blocks = blocks_of((ROOT / "docs" / "schedulers.md").read_text(encoding="utf-8"))
     (recipe,) = [block.code for block in blocks if "tzlocal" in block.code]
     program = f"from bunqueue_py import Tasks\ntasks = Tasks('jobs.db')\n{recipe}\n"
     monkeypatch.setenv("TZ", "Asia/Tokyo")
