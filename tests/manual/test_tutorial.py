@@ -40,12 +40,12 @@ def test_the_tutorial_works_step_by_step(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)
     blocks = blocks_of((ROOT / "docs" / "quickstart.md").read_text(encoding="utf-8"))
-    program, with_file, retried, periodic, tests = (
+    program, with_file, retried, periodic, conftest, tests = (
         block.code for block in blocks if block.language == "python"
     )
     transcripts = "\n".join(block.code for block in blocks if block.language == "console")
     steps = [step.strip().partition("\n")[::2] for step in transcripts.split("$ ")[2:]]
-    (first, receipt), (run, _), (add, second_receipt), (status, _), (web, _) = steps
+    (first, receipt), (run, _), (add, second_receipt), (status, _), (by_task, _), (web, _) = steps
     shop = Path("shop.py")
 
     shop.write_text(program)
@@ -60,6 +60,7 @@ def test_the_tutorial_works_step_by_step(tmp_path, monkeypatch):
     with service(run):
         assert shell(add).stdout.strip() == second_receipt
         assert "2 completed" in shell(status).stdout
+        assert "send_receipt" in shell(by_task).stdout
         with service(f"{web} --port 0") as dashboard:
             found = (re.search(r"http://127\.0\.0\.1:\S+", line) for line in dashboard.stdout)
             link = next(filter(None, found))[0]
@@ -67,5 +68,6 @@ def test_the_tutorial_works_step_by_step(tmp_path, monkeypatch):
             with browser.open(link, timeout=TIMEOUT) as page:
                 assert "2 completed" in page.read().decode()
 
+    Path("conftest.py").write_text(conftest)
     Path("test_shop.py").write_text(tests)
     assert "2 passed" in shell("pytest -q -p no:cacheprovider").stdout

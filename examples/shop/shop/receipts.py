@@ -9,7 +9,7 @@ def tell_support(job: Job) -> None:
     """Runs after the last attempt, also if that attempt has timed out or was killed.
 
     This call is retried for only a few seconds. In a real shop, do not alert by mail, because the
-    mail service may still be down."""
+    mail service may still be down. Sentry takes one line: see docs/with/sentry.md."""
     order = job.data["order"]
     mail.send(f"problem-{order}", "support@example.com", f"No receipt for {order}: {job.error}")
 

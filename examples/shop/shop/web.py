@@ -15,7 +15,8 @@ app = Flask(__name__)
 
 @app.post("/orders/<int:order>/receipt")
 def request_receipt(order: int) -> dict[str, object]:
-    job = send_receipt.delay(order, request.values["to"])
+    # Support finds the jobs of an order with `bunqueue-py jobs --tag order:7`.
+    job = send_receipt.using(tags=[f"order:{order}"]).delay(order, request.values["to"])
     return {"id": job.id}
 
 

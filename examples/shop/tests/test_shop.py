@@ -3,14 +3,6 @@ from shop import mail, tasks
 from shop.receipts import send_receipt
 from shop.web import app
 
-from bunqueue_py.testing import Harness
-
-
-@pytest.fixture
-def h():
-    with Harness() as harness, tasks.on(harness.manager), tasks.workers():
-        yield harness
-
 
 @pytest.fixture(autouse=True)
 def sent(monkeypatch):
@@ -20,30 +12,31 @@ def sent(monkeypatch):
     return mails
 
 
-def test_the_status_follows_the_receipt(h, sent):
+def test_the_status_follows_the_receipt(bunqueue, sent):
     client = app.test_client()
     job_id = client.post("/orders/7/receipt", data={"to": "ada@example.com"}).json["id"]
     assert client.get(f"/receipts/{job_id}").json["state"] == "waiting"
-    h.run_until_idle()
+    bunqueue.run_until_idle()
     assert client.get(f"/receipts/{job_id}").json["result"] == "sent"
     assert sent == {"receipt-7": "Thank you for order 7."}
     assert client.get("/receipts/unknown").status_code == 404
 
 
-def test_a_receipt_outlasts_a_short_outage(h, sent):
-    h.fail_next("default", ConnectionError("no answer"), times=3)
+def test_a_receipt_outlasts_a_short_outage(bunqueue, sent):
+    bunqueue.fail_next("default", ConnectionError("no answer"), times=3)
     send_receipt.delay(7, "ada@example.com")
-    h.advance(minutes=5)
+    bunqueue.advance(minutes=5)
     assert list(sent) == ["receipt-7"]
 
 
-def test_support_is_told_after_the_last_attempt(h, sent):
-    h.fail_next("default", ConnectionError("no answer"), times=10)
+def test_support_is_told_after_the_last_attempt(bunqueue, sent):
+    bunqueue.fail_next("default", ConnectionError("no answer"), times=10)
     send_receipt.delay(7, "ada@example.com")
-    h.advance(hours=2)
+    bunqueue.advance(hours=2)
     assert "no answer" in sent["problem-7"]
 
 
-def test_the_report_is_sent_every_day(h, sent):
-    h.advance(days=3)
+def test_the_report_is_sent_every_day(bunqueue, sent):
+    with tasks.workers():  # Schedules run only while workers run.
+        bunqueue.advance(days=3)
     assert list(sent.values()) == ["Dead letters: 0"] * 3
