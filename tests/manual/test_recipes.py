@@ -1,0 +1,98 @@
+"""The claims of the recipes that their own programs, which test_docs.py runs, do not show."""
+
+import signal
+import subprocess
+
+import pytest
+
+from bunqueue_py import Queue, RateLimited, Tasks, current_job
+from bunqueue_py.testing import Harness
+from tests.support import ROOT
+from tests.support.commands import COMMAND, running
+from tests.support.manual import blocks_of
+from tests.support.waiting import TIMEOUT
+
+
+@pytest.fixture
+def h():
+    with Harness() as harness:
+        yield harness
+
+
+@pytest.fixture
+def tasks(h):
+    return Tasks(h.manager)
+
+
+def test_a_cool_down_blocks_one_group_until_it_is_replaced_and_survives_resume(h):
+    api = h.queue("api")
+    h.worker(api, lambda job: None)
+    api.groups["acme"].cool_down(600)
+    slow, other = api.add("fetch", group="acme"), api.add("fetch", group="bolt")
+    api.resume()
+    api.groups["acme"].resume()
+    h.advance(seconds=10)
+    assert (slow.refresh().state, other.refresh().state) == ("waiting", "completed")
+    api.groups["acme"].cool_down(5)
+    h.advance(seconds=6)
+    assert slow.refresh().state == "completed"
+
+
+def test_a_job_that_always_raises_rate_limited_blocks_its_group(h):
+    def fetch(job):
+        if job.name == "huge":
+            raise RateLimited(1)
+
+    api = h.queue("api")
+    h.worker(api, fetch)
+    huge, small = api.add("huge", group="acme", attempts=2), api.add("small", group="acme")
+    h.advance(seconds=60)
+    assert (huge.refresh().state, small.refresh().state) == ("waiting", "waiting")
+
+
+def test_a_later_job_of_a_group_overtakes_a_retry(h):
+    accounts = h.queue("accounts")
+    h.worker(accounts, lambda job: 1 / job.data, concurrency=8, group_concurrency=1)
+    first, second = (accounts.add("deposit", n, group="acme") for n in (0, 1))
+    h.run_until_idle()
+    assert (first.refresh().state, second.refresh().state) == ("delayed", "completed")
+
+
+def test_a_job_that_a_task_enqueues_has_a_group_only_if_it_is_passed_on(h, tasks):
+    @tasks.task
+    def child(): ...
+
+    @tasks.task
+    def parent():
+        return [child.delay().group, child.using(group=current_job().group).delay().group]
+
+    job = parent.using(group="acme").delay()
+    with tasks.workers():
+        h.run_until_idle()
+    assert job.result() == [None, "acme"]
+
+
+@pytest.mark.parametrize(("name", "data"), [("mail", {"to": "ada"}), ("send", {"address": "ada"})])
+def test_a_job_with_an_old_name_or_parameter_becomes_a_dead_letter(h, tasks, name, data):
+    @tasks.task
+    def send(to): ...
+
+    job = Queue("default", h.manager).add(name, data)
+    with tasks.workers():
+        h.advance(seconds=60)
+    assert job.refresh().state == "failed"
+
+
+@pytest.mark.slow
+@pytest.mark.posix
+def test_the_model_is_also_loaded_under_the_command(tmp_path):
+    page = (ROOT / "docs/recipes/model_in_a_process.md").read_text(encoding="utf-8")
+    (tmp_path / "shop.py").write_text(blocks_of(page)[0].code, encoding="utf-8")
+    with running(*COMMAND, "run", "shop:tasks", cwd=tmp_path) as worker:
+        client = "import shop; print(shop.model, shop.classify.delay('great').result()[0])"
+        answer = subprocess.check_output(
+            [COMMAND[0], "-c", client], cwd=tmp_path, text=True, timeout=TIMEOUT
+        )
+        worker.send_signal(signal.SIGTERM)
+        worker.wait(TIMEOUT)
+    assert answer == "{} positive\n"
