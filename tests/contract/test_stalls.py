@@ -111,6 +111,18 @@ def test_a_silent_job_without_a_lock_is_suspected_and_lost_five_seconds_later(
     assert manager.pull("q") is None, "delivered once more, and only once"
 
 
+def test_the_error_of_an_expired_lock_names_lock_duration(
+    manager: QueueManager, queue: Queue, clock: VirtualClock
+) -> None:
+    queue.add("n")
+    job = pulled(manager, lock_duration=10)
+    go(manager, clock, seconds=11)
+    assert job.refresh().error == (
+        "the lock expired: no heartbeat for 10 s "
+        "(if a long call holds the GIL, raise lock_duration)"
+    )
+
+
 def test_a_heartbeat_keeps_the_run_alive_even_after_it_is_suspected(
     manager: QueueManager, queue: Queue, clock: VirtualClock
 ) -> None:
