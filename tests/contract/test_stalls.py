@@ -111,6 +111,7 @@ def test_a_silent_job_without_a_lock_is_suspected_and_lost_five_seconds_later(
     assert manager.pull("q") is None, "delivered once more, and only once"
 
 
+@pytest.mark.not_on("postgres", reason="a killed worker leaves the same error there")
 def test_the_error_of_an_expired_lock_names_lock_duration(
     manager: QueueManager, queue: Queue, clock: VirtualClock
 ) -> None:
