@@ -28,6 +28,7 @@ from bunqueue_py.client.arguments import (
 )
 from bunqueue_py.client.cancelled_retries import warn_of_cancelled_jobs
 from bunqueue_py.client.iteration import load_in_pages
+from bunqueue_py.client.redirection import warn_of_global_queue
 from bunqueue_py.client.schedulers import QueueSchedulers
 from bunqueue_py.engines.values import CLEANABLE
 from bunqueue_py.errors import ValidationError
@@ -448,6 +449,7 @@ class Queue:
             raise ValidationError(f"manager must be a QueueManager, not {shown(manager)}")
         if self._defaults:
             check_defaults(self._defaults)
+        warn_of_global_queue(name, manager)
         self._manager = manager
         self._name = name
         # A worker process may import modules that create queues, before it can reach a storage.

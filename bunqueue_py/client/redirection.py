@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import sys
+import warnings
 from collections.abc import Callable, Collection, Hashable
 from typing import Any, NamedTuple
+from weakref import WeakKeyDictionary
 
 from bunqueue_py import _lazy_types as lazy_types
 from bunqueue_py.config import ManagerConfig
@@ -24,3 +27,21 @@ class Application(NamedTuple):
 
 manager_for: Callable[[Application], lazy_types.QueueManager] | None = None
 """Set while a suite runs. An application then asks it for each use of its manager."""
+
+
+replaced: WeakKeyDictionary[object, Hashable] = WeakKeyDictionary()
+"""The storage that each manager of a suite stands for. An application may keep such a manager
+beyond its test, as `Tasks(other_tasks.manager)` does."""
+
+
+def warn_of_global_queue(name: str, manager: object) -> None:
+    """A `Queue` keeps its manager, so a global one would miss the harness of each test."""
+    if manager_for is None or manager not in replaced:
+        return
+    if sys._getframe(2).f_code.co_name == "<module>":  # the caller of `Queue`
+        warnings.warn(
+            f"Queue({name!r}) is created at import, so it cannot use the harness of each test, and "
+            "tests will not see its jobs or limits: create it in the function that uses it",
+            RuntimeWarning,
+            stacklevel=3,
+        )

@@ -10,7 +10,6 @@ from collections.abc import Hashable, Iterator
 from contextlib import ExitStack, contextmanager
 from enum import Enum
 from typing import Protocol
-from weakref import WeakKeyDictionary
 
 from bunqueue_py._util.durations import ms_to_datetime
 from bunqueue_py.client import redirection
@@ -38,9 +37,6 @@ class _HasManager(Protocol):
 
 
 _active: Suite | None = None
-_replaced: WeakKeyDictionary[QueueManager, Hashable] = WeakKeyDictionary()
-"""The storage that each manager of a suite stands for. An application may keep such a manager
-beyond its test, as `Tasks(other_tasks.manager)` does."""
 
 
 def current_harness(application: _HasManager | None = None) -> Harness:
@@ -125,7 +121,7 @@ class _Scope:
 
     def manager_for(self, application: Application) -> QueueManager:
         storage = application.storage
-        if isinstance(storage, SimulatedManager) and storage not in _replaced:
+        if isinstance(storage, SimulatedManager) and storage not in redirection.replaced:
             return storage  # The test has brought a harness of its own.
         key = _key_of(storage)
         with self._assigning:
@@ -144,7 +140,7 @@ class _Scope:
             harness._simulation.reconfigure(config)
         self._unassigned = None
         self._by_storage[key] = harness
-        _replaced[harness.manager] = key
+        redirection.replaced[harness.manager] = key
         if self._outer is not None and (outer := self._outer._by_storage.get(key)) is not None:
             harness._simulation.automatic_workers.outer = outer._simulation.automatic_workers
 
@@ -163,6 +159,6 @@ class _Scope:
 def _key_of(storage: object) -> Hashable:
     if not isinstance(storage, QueueManager):
         return storage_key(storage)
-    if storage in _replaced:
-        return _replaced[storage]
+    if storage in redirection.replaced:
+        return redirection.replaced[storage]
     return storage if storage._source is None else storage_key(storage._source)

@@ -145,7 +145,8 @@ RECORDING = """
 
     opened = QueueManager()
     given = Tasks(opened)
-    derived = Tasks(tasks.manager, queue=Queue("derived", tasks.manager))
+    with pytest.warns(RuntimeWarning):
+        derived = Tasks(tasks.manager, queue=Queue("derived", tasks.manager))
 
     def test_tasks_with_an_open_manager_are_redirected():
         assert given.manager is not opened
@@ -377,3 +378,22 @@ THREADS = """
 
 def test_threads_that_use_a_storage_first_together_get_one_harness(run_suite):
     run_suite("recording", THREADS)
+
+
+GLOBAL_QUEUE = """
+    from bunqueue_py import Queue, QueueManager
+
+    with pytest.warns(RuntimeWarning, match="created at import") as caught:
+        Queue("default", tasks.manager)
+    assert [warning.filename for warning in caught] == [__file__]
+    with QueueManager() as own:
+        Queue("default", own)
+    tasks.workers().close()
+
+    def test_a_queue_of_a_function_is_quiet(bunqueue):
+        assert Queue("default", tasks.manager).manager is bunqueue.manager
+"""
+
+
+def test_a_queue_that_is_created_at_import_warns(run_suite):
+    run_suite("recording", GLOBAL_QUEUE)
