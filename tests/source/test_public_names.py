@@ -3,6 +3,8 @@
 `python tests/source/test_public_names.py` writes the list anew.
 """
 
+import subprocess
+import sys
 import types
 from importlib import import_module
 from importlib.metadata import version
@@ -77,6 +79,15 @@ def test_a_moved_class_can_be_imported_from_its_old_module(module: str, name: st
     found = getattr(import_module(module), name)
     assert isinstance(found, type)
     assert attrgetter(f"{module.removeprefix('bunqueue_py.')}.{name}")(bunqueue_py) is found
+
+
+@pytest.mark.parametrize(
+    "path",
+    ["job.Job", "client.job.Job", "model.cancel.Cancellation", "model.backoff.Backoff"],
+)
+def test_a_bare_import_is_enough_to_reach_a_class_through_its_module(path: str) -> None:
+    program = f"import bunqueue_py; bunqueue_py.{path}; assert not hasattr(bunqueue_py.model, 'no')"
+    subprocess.run([sys.executable, "-c", program], check=True, timeout=60)
 
 
 if __name__ == "__main__":
