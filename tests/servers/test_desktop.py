@@ -101,9 +101,8 @@ def test_a_script_that_runs_again_on_each_click_starts_its_workers_once(programs
 def test_a_schedule_runs_in_the_time_zone_of_the_machine(tmp_path, monkeypatch):
     blocks = blocks_of((ROOT / "docs" / "schedulers.md").read_text(encoding="utf-8"))
     (recipe,) = [block.code for block in blocks if "tzlocal" in block.code]
-    program = f"from bunqueue_py import Tasks\ntasks = Tasks('jobs.db')\n{recipe}\n"
     monkeypatch.setenv("TZ", "Asia/Tokyo")
-    python(tmp_path, "-c", program + "tasks.workers().start().close()")
+    python(tmp_path, "-c", f"{recipe}\ntasks.workers().start().close()")
     with QueueManager(tmp_path / "jobs.db") as manager:
         scheduler = manager.schedulers.get("default", "code:clean_up")
     assert scheduler.tz == "Asia/Tokyo"
