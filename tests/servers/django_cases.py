@@ -131,7 +131,7 @@ class OnTheHarness(TestCase):
 
     def test_only_a_manual_retry_repeats_a_task_with_at_most_once(self):
         h = self.start(job={"attempts": 3}, tasks={query.module_path: {"at_most_once": True}})
-        assert backend.check() == []
+        assert checks.run_checks() == []
         dlq = h.queue("default").dlq
         dlq.configure(auto_retry=True, retry_interval=1)
         result = query.enqueue(fail=True)
@@ -144,7 +144,7 @@ class OnTheHarness(TestCase):
 
     def test_at_most_once_with_more_attempts_is_reported(self):
         self.start(job={"at_most_once": True}, tasks={echo.module_path: {"attempts": 2}})
-        (problem,) = backend.check()
+        (problem,) = checks.run_checks()
         assert "at_most_once implies attempts=1" in problem.msg
 
     def test_arguments_and_values_pass_through_json(self):

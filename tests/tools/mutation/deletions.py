@@ -227,6 +227,8 @@ def function_of(file: str, name: str) -> FunctionType:
     for part in name.split("."):
         found = inspect.getattr_static(found, part)
     function = found.fget if isinstance(found, property) else getattr(found, "__func__", found)
+    if hasattr(function, "cache_info"):
+        function = function.__wrapped__
     assert isinstance(function, FunctionType), name
     return function
 
