@@ -15,6 +15,7 @@ from importlib import import_module
 from typing import TYPE_CHECKING
 
 from bunqueue_py._util import cpython, forks
+from bunqueue_py._util.garbage import call_with_collector_paused
 from bunqueue_py._util.process_role import in_multiprocessing_child
 from bunqueue_py._util.threads import LibraryThread
 from bunqueue_py.engines.base import HOST
@@ -137,6 +138,11 @@ def find_activity(*, with_pools_of_handlers: bool = False) -> tuple[bool, bool]:
 
     The threads that a handler has started in a pool are daemons, like the handler's own thread.
     Python waits for them at its exit nevertheless."""
+    # A collection while the stacks are read can crash Python 3.11; see `workers/stacks.py`.
+    return call_with_collector_paused(_read_activity, with_pools_of_handlers)
+
+
+def _read_activity(with_pools_of_handlers: bool) -> tuple[bool, bool]:
     frames = sys._current_frames()
     has_threads = has_tasks = False
     for thread in threading.enumerate():

@@ -14,6 +14,7 @@ from traceback import format_list
 from types import FrameType
 from typing import Any
 
+from bunqueue_py._util.garbage import call_with_collector_paused
 from bunqueue_py.model.tracebacks import is_caller
 
 Stack = Sequence[tuple[str, int, str]]
@@ -40,13 +41,20 @@ def stack_of_thread(thread_id: int | None) -> Stack:
 
 
 def _calls_on(thread_id: int | None) -> Stack:
+    # In Python 3.11, reading `f_back` can start the collector, which may let the other thread run.
+    # If that thread returns from the call meanwhile, Python crashes.
+    frames = call_with_collector_paused(_frames_of, thread_id)
+    # The outermost frames have started the thread, the process or the event loop.
+    return _from_application(list(dropwhile(_is_outside_worker, reversed(frames))))
+
+
+def _frames_of(thread_id: int | None) -> list[FrameType]:
     frames = []
     frame = sys._current_frames().get(thread_id or 0)
     while frame is not None:
         frames.append(frame)
         frame = frame.f_back
-    # The outermost frames have started the thread, the process or the event loop.
-    return _from_application(list(dropwhile(_is_outside_worker, reversed(frames))))
+    return frames
 
 
 def _is_outside_worker(frame: FrameType) -> bool:
