@@ -261,13 +261,14 @@ def test_a_trace_continues_in_the_process_of_its_handler(handler: Any) -> None:
             said = queue.add("n").result(timeout=TIMEOUT)
             with pytest.raises(JobFailedError):
                 queue.add("bad", attempts=1).result(timeout=TIMEOUT)
-    spans = {span.name: span for span in exporter.get_finished_spans()[:2]}
-    added, ran = spans["add q"], spans["process q"]
+    # A job can end before its add has returned, so the spans end in any order.
+    spans = sorted(exporter.get_finished_spans(), key=lambda span: span.start_time)
+    added, ran, _, failed = spans
+    assert (added.name, ran.name) == ("add q", "process q")
     assert ran.parent is not None
     assert added.context is not None
     assert ran.parent.span_id == added.context.span_id
     assert said == format(added.context.trace_id, "x")
-    failed = exporter.get_finished_spans()[-1]
     assert (failed.name, failed.status.is_ok) == ("process q", False)
 
 
