@@ -71,8 +71,8 @@ def total_run_time(seconds: float, median: float | None) -> str:
     >>> total_run_time(0, None), total_run_time(75, 0.037), total_run_time(75, 2)
     ('-', '~1 m 15 s', '1 m 15 s')
     """
-    if median is None:
-        return "-"
+    if median is None:  # No job has completed, so only failed attempts can have taken time.
+        return run_time(seconds or None)
     if median < SHORTEST_RUN_S <= seconds:
         return f"~{time_span(seconds)}"
     return run_time(seconds)

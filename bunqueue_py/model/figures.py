@@ -153,9 +153,9 @@ class TaskOverview:
     active jobs. `later`: jobs that are delayed or wait for other jobs. `dead`: dead letters.
     `oldest`: how long the oldest ready job has been ready; `None` if none is.
 
-    `run_p50`, `run_p95`, `run_total`: the median, the 95th percentile and the sum of the last run
-    of each completed job. The percentiles are `None` without such a job. Times of less than 0.1
-    seconds are estimates, because prefetched jobs are timed in batches.
+    `run_p50`, `run_p95`: the median and the 95th percentile of the last run of each completed job;
+    `None` without such a job. `run_total`: the sum of those runs and of the failed attempts. Times
+    of less than 0.1 seconds are estimates, because prefetched jobs are timed in batches.
 
     The last two fields are the same in all rows of a queue. `since`: when the oldest completed job
     that was counted finished, or `None`. `partial`: whether jobs were left out, because the queue

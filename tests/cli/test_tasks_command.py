@@ -39,6 +39,17 @@ def test_the_backlog_comes_first_and_short_runs_are_estimates(tasks):
     assert "partial" not in err
 
 
+def test_a_task_that_only_fails_has_a_total(path, capsys, monkeypatch):
+    clock = clock_in_the_past(days=1)
+    with QueueManager(path, clock=clock, background=False) as manager:
+        Queue("default", manager).add("sync")
+        job = manager.pull("default")
+        clock.advance(seconds=6)
+        manager.fail(job, ConnectionError("no answer"))
+    _, out, _ = run_command(capsys, monkeypatch, "--at", path, "tasks")
+    assert re.split(" {2,}", out.splitlines()[1])[-3:] == ["-", "-", "6.0 s"]
+
+
 def test_json_has_the_fields_of_each_row(tasks):
     row = json.loads(tasks("default", "--json")[1])[1]
     keys = "queue name waiting running later completed dead oldest run_p50 run_p95 run_total"

@@ -208,7 +208,8 @@ def test_many_similar_failures_are_summarized(h: Harness, caplog: pytest.LogCapt
     caplog.clear()
     h.advance(seconds=55)
     assert messages(caplog) == [
-        "1,980 more failures in the last minute, 990 of them permanent: 1,980 of queue 'payments'"
+        "1,980 more failures in the last minute, 990 of them permanent: "
+        "1,980 of queue 'payments' (1,980 of 'charge')"
     ]
     caplog.clear()
     queue.add("charge", attempts=1)
@@ -226,6 +227,17 @@ def test_the_summary_of_failures_is_logged_when_the_manager_closes(
         h.run_until_idle()
         caplog.clear()
     assert "2 more failures" in caplog.text
+
+
+def test_the_summary_of_failures_names_the_task_that_failed_most_often(
+    h: Harness, caplog: pytest.LogCaptureFixture
+) -> None:
+    h.worker("q", fail)
+    for name in ["mail"] * 11 + ["sync"] * 13:
+        h.queue("q").add(name, attempts=1)
+    h.run_until_idle()
+    h.advance(seconds=60)
+    assert messages(caplog)[-1].endswith("4 of queue 'q' (3 of 'sync')")
 
 
 @pytest.mark.slow

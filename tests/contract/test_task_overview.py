@@ -45,6 +45,16 @@ def complete(manager, queue, clock):
     return complete
 
 
+@pytest.fixture
+def fail_next(manager, queue, clock):
+    def fail_next(seconds):
+        job = manager.pull(queue.name)
+        clock.advance(seconds=seconds)
+        manager.fail(job, ConnectionError("no answer"))
+
+    return fail_next
+
+
 @pytest.mark.parametrize("paused", [False, True])
 def test_states_are_grouped_as_in_status(manager, queue, clock, complete, read, paused):
     since = complete("mail", 2)
@@ -86,6 +96,55 @@ def test_run_times_are_those_of_the_completed_jobs(complete, read):
     (row,) = read()
     assert (row.completed, row.run_p50, row.run_p95, row.run_total) == (20, 1, 4, 26.5)
     assert row.since == ends[0]
+
+
+def test_the_total_includes_the_failed_attempts_of_jobs_in_every_state(
+    manager, queue, clock, fail_next, read
+):
+    queue.add("recovered", backoff=0)
+    fail_next(4)
+    fail_next(2)
+    job = manager.pull(queue.name)
+    clock.advance(seconds=1)
+    manager.ack(job)
+    for _ in range(2):
+        queue.add("dead", attempts=1)
+        fail_next(3)
+        queue.add("later", backoff=600)
+        fail_next(4)
+    queue.add("waiting", backoff=0)
+    fail_next(5)
+    assert [(row.name, row.run_p95, row.run_total) for row in read()] == [
+        ("dead", None, 6),
+        ("later", None, 8),
+        ("recovered", 1, 7),
+        ("waiting", None, 5),
+    ]
+
+
+def test_dead_letters_from_before_the_covered_period_add_no_time(queue, complete, fail_next, read):
+    queue.add("sync", attempts=1)
+    fail_next(20)
+    complete("mail", 1)
+    queue.add("sync", attempts=1)
+    fail_next(3)
+    assert [(row.dead, row.run_total) for row in read()] == [(0, 1), (2, 3)]
+
+
+def test_all_dead_letters_add_time_if_no_completed_job_is_kept(queue, fail_next, read):
+    queue.add("sync", attempts=1)
+    fail_next(20)
+    assert read()[0].run_total == 20
+
+
+def test_stalls_and_very_short_failed_attempts_add_no_time(manager, queue, clock, fail_next, read):
+    job = queue.add("sync", backoff=0)
+    fail_next(0.05)
+    manager.pull(queue.name, lock_duration=10)
+    clock.advance(seconds=60)
+    manager.run_pending()
+    assert [attempt.reason for attempt in job.refresh().failed_attempts] == ["unknown", "stalled"]
+    assert read()[0].run_total == 0
 
 
 def test_the_time_of_a_prefetched_batch_counts_once(manager, queue, clock, read):

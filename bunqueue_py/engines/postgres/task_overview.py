@@ -16,11 +16,19 @@ if TYPE_CHECKING:
 # the batch already accounts for that time, so the others count as instant.
 _STARTED = "case when not begun then entered_ms else started_ms end"
 
+# A stored attempt is [number, start, end, reason, ...].
+_LOST = ", ".join(f"'{reason}'" for reason in task_tally.LOST_REASONS)
+_FAILED_TIME = f"""case when extras ? 'attempts' then (
+  select sum(time_ms) from jsonb_array_elements(extras->'attempts') attempt,
+    lateral (select (attempt->>2)::bigint - (attempt->>1)::bigint as time_ms) timed
+  where time_ms >= {task_tally.MIN_FAILED_MS} and attempt->>3 not in ({_LOST})) end"""
+
 
 def _jobs_in(state: JobState, source: str, order: str, entered: str = "entered_ms") -> str:
     """Reads one job more than the limit `$2`, to find out whether the counts are partial."""
     return f"""(
       select '{state.value}' as state, name, {entered} as entered_ms, {_STARTED} as started_ms,
+        {_FAILED_TIME} as failed_ms,
         row_number() over (order by {order} rows unbounded preceding) > $2::bigint as is_extra
       from {source} and queue = chosen.queue_name order by {order} limit $2::bigint + 1)"""
 
@@ -48,10 +56,12 @@ _PARTS = (
 )
 
 _GROUPS = f"""array(select json_build_array(queue_name, $._now(), array(
-  select json_build_array(is_extra, state, name, min(entered_ms), min(started_ms), count(*))
+  select json_build_array(
+    is_extra, state, name, min(entered_ms), min(started_ms), count(*), sum(failed_ms))
   from ({" union all ".join(_PARTS)}) jobs
   group by is_extra, state, name,
-    case when state = 'completed' then entered_ms - started_ms end))
+    case when state = 'completed' then entered_ms - started_ms end,
+    case when state = 'failed' and failed_ms > 0 then entered_ms end))
   from jsonb_array_elements_text($1::jsonb) chosen(queue_name))"""
 
 
@@ -63,9 +73,11 @@ def task_overview(engine: PostgresEngine, queue: str | None) -> list[TaskOvervie
 
 def _rows_of(queue: str, now_ms: int, groups: list[Any]) -> list[TaskOverview]:
     tally = task_tally.TaskTally(queue, max_batch_ms=0)  # `_STARTED` has corrected the batches.
-    for is_extra, state, name, entered_ms, started_ms, count in groups:
+    for is_extra, state, name, entered_ms, started_ms, count, failed_ms in groups:
         if is_extra:
             tally.partial = True
-        else:
-            tally.add(JobState(state), name, entered_ms, started_ms, count)
+            continue
+        tally.add(JobState(state), name, entered_ms, started_ms, count)
+        if failed_ms:
+            tally.add_failed_time(JobState(state), name, entered_ms, failed_ms)
     return tally.rows(now_ms)

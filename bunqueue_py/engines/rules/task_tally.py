@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from heapq import nsmallest
 from math import ceil
 
 from bunqueue_py._util.durations import optional_datetime
 from bunqueue_py.model.figures import TaskOverview
-from bunqueue_py.types import JobState
+from bunqueue_py.model.job import AttemptRow, JobRecord
+from bunqueue_py.types import FailureReason, JobState
 
 MAX_JOBS = 100_000
 """An engine may stop after this many jobs of one queue and state. It reads finished jobs newest
@@ -20,6 +21,13 @@ MAX_NAMES = 1_000
 
 MAX_BATCH_MS = 30
 """A worker prefetches up to 20 ms of work from memory or from a file. The rest is a margin."""
+
+MIN_FAILED_MS = 100
+"""A shorter failed attempt adds no run time. Its stored time may be mostly the wait for the earlier
+jobs of a prefetched batch."""
+
+LOST_REASONS = (FailureReason.STALLED, FailureReason.WORKER_LOST)
+"""These attempts add no run time, because their stored times include the worker's downtime."""
 
 COLUMNS = {
     JobState.DELAYED: "later",
@@ -52,6 +60,16 @@ class TaskTally:
         self._run_names: list[str] = []
         self._run_ends_ms: list[int] = []
         self._run_times_ms: list[int] = []
+        self._failed_ms = Counter[str]()
+        self._dead_names: list[str] = []
+        self._dead_since_ms: list[int] = []
+        self._dead_failed_ms: list[int] = []
+
+    def add_record(self, state: JobState, record: JobRecord, entered_ms: int) -> None:
+        self.add(state, record.name, entered_ms, record.started_ms)
+        extras = record.extras
+        if extras is not None and extras.attempts:
+            self.add_failed_time(state, record.name, entered_ms, _failed_time_ms(extras.attempts))
 
     def add(
         self, state: JobState, name: str, entered_ms: int, started_ms: int | None, count: int = 1
@@ -72,6 +90,15 @@ class TaskTally:
                 self._run_ends_ms += [entered_ms] * count
                 self._run_times_ms += [max(0, entered_ms - started_ms)] * count
 
+    def add_failed_time(self, state: JobState, name: str, entered_ms: int, failed_ms: int) -> None:
+        """Adds the time that the failed attempts of a counted job took."""
+        if state is JobState.FAILED:
+            self._dead_names.append(name)
+            self._dead_since_ms.append(entered_ms)
+            self._dead_failed_ms.append(failed_ms)
+        else:
+            self._failed_ms[name] += failed_ms
+
     def rows(self, now_ms: int) -> list[TaskOverview]:
         """The rows sorted by name, and then the row for all other names if there are too many."""
         totals = self._totals
@@ -79,10 +106,25 @@ class TaskTally:
         run_times_ms: dict[str | None, list[float]] = defaultdict(list)
         for name, run_ms in zip(self._run_names, self._own_times_ms(), strict=True):
             run_times_ms[name if name in listed else None].append(run_ms)
-        rows = [self._row(name, [name], run_times_ms[name], now_ms) for name in sorted(listed)]
+        failed_ms = self._failed_ms + self._recent_dead_times_ms()
+        names_by_row: dict[str | None, list[str]] = {name: [name] for name in sorted(listed)}
         if others := [name for name in totals if name not in listed]:
-            rows.append(self._row(None, others, run_times_ms[None], now_ms))
-        return rows
+            names_by_row[None] = others
+        return [
+            self._row(row_name, names, run_times_ms[row_name], failed_ms, now_ms)
+            for row_name, names in names_by_row.items()
+        ]
+
+    def _recent_dead_times_ms(self) -> Counter[str]:
+        """Dead letters are kept for days, but the completed jobs of a busy queue only for minutes.
+        Without one period for both, last week's outage would seem to take today's run time."""
+        since_ms = self._completed_since_ms
+        times_ms = Counter[str]()
+        dead = zip(self._dead_names, self._dead_since_ms, self._dead_failed_ms, strict=True)
+        for name, dead_since_ms, failed_ms in dead:
+            if since_ms is None or dead_since_ms >= since_ms:
+                times_ms[name] += failed_ms
+        return times_ms
 
     def _own_times_ms(self) -> Iterator[float]:
         """Prefetched jobs run one after another, but the stored time of each lasts until the end of
@@ -98,7 +140,12 @@ class TaskTally:
             yield longest_ms[end_ms] / sizes[end_ms] if run_ms < self._max_batch_ms else run_ms
 
     def _row(
-        self, row_name: str | None, names: list[str], run_times_ms: list[float], now_ms: int
+        self,
+        row_name: str | None,
+        names: list[str],
+        run_times_ms: list[float],
+        failed_ms: Counter[str],
+        now_ms: int,
     ) -> TaskOverview:
         counts = {
             column: sum(by_name.get(name, 0) for name in names)
@@ -106,6 +153,7 @@ class TaskTally:
         }
         ready_since_ms = min(self._ready_since_ms.get(name, now_ms) for name in names)
         run_times_ms.sort()
+        total_ms = sum(run_times_ms) + sum(failed_ms[name] for name in names)
         return TaskOverview(
             queue=self._queue,
             name=row_name,
@@ -113,10 +161,19 @@ class TaskTally:
             oldest=max(0, now_ms - ready_since_ms) / 1000 if counts["waiting"] else None,
             run_p50=_percentile(run_times_ms, 50),
             run_p95=_percentile(run_times_ms, 95),
-            run_total=round(sum(run_times_ms)) / 1000,
+            run_total=round(total_ms) / 1000,
             since=optional_datetime(self._completed_since_ms),
             partial=self.partial,
         )
+
+
+def _failed_time_ms(attempts: Iterable[AttemptRow]) -> int:
+    times_ms = (
+        attempt.failed_ms - attempt.started_ms
+        for attempt in attempts
+        if attempt.started_ms is not None and attempt.failure.reason not in LOST_REASONS
+    )
+    return sum(time_ms for time_ms in times_ms if time_ms >= MIN_FAILED_MS)
 
 
 def _percentile(sorted_ms: list[float], percent: int) -> float | None:

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import logging
-from collections import Counter, deque
+from collections import Counter, defaultdict, deque
 from collections.abc import Callable
+from heapq import nlargest
 
 from bunqueue_py._util.display import time_span
 from bunqueue_py._util.log_calls import PERIOD_MS, log
@@ -52,6 +53,20 @@ def _when(wait_ms: int) -> str:
     return f"in {wait_ms / 1000:g} s" if wait_ms < 60_000 else f"in {time_span(wait_ms / 1000)}"
 
 
+def _by_queue(failures: Counter[tuple[str, str, bool]]) -> str:
+    """Lists the queues with the most failures, each with the task that failed most often."""
+    queues: defaultdict[str, Counter[str]] = defaultdict(Counter)
+    for (queue, name, _), number in failures.items():
+        queues[queue][name] += number
+    parts = []
+    for queue in nlargest(_QUEUES_NAMED, queues, key=lambda queue: queues[queue].total()):
+        ((name, number),) = queues[queue].most_common(1)
+        parts.append(f"{queues[queue].total():,} of queue {queue!r} ({number:,} of {name!r})")
+    if len(queues) > _QUEUES_NAMED:
+        parts.append(f"the rest of {len(queues) - _QUEUES_NAMED:,} other queues")
+    return ", ".join(parts)
+
+
 class FailureLog:
     """Logs each failed run: a warning if the job runs again, else an error with the traceback.
 
@@ -69,7 +84,7 @@ class FailureLog:
         self._ends_ms = 0
         self._shown: Counter[tuple[str, str, bool]] = Counter()
         self._lines = [0, 0]  # about retries, and about final failures
-        self._more: Counter[tuple[str, bool]] = Counter()
+        self._more: Counter[tuple[str, str, bool]] = Counter()
 
     def failed(
         self,
@@ -134,7 +149,7 @@ class FailureLog:
                 self._shown[kind] += 1
                 self._lines[final] += 1
                 return True
-            self._more[queue, final] += 1
+            self._more[kind] += 1
             ends_ms = self._ends_ms
         self.due.arm(ends_ms)
         return False
@@ -148,20 +163,14 @@ class FailureLog:
         if not more:
             return 0
         number = sum(more.values())
-        final = sum(n for (_, ended), n in more.items() if ended)
-        queues: Counter[str] = Counter()
-        for (queue, _), n in more.items():
-            queues[queue] += n
-        named = [f"{n:,} of queue {queue!r}" for queue, n in queues.most_common(_QUEUES_NAMED)]
-        if len(queues) > _QUEUES_NAMED:
-            named.append(f"the rest of {len(queues) - _QUEUES_NAMED:,} other queues")
+        final = sum(n for (_, _, ended), n in more.items() if ended)
         log(
             _log,
             logging.ERROR if final else logging.WARNING,
             "%s more failures in the last minute, %s of them permanent: %s",
             f"{number:,}",
             f"{final:,}" if final else "none",
-            ", ".join(named),
+            _by_queue(more),
             extra={"is_worker_copy": self._is_worker_copy},
         )
         return number

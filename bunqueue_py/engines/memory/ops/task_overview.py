@@ -42,7 +42,7 @@ def _count_state(
     is_ready = job_state in (JobState.WAITING, JobState.PRIORITIZED)
     for record in records:
         entered_ms = _ready_since(record, now - wall) if is_ready else record.entered_ms
-        tally.add(job_state, record.name, entered_ms, record.started_ms)
+        tally.add_record(job_state, record, entered_ms)
 
 
 def _ready_since(record: JobRecord, wall_shift_ms: int) -> int:
