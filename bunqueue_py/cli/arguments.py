@@ -209,7 +209,7 @@ def add_worker_options(option: Callable[..., object]) -> None:
     option(
         "--executor",
         choices=("thread", "process"),
-        help="for tasks that set no executor (default: thread)",
+        help="for queues whose tasks set no executor (default: thread)",
     )
     option(
         "--close-timeout",
