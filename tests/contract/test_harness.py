@@ -187,6 +187,26 @@ def test_a_rate_limit_lets_jobs_start_at_exactly_the_right_time(make: Make) -> N
         assert starts == [0, 0, 60, 60, 120]
 
 
+@pytest.mark.parametrize("obstacle", ["group's limit", "group's cool-down", "delay"])
+def test_a_job_that_becomes_due_during_a_rate_limit_starts_when_the_limit_allows(
+    make: Make, obstacle: str
+) -> None:
+    with make() as h:
+        q = h.queue("api")
+        q.limits.set_rate_limit(1, per=10)
+        starts: list[float] = []
+        h.worker(q, lambda job: starts.append(seconds(h, job.now)))
+        if obstacle == "group's limit":
+            q.groups["acme"].set_rate_limit(1, per=5)
+        q.add("first", group="acme")
+        h.run_until_idle()
+        if obstacle == "group's cool-down":
+            q.groups["acme"].cool_down(5)
+        q.add("second", group="acme", delay=5 if obstacle == "delay" else 0)
+        h.drain()
+        assert starts == [0, 10]
+
+
 @pytest.mark.parametrize("delay", [0, 5])
 def test_the_rate_limit_of_a_worker_is_respected_too(delay: float) -> None:
     with Harness() as h:
