@@ -435,6 +435,8 @@ class Database:
                 connection.virtual_now = now
             else:  # behind a pooler, other clients share this session and would see that time
                 begin = f"{BEGIN}; set local bunqueue.now = {now:d}"
+        if not is_call and WITHOUT_JIT in statement:
+            begin = f"{begin or BEGIN}; set local jit = off"
         if begin is None:
             return connection.run(statement, values, should_abort)
         connection.run(begin, None, should_abort)
@@ -486,6 +488,9 @@ class Database:
 
 BEGIN = "begin isolation level read committed; set local idle_in_transaction_session_timeout = '5s'"
 """With a timeout, so that a frozen process cannot keep its locks."""
+
+WITHOUT_JIT = "/* without JIT */"
+"""Marks a query for `value` that the server would take far longer to compile than to run."""
 
 
 def error_from(described: dict[str, Any]) -> BunqueueError:

@@ -3,6 +3,7 @@
 import subprocess
 import sys
 import threading
+import timeit
 from contextlib import ExitStack
 
 import psycopg
@@ -279,3 +280,13 @@ def test_a_pulse_that_arrives_late_does_not_undo_a_newer_report(manager, events,
     monkeypatch.setattr(db, "repeatable", overtaken)
     manager.run_pending()
     assert len(manager.pull_batch("q", 2)) == 1
+
+
+@pytest.mark.slow
+def test_the_server_does_not_compile_the_overview_by_task(storage, monkeypatch):
+    """Compiling takes more than a second. These settings stand for a large table of jobs."""
+    costs = ("jit_above_cost", "jit_inline_above_cost", "jit_optimize_above_cost")
+    monkeypatch.setenv("PGOPTIONS", " ".join(f"-c {name}=0" for name in costs))
+    with QueueManager(storage, background=False) as manager:
+        manager.push("q")
+        assert min(timeit.repeat(manager.task_overview, number=1, repeat=3)) < 0.5
