@@ -65,11 +65,16 @@ def stack_of_coroutine(coroutine: Any, loop_thread_id: int | None) -> Stack:
     """Follows the chain of `await`, unless the coroutine is blocking its event loop."""
     if getattr(coroutine, "cr_running", False):
         return _calls_on(loop_thread_id)
+    # As in `_calls_on`, Python 3.11 crashes if the coroutine ends while `cr_frame` is being read.
+    return _from_application(call_with_collector_paused(_awaiting_frames, coroutine))
+
+
+def _awaiting_frames(coroutine: Any) -> list[FrameType]:
     frames = []
     while frame := getattr(coroutine, "cr_frame", None) or getattr(coroutine, "gi_frame", None):
         frames.append(frame)
         coroutine = getattr(coroutine, "cr_await", None) or getattr(coroutine, "gi_yieldfrom", None)
-    return _from_application(frames)
+    return frames
 
 
 def _from_application(frames: list[FrameType]) -> Stack:
