@@ -38,7 +38,11 @@ def warn_of_global_queue(name: str, manager: object) -> None:
     """A `Queue` keeps its manager, so a global one would miss the harness of each test."""
     if manager_for is None or manager not in replaced:
         return
-    if sys._getframe(2).f_code.co_name == "<module>":  # the caller of `Queue`
+    caller = sys._getframe(2)  # the caller of `Queue`
+    # A doctest, or a script that a test runs, is top-level code too, but it ends with its test.
+    is_script = caller.f_globals.get("__name__") == "__main__"
+    is_doctest = caller.f_code.co_filename.startswith("<doctest ")
+    if caller.f_code.co_name == "<module>" and not is_script and not is_doctest:
         warnings.warn(
             f"Queue({name!r}) is created at import, so it cannot use the harness of each test, and "
             "tests will not see its jobs or limits: create it in the function that uses it",

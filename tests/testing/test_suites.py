@@ -397,3 +397,24 @@ GLOBAL_QUEUE = """
 
 def test_a_queue_that_is_created_at_import_warns(run_suite):
     run_suite("recording", GLOBAL_QUEUE)
+
+
+TOP_LEVEL_QUEUE = """
+    import doctest, runpy
+    from bunqueue_py import Queue
+
+    pytestmark = pytest.mark.filterwarnings("error")
+    LINE = "job = Queue('default', tasks.manager).add('mail')"
+
+    def test_a_script_is_quiet(tmp_path):
+        (tmp_path / "script.py").write_text(LINE)
+        runpy.run_path(str(tmp_path / "script.py"), globals(), "__main__")
+
+    def test_a_doctest_is_quiet():
+        test = doctest.DocTestParser().get_doctest(f">>> {LINE}", globals(), "mail", None, 0)
+        assert doctest.DocTestRunner().run(test) == (0, 1)
+"""
+
+
+def test_a_queue_of_a_script_or_doctest_that_a_test_runs_does_not_warn(run_suite):
+    run_suite("recording", TOP_LEVEL_QUEUE)
