@@ -3,13 +3,13 @@
 import subprocess
 import sys
 import threading
-import timeit
 from contextlib import ExitStack
 
 import psycopg
 import pytest
 
 from bunqueue_py import BulkAddError, JobSpec, Queue, QueueManager, Worker
+from bunqueue_py.engines.postgres.connection import Connection
 from tests.support.waiting import TIMEOUT, until
 
 
@@ -284,9 +284,18 @@ def test_a_pulse_that_arrives_late_does_not_undo_a_newer_report(manager, events,
 
 @pytest.mark.slow
 def test_the_server_does_not_compile_the_overview_by_task(storage, monkeypatch):
-    """Compiling takes more than a second. These settings stand for a large table of jobs."""
-    costs = ("jit_above_cost", "jit_inline_above_cost", "jit_optimize_above_cost")
-    monkeypatch.setenv("PGOPTIONS", " ".join(f"-c {name}=0" for name in costs))
+    """With a large table of jobs, compiling the query takes ten times as long as running it."""
+    monkeypatch.setenv("PGOPTIONS", "-c jit=on")
+    settings, run = [], Connection.run
+
+    def record(connection, statement, *arguments):
+        if "failed_ms" in statement:
+            settings.append(run(connection, "show jit", None, lambda: False)[0][0])
+        return run(connection, statement, *arguments)
+
     with QueueManager(storage, background=False) as manager:
         manager.push("q")
-        assert min(timeit.repeat(manager.task_overview, number=1, repeat=3)) < 0.5
+        monkeypatch.setattr(Connection, "run", record)
+        assert manager.task_overview()[0].waiting == 1
+        assert settings == ["off"]
+        assert manager.backend.db.value("current_setting('jit')") == "on"
