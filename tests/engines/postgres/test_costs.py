@@ -297,5 +297,5 @@ def test_the_server_does_not_compile_the_overview_by_task(storage, monkeypatch):
         manager.push("q")
         monkeypatch.setattr(Connection, "run", record)
         assert manager.task_overview()[0].waiting == 1
-        assert settings == ["off"]
+        assert settings == [b"off"]
         assert manager.backend.db.value("current_setting('jit')") == "on"
