@@ -207,6 +207,19 @@ def test_a_job_that_becomes_due_during_a_rate_limit_starts_when_the_limit_allows
         assert starts == [0, 10]
 
 
+@pytest.mark.not_on("postgres", reason="drain() stops at once there, since no slot is free")
+def test_drain_passes_the_cool_down_of_a_group_while_all_slots_hang() -> None:
+    with Harness() as h:
+        q = h.queue("api")
+        h.worker(q, lambda job: h.hang())
+        q.groups["acme"].cool_down(10)
+        q.add("hangs")
+        q.add("due", delay=1)
+        q.add("cooled", group="acme")
+        h.drain()
+        assert seconds(h, h.now) == 10
+
+
 @pytest.mark.parametrize("delay", [0, 5])
 def test_the_rate_limit_of_a_worker_is_respected_too(delay: float) -> None:
     with Harness() as h:
