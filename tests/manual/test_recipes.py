@@ -6,17 +6,10 @@ import subprocess
 import pytest
 
 from bunqueue_py import Queue, RateLimited, Tasks, current_job
-from bunqueue_py.testing import Harness
 from tests.support import ROOT
 from tests.support.commands import COMMAND, running
 from tests.support.manual import blocks_of
 from tests.support.waiting import TIMEOUT
-
-
-@pytest.fixture
-def h():
-    with Harness() as harness:
-        yield harness
 
 
 @pytest.fixture

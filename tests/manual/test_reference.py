@@ -118,6 +118,13 @@ def test_the_guide_needs_no_words_of_the_engines_before_its_last_page() -> None:
         assert re.findall(r"(?i)\b(?:owner|keeper|claim|prefetch)\w*", text) == [], page
 
 
+@pytest.mark.parametrize("framework", ["django", "tasks_in_django", "fastapi", "flask"])
+def test_a_framework_page_leaves_the_keeper_to_the_production_page(framework: str) -> None:
+    text = (DOCS / "with" / f"{framework}.md").read_text(encoding="utf-8")
+    assert "(../production.md)" in text
+    assert "BUNQUEUE_KEEPER" not in text
+
+
 def test_the_api_reference_has_every_public_name() -> None:
     text = "".join(text_of(page) for page in DOCS.glob("reference/*.md"))
     testing = {f"testing.{name}" for name, _ in getmembers(bunqueue_py.testing, callable)}

@@ -47,6 +47,19 @@ def test_tasks_are_ordered_by_share_and_state_their_period(manager, clock):
     assert web.get("?page=tasks&sort=colour").status_code == 400
 
 
+def test_the_task_with_the_most_run_time_links_to_its_jobs_even_if_none_has_completed(
+    manager, clock
+):
+    manager.push("q", name="sync")
+    job = manager.pull("q")
+    clock.advance(seconds=6)
+    manager.fail(job, ConnectionError("no answer"))
+    web = client(manager)
+    card = web.get("?page=tasks").text.split("Most run time")[1].split("</div>")[0]
+    assert "<strong>100%</strong> of 6.0 s" in card
+    assert names_in_table(web.get(addresses(card)[0]).text) == ["sync"]
+
+
 def test_the_total_of_short_runs_is_an_estimate(manager, clock):
     for _ in range(10):
         manager.push("q")

@@ -16,6 +16,7 @@ def test_the_status_follows_the_receipt(bunqueue, sent):
     client = app.test_client()
     job_id = client.post("/orders/7/receipt", data={"to": "ada@example.com"}).json["id"]
     assert client.get(f"/receipts/{job_id}").json["state"] == "waiting"
+    assert "order:7" in tasks.manager.get_job(job_id).tags
     bunqueue.run_until_idle()
     assert client.get(f"/receipts/{job_id}").json["result"] == "sent"
     assert sent == {"receipt-7": "Thank you for order 7."}
