@@ -16,7 +16,8 @@ from tests.support.waiting import TIMEOUT, until
 pytestmark = [pytest.mark.slow, pytest.mark.posix]
 
 # A mail is sent only when the test allows it, so that each signal finds a running job.
-HELD_MAIL = """print("sending", key)
+# `print` gets one string, because the worker's log lines could come between its arguments.
+HELD_MAIL = """print(f"sending {key}")
     while not (DATA / key).exists():
         time.sleep(0.01)"""
 
