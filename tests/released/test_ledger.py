@@ -1,4 +1,4 @@
-"""Real processes of four releases run beside today's on one PostgreSQL schema, through an
+"""Real processes of earlier releases run beside today's on one PostgreSQL schema, through an
 upgrade and through a rollback of the code. Their ledger must show no refused add, no lost job, and
 no job or step that ran twice.
 
@@ -20,18 +20,21 @@ from bunqueue_py.engines.postgres.schema import CURRENT
 from tests.engines.postgres import tools
 from tests.engines.postgres.tools import stored_level
 from tests.support import ROOT
-from tests.support.old_releases import LAST_RELEASE, export_release
+from tests.support.old_releases import export_release
 from tests.support.postgres_server import find_programs, needs_programs
 from tests.support.waiting import TIMEOUT, until
 
 pytestmark = [pytest.mark.slow, pytest.mark.posix]
 
-#: The oldest release whose processes can run beside today's, and the releases after it.
-RELEASES = {"old": "bc663f1", "middle": "dc4b5b0", "recent": "3f31529", "last": LAST_RELEASE}
-OLD_LEVEL = (2, 0)
-MIDDLE_LEVEL = (2, 3)
-RECENT_LEVEL = (2, 6)
-LAST_LEVEL = (2, 7)
+#: The releases whose processes can run beside today's, and the level of each one's schema.
+RELEASES = {
+    "bc663f1": (2, 0),
+    "dc4b5b0": (2, 3),
+    "3f31529": (2, 6),
+    "19c7b6c": (2, 7),
+    "2436b7b": (2, 7),
+}
+OLDEST, *LATER = RELEASES
 PROGRAM = Path(__file__).with_name("ledger_program.py")
 #: How many orders each process must add or work on before a phase ends.
 ORDERS = 12 if os.environ.get("BUNQUEUE_SLOW") == "short" else 100
@@ -43,10 +46,7 @@ url = tools.url
 
 @pytest.fixture(scope="module")
 def packages(tmp_path_factory):
-    return {
-        name: export_release(commit, tmp_path_factory.mktemp("release"))
-        for name, commit in RELEASES.items()
-    }
+    return {name: export_release(name, tmp_path_factory.mktemp("release")) for name in RELEASES}
 
 
 def open_with(package, url):
@@ -169,9 +169,9 @@ class Shop:
 
 @pytest.fixture
 def shop(packages, address, url, schema, role, sql):
-    """The old release has created the schema. Processes use a role that does not own it."""
+    """The oldest release has created the schema. Processes use a role that does not own it."""
     pytest.importorskip("pydantic")
-    open_with(packages["old"], url)
+    open_with(packages[OLDEST], url)
     grant_as_in_the_manual(sql, schema, role)
     with ExitStack() as cleanup:
         yield Shop({**packages, "new": ROOT}, address, schema, role, sql, cleanup)
@@ -190,22 +190,15 @@ def checked_totals(title, shop, url):
 
 
 def test_a_rolling_upgrade_refuses_no_add_and_runs_every_job_once(shop, url):
-    old = shop.start("old", "producer", "worker")
+    old = shop.start(OLDEST, "producer", "worker")
     shop.await_progress()
-    assert stored_level(PostgresStorage(url)) == OLD_LEVEL
+    assert stored_level(PostgresStorage(url)) == RELEASES[OLDEST]
 
     # Each newer release applies its revisions while the processes before it are busy.
-    middle = shop.start("middle", "worker", as_owner=True)
-    shop.await_progress()
-    assert stored_level(PostgresStorage(url)) == MIDDLE_LEVEL
-
-    recent = shop.start("recent", "worker", as_owner=True)
-    shop.await_progress()
-    assert stored_level(PostgresStorage(url)) == RECENT_LEVEL
-
-    last = shop.start("last", "worker", as_owner=True)
-    shop.await_progress()
-    assert stored_level(PostgresStorage(url)) == LAST_LEVEL
+    for release in LATER:
+        old += shop.start(release, "worker", as_owner=True)
+        shop.await_progress()
+        assert stored_level(PostgresStorage(url)) == RELEASES[release]
 
     shop.start("new", "worker", as_owner=True)
     shop.await_progress()
@@ -214,9 +207,9 @@ def test_a_rolling_upgrade_refuses_no_add_and_runs_every_job_once(shop, url):
     shop.start("new", "producer")
     shop.await_progress()
 
-    shop.stop(old + middle + recent + last)
-    restarted = shop.start("old", "producer", "worker")
-    for release in ("middle", "recent", "last"):
+    shop.stop(old)
+    restarted = shop.start(OLDEST, "producer", "worker")
+    for release in LATER:
         restarted += shop.start(release, "producer")
     shop.await_progress()
 
@@ -233,13 +226,12 @@ def test_after_a_rollback_old_workers_finish_the_jobs_that_new_workers_began(sho
     shop.await_progress()
 
     shop.stop(new)
-    shop.start("old", "producer", as_owner=True)  # the owner could undo the revisions, but must not
-    shop.start("old", "worker")
-    shop.start("middle", "worker", as_owner=True)
-    shop.start("recent", "worker", as_owner=True)
-    shop.start("last", "worker", as_owner=True)
+    shop.start(OLDEST, "producer", as_owner=True)  # The owner must not undo the revisions.
+    shop.start(OLDEST, "worker")
+    for release in LATER:
+        shop.start(release, "worker", as_owner=True)
     shop.await_progress()
-    shop.finish("old")
+    shop.finish(OLDEST)
 
     totals = checked_totals("rollback", shop, url)
     assert any(totals[f"begun by new, finished by {name}"] for name in RELEASES)
@@ -247,7 +239,7 @@ def test_after_a_rollback_old_workers_finish_the_jobs_that_new_workers_began(sho
 
 @needs_programs
 def test_pg_dump_delays_the_upgrade_and_not_the_old_processes(shop, url, address, schema):
-    shop.start("old", "producer", "worker")
+    shop.start(OLDEST, "producer", "worker")
     command = [find_programs() / "pg_dump", "--schema", schema, address]
     with subprocess.Popen(command, stdout=subprocess.PIPE) as dump:
         # The dump has its locks when it begins to write, and keeps them while the pipe is full.
@@ -261,7 +253,7 @@ def test_pg_dump_delays_the_upgrade_and_not_the_old_processes(shop, url, address
             dump.communicate()
             opening.result().close()
     assert dump.returncode == 0
-    shop.finish("old")
+    shop.finish(OLDEST)
     checked_totals("upgrade during pg_dump", shop, url)
 
 
@@ -357,8 +349,8 @@ def test_a_manager_repairs_a_renamed_schema_that_the_release_has_opened(packages
     QueueManager(f"{url}_before").close()
     sql(f"alter schema {schema}_before rename to {schema}")
 
-    open_with(packages["old"], url)  # replaces all functions with its own
-    assert stored_level(PostgresStorage(url)) == OLD_LEVEL
+    open_with(packages[OLDEST], url)  # replaces all functions with its own
+    assert stored_level(PostgresStorage(url)) == RELEASES[OLDEST]
     QueueManager(url).close()
     assert stored_level(PostgresStorage(url)) == CURRENT
     drop_retired_helpers(sql, schema)

@@ -9,6 +9,7 @@ A folder here belongs to one release, named after it or its commit:
     stories.json         what the program told of them then
     docs/                the code of each page of README and docs of that release
     pages/               the code of pages that need a server; see the fixture `manual`
+    suite/               the files of docs/testing.md, which pytest runs together
     postgres.sql, .json  a dump of its schema, and what the program told of it
     public.pickle        its public classes and functions
     signatures.json      its public signatures, written by signatures.py
@@ -21,6 +22,7 @@ A stored file is never changed once its release is out.
 import importlib.util
 import os
 import pickle
+import shutil
 import sqlite3
 import subprocess
 import sys
@@ -157,6 +159,14 @@ def test_the_code_of_the_docs_of_a_release_runs(folder: Path, tmp_path: Path) ->
 def test_the_tests_in_the_docs_of_a_release_pass(folder: Path, tmp_path: Path) -> None:
     pages = [str(page) for page in PAGES_WITH_TESTS if folder in page.parents]
     run("-m", "pytest", "-q", "-p", "no:cacheprovider", "-c", os.devnull, *pages)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("suite", sorted(HERE.glob("*/suite")), ids=lambda p: p.parent.name)
+def test_the_suite_in_the_docs_of_a_release_passes(suite: Path, tmp_path: Path) -> None:
+    shutil.copytree(suite, tmp_path, dirs_exist_ok=True)
+    run("-m", "pytest", "-q", cwd=tmp_path)
+    assert not (tmp_path / "jobs.db").exists()
 
 
 def run(*arguments: str, cwd: Path | None = None) -> None:

@@ -26,6 +26,12 @@ PROGRAM = Path(__file__).with_name("shared_file_program.py")
 #: This payload is too long to be stored in the job's own row.
 LONG = "naïve \U0001f600 " * 2000
 
+OLDEST, *BETWEEN, NEWEST = SHARING_RELEASES
+#: These releases lack the task overview, and the filters by tag and group.
+without_overview_and_filters = pytest.mark.parametrize(
+    "released_package", ["3f31529", "19c7b6c"], indirect=True
+)
+
 
 class Process(subprocess.Popen):
     def __init__(self, package, path, *, has_keeper):
@@ -46,7 +52,10 @@ class Process(subprocess.Popen):
         return json.loads(answer)
 
 
-@pytest.fixture(scope="module", params=SHARING_RELEASES)
+@pytest.fixture(
+    scope="module",
+    params=[OLDEST, *(pytest.param(each, marks=pytest.mark.long) for each in BETWEEN), NEWEST],
+)
 def released_package(request, tmp_path_factory):
     return export_release(request.param, tmp_path_factory.mktemp("release"))
 
@@ -173,6 +182,7 @@ def test_the_other_version_takes_over_and_loses_no_job(start, packages, owner, c
     assert restarted.call("final_counts") == counts
 
 
+@without_overview_and_filters
 @pytest.mark.parametrize("packages", ["release_owns"], indirect=True)
 def test_the_task_overview_asks_to_restart_an_older_owner(owner, connected):
     connected.call("enqueue", "echo", "short")
@@ -193,6 +203,7 @@ def test_the_keeper_of_one_version_serves_a_process_of_the_other(start, packages
     producer.call("close")
 
 
+@without_overview_and_filters
 def test_an_older_owner_refuses_a_tag_or_a_group(start, released_package, tmp_path):
     start(released_package).call("owner")
     with bunqueue_py.QueueManager(tmp_path / "jobs.db", share="join") as manager:

@@ -10,9 +10,8 @@ import pytest
 
 from tests.support import ROOT
 
-LAST_RELEASE = "19c7b6c"
 #: The processes of these releases can share a file with the current code.
-SHARING_RELEASES = ("3f31529", LAST_RELEASE)
+SHARING_RELEASES = ("3f31529", "19c7b6c", "2436b7b")
 
 
 def export_release(commit, folder):

@@ -10,7 +10,7 @@ import pytest
 from bunqueue_py import QueueManager
 from bunqueue_py.web import pages
 from tests.support.dashboard import OWN, addresses, client, fail, press
-from tests.support.old_releases import LAST_RELEASE, export_release
+from tests.support.old_releases import export_release
 
 OWNER = """
 import sys, bunqueue_py
@@ -134,7 +134,7 @@ def test_a_retry_by_tag_with_hidden_values_begins_with_dependencies(manager, clo
 @pytest.mark.slow
 @pytest.mark.posix
 def test_under_an_older_owner_only_the_new_views_ask_for_a_restart(tmp_path):
-    export_release(LAST_RELEASE, tmp_path)
+    export_release("19c7b6c", tmp_path)  # the last release without these views
     with subprocess.Popen(
         [sys.executable, "-c", OWNER], cwd=tmp_path, stdin=subprocess.PIPE, stdout=subprocess.PIPE
     ) as owner:

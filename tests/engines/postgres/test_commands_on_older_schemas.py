@@ -25,6 +25,7 @@ LEVELS = {
     "dc4b5b0": (2, 3),
     "3f31529": (2, 6),
     "19c7b6c": (2, 7),
+    "2436b7b": (2, 7),
 }
 OLDER_DUMPS = [
     dump for dump in sorted(HERE.glob("*/postgres.sql")) if LEVELS[dump.parent.name] < CURRENT

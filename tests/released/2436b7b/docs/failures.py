@@ -1,0 +1,26 @@
+from bunqueue_py import Job, Tasks
+
+tasks = Tasks("jobs.db")
+
+
+def tell_support(job: Job) -> None:
+    print(f"no receipt for order {job.data['order']}: {job.error}")
+
+
+@tasks.task(attempts=10, backoff=5, timeout=20, on_failure=tell_support)
+def send_receipt(order: int) -> None: ...
+
+
+from bunqueue_py import DelayJob, UnrecoverableError
+
+
+@tasks.task(no_retry_on=(KeyError, ValueError))
+def ship(order: dict[str, str]) -> None:
+    if order["state"] == "refunded":
+        raise UnrecoverableError("the order was refunded")
+    if order["state"] == "unpaid":
+        raise DelayJob(600)
+
+
+@tasks.task(at_most_once=True, on_failure=tell_support)
+def refund(order: int) -> None: ...
