@@ -28,7 +28,7 @@ OLDER_OWNER = pytest.param("older_owner", marks=[pytest.mark.slow, pytest.mark.p
 @pytest.fixture(scope="module")
 def older_package(tmp_path_factory):
     """A release that has no operations for batches of ids."""
-    return export_release("3f31529", tmp_path_factory.mktemp("release"))
+    return export_release("0.5", tmp_path_factory.mktemp("release"))
 
 
 @pytest.fixture(

@@ -17,7 +17,7 @@ from tests.released.releases import HERE, STORIES, assert_same, copied, program_
 from tests.support.commands import clock_in_the_past, files, run_command
 from tests.support.sqlite_files import kill_with_a_journal
 
-OLD_RELEASES = [("0965dc8", 2), ("0dd773a", 3)]
+OLD_RELEASES = [("0.1", 2), ("0.2", 3)]
 
 
 @pytest.fixture
@@ -41,7 +41,7 @@ def backup(path, tmp_path_factory):
         manager.push("q", name="logged", durable=True)
         for ending in ("", "-wal"):
             shutil.copyfile(f"{live}{ending}", f"{path}{ending}")
-    released = (HERE / "0dd773a/unflushed.sqlite.unflushed.jsonl").read_text().splitlines()
+    released = (HERE / "0.2/unflushed.sqlite.unflushed.jsonl").read_text().splitlines()
     (pause,) = [line for line in released if line.startswith('["rest"') and '"paused"' in line]
     head = {**json.loads(released[0]), "changes": 1, "opening": 1, "database": str(path)}
     path.with_name("jobs.db.unflushed.jsonl").write_text(f"{json.dumps(head)}\n{pause}\n")

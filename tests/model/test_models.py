@@ -81,7 +81,7 @@ def test_the_first_release_with_models_reads_what_it_could_store_and_refuses_the
             f"import runpy; runpy.run_path({generated_models.__file__!r}, run_name='__main__')",
         ],
         input=json.dumps(payloads),
-        cwd=export_release("bc663f1", tmp_path),
+        cwd=export_release("0.3", tmp_path),
         env={**os.environ, "PYTHONPATH": str(tmp_path)},
         stdout=subprocess.PIPE,
         text=True,

@@ -163,7 +163,7 @@ def test_a_migration_waits_for_an_older_copy_that_is_open(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     path, copy = tmp_path / "jobs.db", tmp_path / "jobs.db.v2.bak"
-    shutil.copyfile(RELEASED / "0965dc8" / "values_json.sqlite", path)
+    shutil.copyfile(RELEASED / "0.1" / "values_json.sqlite", path)
     copy.touch()
     was_refused = hold_until_refused(copy, "replace", monkeypatch)
     QueueManager(path).close()

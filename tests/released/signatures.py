@@ -1,6 +1,6 @@
 """Describes the public signatures of the installed package, and compares two descriptions.
 
-    python -m tests.released.signatures tests/released/<name>/signatures.json
+    python -m tests.released.signatures tests/released/<version>/signatures.json
 
 writes the list of a release, and needs the extras `web` and `django`. Only what the package itself
 defines is described, without annotations, so a description is the same with every Python and on

@@ -28,11 +28,11 @@ pytestmark = [pytest.mark.slow, pytest.mark.posix]
 
 #: The releases whose processes can run beside today's, and the level of each one's schema.
 RELEASES = {
-    "bc663f1": (2, 0),
-    "dc4b5b0": (2, 3),
-    "3f31529": (2, 6),
-    "19c7b6c": (2, 7),
-    "2436b7b": (2, 7),
+    "0.3": (2, 0),
+    "0.4": (2, 3),
+    "0.5": (2, 6),
+    "0.6": (2, 7),
+    "0.7": (2, 7),
 }
 OLDEST, *LATER = RELEASES
 PROGRAM = Path(__file__).with_name("ledger_program.py")

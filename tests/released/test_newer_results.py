@@ -25,7 +25,7 @@ with bq.QueueManager("jobs.db", share=True) as manager:
 """
 
 
-@pytest.mark.parametrize("release", ["3f31529", "19c7b6c"])
+@pytest.mark.parametrize("release", ["0.5", "0.6"])
 def test_an_older_owner_stores_newer_results_and_refuses_to_read_them(release, tmp_path):
     package = export_release(release, tmp_path / "release")
     with subprocess.Popen(

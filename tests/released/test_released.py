@@ -1,6 +1,7 @@
 """What a release has written can be read, and programs written against it go on working.
 
-A folder here belongs to one release, named after it or its commit:
+A folder here belongs to one release, and is named after its version. `COMMITS` in
+tests/support/old_releases.py gives the commit of each.
 
     released_<name>.py   a program that writes the files and tells what it finds in them; run with
                          that release installed, it makes the files and `stories.json`
@@ -16,7 +17,8 @@ A folder here belongs to one release, named after it or its commit:
 
 To add a release, write a program like the newest one for what is new, and run it.
 Leave out the programs and pages of which an earlier release has an exact copy.
-A stored file is never changed once its release is out.
+A stored file is never changed once its release is out. Nor is a program renamed, because stored
+payloads name their classes by module.
 """
 
 import importlib.util
@@ -35,6 +37,7 @@ import pytest
 
 from bunqueue_py import QueueManager
 from tests.released.releases import FILES, HERE, STORIES, assert_same, copied, program_of
+from tests.support.old_releases import COMMITS
 
 LARGE = ("everything.sqlite", "values_json.sqlite", "values_pickle.sqlite")
 PAGES_WITH_TESTS = [
@@ -54,6 +57,10 @@ for number, program in enumerate(sys.argv[1:]):
     if os.wait()[1]:
         sys.exit(f"{program} failed")
 """
+
+
+def test_each_release_has_a_folder_and_a_commit() -> None:
+    assert {folder.name for folder in STORIES} == COMMITS.keys()
 
 
 @pytest.mark.parametrize(("folder", "name"), FILES, ids=lambda value: getattr(value, "name", value))
@@ -95,7 +102,7 @@ def test_the_last_calls_of_a_killed_release_are_only_in_its_journal(
 
 def test_a_file_of_schema_version_1_is_copied_and_migrated(tmp_path: Path) -> None:
     # which had the same tables, and no jobs that wait for others
-    folder, name = HERE / "0965dc8", "values_json.sqlite"
+    folder, name = HERE / "0.1", "values_json.sqlite"
     path = copied(folder, name, tmp_path)
     with closing(sqlite3.connect(path)) as connection:
         connection.execute("PRAGMA user_version = 1")

@@ -29,7 +29,7 @@ LONG = "naïve \U0001f600 " * 2000
 OLDEST, *BETWEEN, NEWEST = SHARING_RELEASES
 #: These releases lack the task overview, and the filters by tag and group.
 without_overview_and_filters = pytest.mark.parametrize(
-    "released_package", ["3f31529", "19c7b6c"], indirect=True
+    "released_package", ["0.5", "0.6"], indirect=True
 )
 
 
@@ -186,7 +186,9 @@ def test_the_other_version_takes_over_and_loses_no_job(start, packages, owner, c
 @pytest.mark.parametrize("packages", ["release_owns"], indirect=True)
 def test_the_task_overview_asks_to_restart_an_older_owner(owner, connected):
     connected.call("enqueue", "echo", "short")
-    assert "restart that process" in connected.call("waiting_by_task")
+    refusal = connected.call("waiting_by_task")
+    assert "restart that process" in refusal
+    assert f"runs bunqueue_py {bunqueue_py.__version__}" not in refusal
     owner.call("close")
     assert list(connected.call("waiting_by_task").values()) == [1]
 

@@ -24,7 +24,7 @@ def test_the_public_signatures_of_a_release_still_hold(release, today):
     stored = json.loads((HERE / release / "signatures.json").read_bytes())
     unavailable = unavailable_modules()
     stored = {name: each for name, each in stored.items() if not name.startswith(unavailable)}
-    if release == "0965dc8":
+    if release == "0.1":
         del stored["bunqueue_py.Job.of"]  # It took a tuple that only that release's engine made.
     assert list(breaks(stored, today)) == []
 

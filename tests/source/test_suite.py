@@ -10,7 +10,7 @@ import pytest
 
 from tests.support import ROOT
 from tests.support.engines import ENGINES
-from tests.support.old_releases import export_release
+from tests.support.old_releases import COMMITS, export_release
 
 TABLES = {
     "file": ("durability.md", "Differences from memory"),
@@ -81,11 +81,12 @@ def test_a_missing_release_fails_a_test_under_the_script_and_skips_it_otherwise(
     tmp_path, monkeypatch
 ):
     assert "export BUNQUEUE_TEST_RELEASES=required" in (ROOT / ".ci" / "run").read_text("utf-8")
+    monkeypatch.setitem(COMMITS, "missing", "0000000")
     outcomes = (pytest.fail.Exception, pytest.skip.Exception)
     for setting, expected in zip(("required", ""), outcomes, strict=True):
         monkeypatch.setenv("BUNQUEUE_TEST_RELEASES", setting)
         with pytest.raises(outcomes, match="commit 0000000") as raised:
-            export_release("0000000", tmp_path)
+            export_release("missing", tmp_path)
         assert raised.type is expected
 
 

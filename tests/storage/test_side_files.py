@@ -59,7 +59,7 @@ def test_side_files_and_backups_get_the_access_of_the_database(path):
 
 
 def test_the_backup_of_a_migration_gets_the_access_of_the_database(path):
-    shutil.copyfile(HERE / "0dd773a/unflushed.sqlite", path)
+    shutil.copyfile(HERE / "0.2/unflushed.sqlite", path)
     expected = restrict(path)
     assert SqliteStorage(path).verify().schema_version == 3
     managed(path).close()

@@ -176,7 +176,7 @@ def test_a_backup_never_replaces_a_file_that_a_manager_has_used(
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("release", ["0965dc8", "dc4b5b0"])
+@pytest.mark.parametrize("release", ["0.1", "0.4"])
 def test_a_backup_replaces_a_backup_of_an_earlier_release_but_not_its_file(
     path: Path, tmp_path_factory: pytest.TempPathFactory, release: str
 ) -> None:

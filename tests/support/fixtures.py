@@ -14,7 +14,7 @@ from tests.support import ROOT
 from tests.support.checks import check, is_open
 from tests.support.engines import Schemas
 from tests.support.faulty_disk import Disk
-from tests.support.old_releases import SHARING_RELEASES
+from tests.support.old_releases import COMMITS, SHARING_RELEASES
 from tests.support.postgres_server import VARIABLE, any_server, is_available, own_database
 
 JOIN_GRACE = 2.0
@@ -99,7 +99,9 @@ def busy_switching():
     sys.setswitchinterval(before)
 
 
-OLDEST_PAGES, *LATER_PAGES = sorted(ROOT.glob("tests/released/*/pages"))
+OLDEST_PAGES, *LATER_PAGES = [
+    pages for release in COMMITS if (pages := ROOT / "tests/released" / release / "pages").exists()
+]
 
 
 @pytest.fixture(

@@ -1,4 +1,4 @@
-"""The package as a released commit has it, for tests that run its processes beside today's."""
+"""The package as an earlier release has it, for tests that run its processes beside today's."""
 
 import io
 import os
@@ -10,14 +10,25 @@ import pytest
 
 from tests.support import ROOT
 
+#: The commit of each release. The packages of 0.1 to 0.7 all report the version 0.1.0.
+COMMITS = {
+    "0.1": "0965dc8",
+    "0.2": "0dd773a",
+    "0.3": "bc663f1",
+    "0.4": "dc4b5b0",
+    "0.5": "3f31529",
+    "0.6": "19c7b6c",
+    "0.7": "2436b7b",
+}
 #: The processes of these releases can share a file with the current code.
-SHARING_RELEASES = ("3f31529", "19c7b6c", "2436b7b")
+SHARING_RELEASES = ("0.5", "0.6", "0.7")
 
 
-def export_release(commit, folder):
-    """Writes that commit's package into `folder`, and returns the folder. Skips the test if the
+def export_release(release, folder):
+    """Writes that release's package into `folder`, and returns the folder. Skips the test if the
     history of the repository is unavailable, as in an sdist. Under `.ci/run` the test fails
     instead, or a shallow clone would pass without any check of compatibility."""
+    commit = COMMITS[release]
     command = ["git", "archive", "--format=zip", commit, "bunqueue_py"]
     done = shutil.which("git") and subprocess.run(command, cwd=ROOT, capture_output=True)
     if not done or done.returncode:

@@ -134,7 +134,7 @@ def test_a_retry_by_tag_with_hidden_values_begins_with_dependencies(manager, clo
 @pytest.mark.slow
 @pytest.mark.posix
 def test_under_an_older_owner_only_the_new_views_ask_for_a_restart(tmp_path):
-    export_release("19c7b6c", tmp_path)  # the last release without these views
+    export_release("0.6", tmp_path)  # the last release without these views
     with subprocess.Popen(
         [sys.executable, "-c", OWNER], cwd=tmp_path, stdin=subprocess.PIPE, stdout=subprocess.PIPE
     ) as owner:

@@ -20,12 +20,12 @@ pytestmark = pytest.mark.slow
 url, run = tools.url, tools.run
 
 LEVELS = {
-    "0dd773a": (1, 0),
-    "bc663f1": (2, 0),
-    "dc4b5b0": (2, 3),
-    "3f31529": (2, 6),
-    "19c7b6c": (2, 7),
-    "2436b7b": (2, 7),
+    "0.2": (1, 0),
+    "0.3": (2, 0),
+    "0.4": (2, 3),
+    "0.5": (2, 6),
+    "0.6": (2, 7),
+    "0.7": (2, 7),
 }
 OLDER_DUMPS = [
     dump for dump in sorted(HERE.glob("*/postgres.sql")) if LEVELS[dump.parent.name] < CURRENT

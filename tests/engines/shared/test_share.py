@@ -391,7 +391,7 @@ def test_another_serializer_or_version_is_refused(
         QueueManager(path, share=True, config=config)
     monkeypatch.setattr(sharing, "PROTOCOL", 999)
     monkeypatch.setattr(sharing, "library_version", lambda: "9.9")
-    with pytest.raises(StorageLockedError, match=r"this one 9\.9: the versions are incompatible"):
+    with pytest.raises(StorageLockedError, match=r"this one 9\.9 \(protocol 999, .* incompatible"):
         QueueManager(SqliteStorage(path, lock_timeout=0.05), share=True)
 
 

@@ -1,6 +1,6 @@
-"""A program written against commit dc4b5b0, and the data that it left.
+"""A program written against version 0.4, and the data that it left.
 
-Run with that commit, Django 6, pydantic and PostgreSQL installed, it writes the files beside this
+Run with that version, Django 6, pydantic and PostgreSQL installed, it writes the files beside this
 one and what it then finds in them. The suite opens copies with today's package and must find the
 same.
 
@@ -29,7 +29,7 @@ from bunqueue_py import steps
 from bunqueue_py.testing import Harness
 
 FOLDER = Path(__file__).resolve().parent
-sys.path.insert(0, str(FOLDER.with_name("bc663f1")))
+sys.path.insert(0, str(FOLDER.with_name("0.3")))
 import released_bc663f1 as third  # its jobs and values serve this release too
 
 sys.path.pop(0)

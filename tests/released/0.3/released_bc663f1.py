@@ -1,6 +1,6 @@
-"""A program written against commit bc663f1, and the data that it left.
+"""A program written against version 0.3, and the data that it left.
 
-Run with that commit, Django 6, pydantic and PostgreSQL installed, it writes the files beside this
+Run with that version, Django 6, pydantic and PostgreSQL installed, it writes the files beside this
 one and what it then finds in them. The suite opens copies with today's package and must find the
 same.
 
@@ -34,13 +34,13 @@ def load(folder, name):
         sys.path.pop(0)
 
 
-second = load("0dd773a", "released_0dd773a")  # its jobs and values serve this release too
+second = load("0.2", "released_0dd773a")  # its jobs and values serve this release too
 first = second.first
 START, LATER = first.START, first.LATER
 
 
 def models():
-    return load("bc663f1", "models_bc663f1")
+    return load("0.3", "models_bc663f1")
 
 
 # -- jobs with steps -------------------------------------------------------------------------------

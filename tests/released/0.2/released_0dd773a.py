@@ -1,6 +1,6 @@
-"""A program written against commit 0dd773a, and the data that it left.
+"""A program written against version 0.2, and the data that it left.
 
-Run with that commit, Django 6 and PostgreSQL installed, it writes the files beside this one and
+Run with that version, Django 6 and PostgreSQL installed, it writes the files beside this one and
 what it then finds in them. The suite opens copies with today's package and must find the same.
 
     *.sqlite*, stories.json        files of schema 3
@@ -25,7 +25,7 @@ import bunqueue_py as bq
 from bunqueue_py.testing import Harness, VirtualClock
 
 FOLDER = Path(__file__).resolve().parent
-sys.path.insert(0, str(FOLDER.with_name("0965dc8")))
+sys.path.insert(0, str(FOLDER.with_name("0.1")))
 import released_0965dc8 as first  # its jobs and values serve this release too
 
 sys.path.pop(0)

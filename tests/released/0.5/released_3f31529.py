@@ -1,6 +1,6 @@
-"""A program written against commit 3f31529, and the data that it left.
+"""A program written against version 0.5, and the data that it left.
 
-Run with that commit, Django 6, pydantic and PostgreSQL installed, it writes the files beside this
+Run with that version, Django 6, pydantic and PostgreSQL installed, it writes the files beside this
 one and what it then finds in them. The suite opens copies with today's package and must find the
 same.
 
@@ -26,7 +26,7 @@ import bunqueue_py as bq
 from bunqueue_py.testing import Harness
 
 FOLDER = Path(__file__).resolve().parent
-sys.path.insert(0, str(FOLDER.with_name("dc4b5b0")))
+sys.path.insert(0, str(FOLDER.with_name("0.4")))
 import released_dc4b5b0 as fourth  # Its jobs and values serve this release too.
 
 sys.path.pop(0)

@@ -27,7 +27,7 @@ from bunqueue_py import steps
 from bunqueue_py.testing import Harness
 
 FOLDER = Path(__file__).resolve().parent
-sys.path.insert(0, str(FOLDER.with_name("3f31529")))
+sys.path.insert(0, str(FOLDER.with_name("0.5")))
 import released_3f31529 as fifth  # Its jobs and values serve this release too.
 
 sys.path.pop(0)

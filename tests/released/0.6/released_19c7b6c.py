@@ -1,6 +1,6 @@
-"""A program written against commit 19c7b6c, and the data that it left.
+"""A program written against version 0.6, and the data that it left.
 
-Run with that commit, Django 6, pydantic and PostgreSQL installed, it writes the files beside this
+Run with that version, Django 6, pydantic and PostgreSQL installed, it writes the files beside this
 one and what it then finds in them. The suite opens copies with today's package and must find the
 same.
 
@@ -16,7 +16,7 @@ from pathlib import Path
 from unittest import mock
 
 FOLDER = Path(__file__).resolve().parent
-sys.path.insert(0, str(FOLDER.with_name("3f31529")))
+sys.path.insert(0, str(FOLDER.with_name("0.5")))
 import released_3f31529 as fifth  # Its jobs and values serve this release too.
 
 sys.path.pop(0)

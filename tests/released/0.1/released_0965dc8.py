@@ -1,6 +1,6 @@
-"""A program written against commit 0965dc8, and the files that it left.
+"""A program written against version 0.1, and the files that it left.
 
-Run with that commit installed, it writes the `.sqlite` files beside this one, and what `story` says
+Run with that version installed, it writes the `.sqlite` files beside this one, and what `story` says
 of each into `stories.json`. The suite opens copies of the files with the package of today, and
 `story` must say the same.
 """
