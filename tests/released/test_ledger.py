@@ -34,10 +34,13 @@ RELEASES = {
     "0.6": (2, 7),
     "0.7": (2, 7),
 }
+IS_SHORT = os.environ.get("BUNQUEUE_SLOW") == "short"
 OLDEST, *LATER = RELEASES
+if IS_SHORT:  # Each release adds a phase, and the schema of 0.6 has the same level as that of 0.7.
+    LATER.remove("0.6")
 PROGRAM = Path(__file__).with_name("ledger_program.py")
 #: How many orders each process must add or work on before a phase ends.
-ORDERS = 12 if os.environ.get("BUNQUEUE_SLOW") == "short" else 100
+ORDERS = 12 if IS_SHORT else 100
 #: What must happen exactly once for each order. `confirm` and `label` are jobs, the others steps.
 EFFECTS = ("confirm", "charge", "label", "ship")
 
