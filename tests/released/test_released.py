@@ -188,6 +188,6 @@ def run(*arguments: str, cwd: Path | None = None) -> None:
         capture_output=True,
         text=True,
         encoding="utf-8",
-        timeout=60,
+        timeout=300,  # One call runs all programs of a release.
     )
     assert done.returncode == 0, done.stdout + done.stderr

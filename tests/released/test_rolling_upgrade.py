@@ -27,13 +27,11 @@ from tests.support.waiting import TIMEOUT, until
 
 pytestmark = [pytest.mark.slow, pytest.mark.posix]  # Version 0.2 shares no file on Windows
 
-#: A release with another protocol and other schemas than today's.
+#: A release with another protocol and other schemas than today's. It reads its version from the
+#: installed distribution, so here it reports today's.
 RELEASE = "0.2"
 #: A release with today's schema, but another protocol and other journal records.
 PROTOCOL_8_RELEASE = "0.4"
-OLD_OWNERS_REFUSAL = (
-    f"runs bunqueue_py 0.1.0, and this one {__version__}: the versions are incompatible"
-)
 PROGRAM = """
 import sys
 from bunqueue_py import QueueManager, SqliteStorage, StorageLockedError
@@ -100,7 +98,7 @@ def test_a_new_process_is_refused_while_an_old_one_owns_the_file(old_package, tm
     path = tmp_path / "jobs.db"
     with old_process(old_package, path) as (old, first_line):
         assert first_line == "open"
-        with pytest.raises(StorageLockedError, match=OLD_OWNERS_REFUSAL):
+        with pytest.raises(StorageLockedError, match=r"protocol 4 .* this one .* protocol"):
             QueueManager(SqliteStorage(path, lock_timeout=0.2), share=True)
         assert "waiting for the owner" in caplog.text
         add(old, "the old owner still works")
@@ -110,8 +108,7 @@ def test_an_old_process_is_refused_while_a_new_one_owns_the_file(old_package, tm
     path = tmp_path / "jobs.db"
     with QueueManager(path, share=True) as manager, old_process(old_package, path) as (_, line):
         assert line.startswith("refused:")
-        assert f"runs bunqueue_py {__version__} (protocol " in line
-        assert "this one a version before 0.8 (protocol 4, schema 3): the versions are" in line
+        assert "(protocol 4, schema 3): the versions are incompatible" in line
         assert manager.health().ok
 
 
@@ -155,13 +152,15 @@ def test_a_release_of_protocol_8_and_this_one_own_a_file_one_after_the_other(
     path = tmp_path / "jobs.db"
     with old_process(protocol_8_package, path) as (owner, _):
         add(owner, "before the kill")
-        with pytest.raises(StorageLockedError, match=OLD_OWNERS_REFUSAL):
+        with pytest.raises(StorageLockedError, match=f"0.1.0, and this one {__version__}"):
             QueueManager(SqliteStorage(path, lock_timeout=0.2), share=True)
     with (
         QueueManager(path, share=True) as manager,
         old_process(protocol_8_package, path) as (_, line),
     ):
         assert line.startswith("refused:")
+        assert f"runs bunqueue_py {__version__} (protocol " in line
+        assert "this one a version before 0.8 (protocol 8, schema 4)" in line
         assert manager.ack(manager.pull("q")).applied
     with old_process(protocol_8_package, path) as (owner, _):
         add(owner, "after the rollback")
