@@ -218,10 +218,11 @@ class DelayJob(BunqueueError):
 
     def __init__(self, delay: Duration) -> None:
         self.delay_ms = _delay_ms(delay, zero=True)
+        self._was_negative = _seconds_of(delay) < 0
         super().__init__(f"again in {self.delay_ms / 1000:g} s")
 
     def __reduce__(self) -> tuple[object, ...]:
-        return type(self), (self.delay_ms / 1000,)
+        return type(self), (-1 if vars(self).get("_was_negative") else self.delay_ms / 1000,)
 
 
 class RateLimited(BunqueueError):
@@ -263,8 +264,12 @@ class RunEnded(BaseException):
 def _delay_ms(delay: Duration, *, zero: bool) -> int:
     from bunqueue_py._util.durations import to_ms
 
-    delay = from_numpy(delay)
-    seconds = delay.total_seconds() if isinstance(delay, timedelta) else delay
+    seconds = _seconds_of(delay)
     if type(seconds) in (int, float) and (seconds < 0 or (seconds == 0 and not zero)):
         return _BRIEF_DELAY_MS
-    return to_ms(delay, "delay", zero=zero)
+    return to_ms(from_numpy(delay), "delay", zero=zero)
+
+
+def _seconds_of(delay: Duration) -> float:
+    delay = from_numpy(delay)
+    return delay.total_seconds() if isinstance(delay, timedelta) else delay

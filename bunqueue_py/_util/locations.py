@@ -87,6 +87,10 @@ def _refuse_setting(text: str, option: str) -> None:
         raise ValidationError(f"{option} looks like {problem}. For a file, give an absolute path")
 
 
+_TAKE_ADDRESSES = ("storage", "--at")
+"""The options that take the address of a database as well as a path."""
+
+
 def _refuse_address(text: str, option: str) -> None:
     """Raises `ValidationError` for the address of a server, and for a path written as a URL. The
     message leaves out whatever may contain a password."""
@@ -99,10 +103,10 @@ def _refuse_address(text: str, option: str) -> None:
         return  # It only looks like an address: a folder of that name exists.
     place = location.partition("?")[0]
     if scheme.partition("+")[0].lower() not in ("sqlite", "file") or "@" in place:
-        raise ValidationError(
-            f"{option} must be the path of a file, not an address ({scheme}://...): "
-            "only QueueManager takes one, as a str that begins with postgresql://"
-        )
+        wanted = "the path of a file"
+        if option in _TAKE_ADDRESSES:
+            wanted += " or a str that begins with postgresql://"
+        raise ValidationError(f"{option} must be {wanted}, not an address such as {scheme}://...")
     if scheme.lower() != "file":
         place = place.removeprefix("/")  # sqlite:///jobs.db is relative, sqlite:////jobs.db is not
     hint = "None keeps jobs in memory" if place in ("", ":memory:") else f"write {shown(place)}"

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import traceback
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any
 
 from cachetools import TTLCache
@@ -18,10 +18,28 @@ _KINDS = 256
 def log(logger: logging.Logger, level: int, message: str, *args: object, **options: Any) -> None:
     """Logs a message. A broken logging handler does not make the caller fail."""
     try:
-        logger.log(level, message, *args, **options)
+        if options.keys() == {"extra"} and logging.getLogRecordFactory() is not logging.LogRecord:
+            _log_over_factory(logger, level, message, args, options["extra"])
+        else:
+            logger.log(level, message, *args, **options)
     except Exception:  # handlers and filters of the application may raise anything
         if logging.raiseExceptions:
             traceback.print_exc()
+
+
+def _log_over_factory(
+    logger: logging.Logger,
+    level: int,
+    message: str,
+    args: tuple[object, ...],
+    extra: Mapping[str, object],
+) -> None:
+    """Like `Logger.log`, which refuses an `extra` that the application's record factory has set."""
+    if logger.isEnabledFor(level):
+        file, line, function, _ = logger.findCaller()
+        record = logger.makeRecord(logger.name, level, file, line, message, args, None, function)
+        vars(record).update(extra)
+        logger.handle(record)
 
 
 class LogThrottle:

@@ -45,11 +45,30 @@ def show(level: str | None) -> None:
         handler = logging.StreamHandler()
         handler.setFormatter(Formatter())
         handler.addFilter(lambda record: not any(each.filter(record) for each in handled))
+        handler.addFilter(lambda record: not _is_on_console(record))
         root.addHandler(handler)
         if "level" not in loggers.get("", {}):
             level = level or "INFO"
     if level:
         root.setLevel(level)
+
+
+def _is_on_console(record: logging.LogRecord) -> bool:
+    """Whether a log handler below the root logger has already printed the record."""
+    logger = logging.getLogger(record.name)
+    while logger.parent is not None:
+        for handler in logger.handlers:
+            is_enabled = record.levelno >= handler.level
+            if is_enabled and _writes_to_console(handler) and handler.filter(record):
+                return True
+        logger = logger.parent
+    return False
+
+
+def _writes_to_console(handler: logging.Handler) -> bool:
+    console = getattr(handler, "console", None)  # The handler of `rich` has no stream.
+    stream = getattr(handler, "stream", None) or getattr(console, "file", None)
+    return stream is not None and stream in (sys.stdout, sys.stderr, sys.__stdout__, sys.__stderr__)
 
 
 def _loggers_in_django_settings() -> dict[str, Any]:

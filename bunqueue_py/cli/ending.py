@@ -86,6 +86,31 @@ def end_abandoned_work(workers: Sequence[Worker], error: Exception | None) -> No
     _limit_exit_of_multiprocessing(seconds)
 
 
+def explain_slow_exit() -> None:
+    """Logs what the process waits for, if the application keeps it from exiting soon."""
+
+    def log_if_still_waiting() -> None:
+        threading.Event().wait(_LAST_WAIT_S)
+        if awaited := _awaited_at_exit():
+            text = "the workers have stopped, but the process waits for your application's %s"
+            log(_log, logging.WARNING, text, " and ".join(awaited))
+
+    if _awaited_at_exit():
+        spawn("slow exit", log_if_still_waiting)
+
+
+def _awaited_at_exit() -> list[str]:
+    threads, busy_pool_threads = find_activity(with_pools_of_handlers=True)
+    awaited = []
+    if busy_pool_threads:
+        awaited.append(f"pool of concurrent.futures ({', '.join(busy_pool_threads)})")
+    if open_pools_have_tasks():
+        awaited.append("multiprocessing.Pool")
+    if threads:
+        awaited.append(f"threads ({', '.join(threads)})")
+    return awaited
+
+
 def _seconds_for_abandoned_work(endings: Sequence[Ending]) -> float | None:
     """How much longer such work may run. `None`: there is none, or the close has no timeout."""
     if any(each.is_still_busy for each in endings):
@@ -101,8 +126,8 @@ def _pools_stay_busy(seconds: float) -> bool:
     """Whether a pool has tasks for that long. Python's regular exit, or an `atexit` function that
     joins the pool, would wait for the tasks."""
     for _ in range(round(seconds / _POLL_S)):
-        _, has_tasks = find_activity(with_pools_of_handlers=True)
-        if not (has_tasks or open_pools_have_tasks()):
+        _, busy_pool_threads = find_activity(with_pools_of_handlers=True)
+        if not (busy_pool_threads or open_pools_have_tasks()):
             return False
         threading.Event().wait(_POLL_S)
     return True

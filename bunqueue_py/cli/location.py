@@ -12,6 +12,7 @@ from typing import NoReturn
 from bunqueue_py._util.locations import absolute, is_postgres_address
 from bunqueue_py.cli.app import App, import_from_here, load_app
 from bunqueue_py.cli.output import say
+from bunqueue_py.cli.values import APP
 from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.client.default_manager import DATA_PATH
 from bunqueue_py.client.manager import QueueManager
@@ -85,8 +86,8 @@ def find_storage(args: Namespace, app: App | None) -> SqliteStorage | PostgresSt
     where = os.environ.get(DATA_PATH) if args.at is None else args.at
     if not where:
         raise ValidationError(
-            "name the queues with --app MODULE:NAME, --at postgresql://... or --at FILE, or set "
-            + DATA_PATH
+            f"name your application with --app MODULE:NAME or {APP}, as in --app shop:tasks. Or "
+            f"name only the storage, with --at FILE, --at postgresql://... or {DATA_PATH}"
         )
     if is_postgres_address(where):
         return database_at(where)

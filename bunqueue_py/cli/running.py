@@ -14,7 +14,7 @@ from bunqueue_py._util.reprs import shown
 from bunqueue_py._util.service_start import starting_service
 from bunqueue_py.cli.announcement import Announcement, log_line
 from bunqueue_py.cli.app import import_from_here, search_current_folder
-from bunqueue_py.cli.ending import end_abandoned_work, save
+from bunqueue_py.cli.ending import end_abandoned_work, explain_slow_exit, save
 from bunqueue_py.cli.liveness import AliveFile
 from bunqueue_py.cli.metrics_server import MetricsServer, parse_address
 from bunqueue_py.client.manager import QueueManager
@@ -60,9 +60,11 @@ class Service(NamedTuple):
         except Exception as error:  # A lifespan may raise anything.
             if owns_process:
                 end_abandoned_work(self.workers, error)
+                explain_slow_exit()
             raise
         if owns_process:
             end_abandoned_work(self.workers, None)
+            explain_slow_exit()
 
     def _run_and_save(self, say: Callable[[str], None]) -> None:
         # In a pipe or a file, the lines that tasks print would otherwise appear only at the exit.

@@ -100,9 +100,9 @@ def _close_after_threads() -> None:
 
 def _application_runs(managers: Sequence[QueueManager]) -> bool:
     """Whether the application itself still has threads, or tasks in a pool."""
-    has_threads, has_tasks = find_activity()
-    if has_threads or not has_tasks:
-        return has_threads
+    threads, busy_pool_threads = find_activity()
+    if threads or not busy_pool_threads:
+        return bool(threads)
     return _pool_tasks_outlast_handlers(managers)
 
 
@@ -132,9 +132,9 @@ def _count_running_handlers(managers: Sequence[QueueManager]) -> int:
     return sum(info.active for info in infos if (info.host, info.pid) == (HOST, os.getpid()))
 
 
-def find_activity(*, with_pools_of_handlers: bool = False) -> tuple[bool, bool]:
-    """Whether the program has non-daemon threads outside of pools, and whether a pool has tasks.
-    Reads the threads' stacks, since `concurrent.futures` has no other way to tell.
+def find_activity(*, with_pools_of_handlers: bool = False) -> tuple[list[str], list[str]]:
+    """The names of the program's non-daemon threads outside of pools, and of the threads of pools
+    that have tasks. Reads the threads' stacks, since `concurrent.futures` has no other way to tell.
 
     The threads that a handler has started in a pool are daemons, like the handler's own thread.
     Python waits for them at its exit nevertheless."""
@@ -142,15 +142,16 @@ def find_activity(*, with_pools_of_handlers: bool = False) -> tuple[bool, bool]:
     return call_with_collector_paused(_read_activity, with_pools_of_handlers)
 
 
-def _read_activity(with_pools_of_handlers: bool) -> tuple[bool, bool]:
+def _read_activity(with_pools_of_handlers: bool) -> tuple[list[str], list[str]]:
     frames = sys._current_frames()
-    has_threads = has_tasks = False
+    threads, busy_pool_threads = [], []
+    waiting = threading.current_thread(), threading.main_thread()
     for thread in threading.enumerate():
-        if thread is threading.current_thread() or (thread.daemon and not with_pools_of_handlers):
+        if thread in waiting or (thread.daemon and not with_pools_of_handlers):
             continue
         is_busy = cpython.pool_thread_has_tasks(thread, frames.get(thread.ident or 0))
-        if is_busy is None:  # The thread is not in a pool.
-            has_threads = has_threads or not thread.daemon
-        else:
-            has_tasks = has_tasks or is_busy
-    return has_threads, has_tasks
+        if is_busy:
+            busy_pool_threads.append(thread.name)
+        elif is_busy is None and not thread.daemon:  # The thread is not in a pool.
+            threads.append(thread.name)
+    return threads, busy_pool_threads

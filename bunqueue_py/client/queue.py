@@ -833,4 +833,5 @@ class Queue:
 
     def wait_until_empty(self, timeout: Duration | None = None) -> None:
         """Waits until no job of the queue is pending or active. Raises `WaitTimeoutError`."""
-        self._engine.wait_until_empty(self._name, timeout_to_ms(timeout))
+        with self._manager._missing_worker.naming_file():
+            self._engine.wait_until_empty(self._name, timeout_to_ms(timeout))

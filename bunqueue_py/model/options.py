@@ -496,6 +496,10 @@ class OptionsCache:
         return shared
 
 
+def is_job_option(name: str) -> bool:
+    return name in _KNOWN
+
+
 def check_known(options: Iterable[str]) -> None:
     """Raises `TypeError` if a keyword argument is unknown."""
     if not _KNOWN.issuperset(options):

@@ -11,11 +11,14 @@ from contextlib import suppress
 from types import CodeType
 from typing import Any, NamedTuple
 
+from bunqueue_py.model.options import is_job_option
+
 
 class Parameters:
     """The parameters of a task's function. Checks calls much faster than `Signature.bind`."""
 
     def __init__(self, fn: Callable[..., Any]) -> None:
+        self._name = fn.__name__
         self._title = f"{fn.__name__}()"
         self._signature = signature_of(fn)
         self._decorators = _decorators_of(fn)
@@ -66,6 +69,13 @@ class Parameters:
             "change the parameters. To provide a resource, use @tasks.around"
         )
 
+    def _hint_about_options(self, kwargs: dict[str, Any]) -> str:
+        options = [name for name in kwargs if name not in self._names and is_job_option(name)]
+        if self._takes_any or not options:
+            return ""
+        given = ", ".join(f"{name}=..." for name in options)
+        return f". Pass job options to using, as in {self._name}.using({given}).delay(...)"
+
     def by_name(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> dict[str, Any]:
         """Returns the arguments of a call, without defaults. Raises `TypeError`."""
         data = dict(zip(self._positional, args, strict=False), **kwargs) if args else dict(**kwargs)
@@ -77,7 +87,8 @@ class Parameters:
             try:
                 self._signature.bind(*args, **kwargs)
             except TypeError as error:
-                raise TypeError(f"{self._title}: {self.explain(error)}") from None
+                text = self.explain(error) + self._hint_about_options(kwargs)
+                raise TypeError(f"{self._title}: {text}") from None
         if self._of_decorator is not None:
             try:
                 self._of_decorator.bind(**data)

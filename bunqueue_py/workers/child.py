@@ -88,7 +88,7 @@ from bunqueue_py.workers.messages import (
     unpack_value,
 )
 from bunqueue_py.workers.open_pools import unlock_killed_pools
-from bunqueue_py.workers.options import check_no_generator, checked_handler
+from bunqueue_py.workers.options import check_no_generator, checked_handler, task_of
 from bunqueue_py.workers.outcomes import (
     RunError,
     RunOutcome,
@@ -208,11 +208,10 @@ def _import_handler(settings: ProcessSettings, serializer: Serializer) -> Callab
     checked_handler(handler)
     check_no_generator(handler, serializer)
     for fn in handler.values() if isinstance(handler, dict) else [handler]:
-        # a task adds the classes in its type hints to the serializer
-        if prepare := getattr(getattr(fn, "__self__", None), "_prepare_process", None):
-            prepare(serializer)
+        if (task := task_of(fn)) is not None:
+            task._prepare_process(serializer)  # This adds the classes in the task's type hints.
     hooks = checked_hooks([import_object(path) for path in settings.hooks])
-    call = checked_handler(closing_connections(with_hooks(handler, hooks))).call
+    call = checked_handler(closing_connections(with_hooks(handler, hooks)), unwrapped=handler).call
     return call if settings.instrument is None else import_object(settings.instrument)(call)
 
 

@@ -8,7 +8,7 @@ from bunqueue_py.engines.interface import Engine
 from bunqueue_py.observe.task_runs import TaskRuns
 from bunqueue_py.workers.attached import ATTACHED
 from bunqueue_py.workers.failure_log import WorkerFailureLog
-from bunqueue_py.workers.rate_limit_log import RateLimitLog
+from bunqueue_py.workers.postponement_log import PostponementLog
 from bunqueue_py.workers.run_log import RunLog
 from bunqueue_py.workers.run_metrics import RunMetrics
 from bunqueue_py.workers.runs import RunObserver
@@ -22,7 +22,7 @@ def observers_of(
     return [
         ATTACHED,
         RunMetrics(queue, task_runs),
-        RateLimitLog(),
+        PostponementLog(),
         WorkerFailureLog(engine),
         RunLog(queue, engine),
         StackLog(engine().clock),

@@ -73,8 +73,22 @@ def parse_paths(handler: Any) -> Any:
     return ByPath(f"{module}:{name}")
 
 
-def checked_handler(handler: Any) -> CheckedHandler:
-    """Checks a function or a mapping of them. Raises `ValidationError`."""
+_ADD_A_HANDLER = 'Workers of one queue need the same names, or "*"'
+_IMPORT_THE_TASK = (
+    "Import the task's module in the module that the worker runs, and restart the worker, which "
+    "may also be older than the task"
+)
+
+
+def task_of(handler: Any) -> Any:
+    """The `Task` whose method the handler is; otherwise `None`."""
+    owner = getattr(handler, "__self__", None)
+    return owner if hasattr(owner, "_prepare_process") else None
+
+
+def checked_handler(handler: Any, *, unwrapped: Any = None) -> CheckedHandler:
+    """Checks a function or a mapping of them. Raises `ValidationError`. `unwrapped`: the same
+    handler without its hooks."""
     if not isinstance(handler, Mapping):
         return CheckedHandler(handler, _is_coroutine_function(_checked_function(handler)))
     functions: dict[str, Handler] = {}
@@ -83,14 +97,18 @@ def checked_handler(handler: Any) -> CheckedHandler:
     if not functions:
         raise ValidationError("handler must not be an empty mapping")
     is_async = any(map(_is_coroutine_function, functions.values()))
-    return CheckedHandler(HandlersByName(functions), is_async)
+    are_tasks = all(map(task_of, (unwrapped or handler).values()))
+    advice = _IMPORT_THE_TASK if are_tasks else _ADD_A_HANDLER
+    return CheckedHandler(HandlersByName(functions, advice), is_async)
 
 
 class HandlersByName:
-    """Calls the handler for the job's name, or else the handler for `"*"`."""
+    """Calls the handler for the job's name, or else the handler for `"*"`. `advice` ends the error
+    for a job that has neither."""
 
-    def __init__(self, functions: dict[str, Handler]) -> None:
+    def __init__(self, functions: dict[str, Handler], advice: str) -> None:
         self._functions = functions
+        self._advice = advice
         self._default = functions.get("*")
 
     def __call__(self, job: Job) -> Any:
@@ -98,8 +116,7 @@ class HandlersByName:
         if fn is None:
             raise UnrecoverableError(
                 f"no handler for jobs named {job.name!r}; this worker has "
-                f"{', '.join(sorted(self._functions))}. Workers of one queue need the same names, "
-                'or "*"'
+                f"{', '.join(sorted(self._functions))}. {self._advice}"
             )
         return fn(job)
 
@@ -114,7 +131,8 @@ class HandlersByName:
             {
                 name: fn if _is_coroutine_function(fn) else convert(fn)
                 for name, fn in self._functions.items()
-            }
+            },
+            self._advice,
         )
 
 

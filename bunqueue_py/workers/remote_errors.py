@@ -105,6 +105,8 @@ def _original(error: BaseException, name: str) -> Any:
 def _library_attribute(error: BaseException) -> Any:
     """The value from which `_rebuilt` can create one of the library's errors again."""
     if issubclass(type(error), (DelayJob, RateLimited)):
+        if plain_attribute(error, "_was_negative"):
+            return -1
         delay_ms = plain_attribute(error, "delay_ms")
         return None if delay_ms is None else delay_ms / 1000
     if issubclass(type(error), JobInterrupted):

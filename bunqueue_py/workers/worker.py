@@ -682,7 +682,7 @@ def _make_executor(
 
         executor_class = ProcessExecutor if options.batch is None else ProcessBatchExecutor
         return executor_class(setup, handler, checked.call)
-    call, is_async = checked if wrapped is handler else checked_handler(wrapped)
+    call, is_async = checked if wrapped is handler else checked_handler(wrapped, unwrapped=handler)
     if harness_executor is not None:
         return harness_executor(setup, setup.tracing.wrap(call))  # type: ignore[no-any-return]
     if not is_async:

@@ -273,6 +273,7 @@ def check_that_the_exit_waits_for_the_pool(worker):
     signal_every_process(worker.pid)
     with pytest.raises(psutil.TimeoutExpired):
         psutil.Process(worker.pid).wait(3)
+    worker.await_log("waits for your application's pool of concurrent.futures (ThreadPoolExecutor")
     Path("go").touch()
     assert worker.process.wait(TIMEOUT) == 0
 

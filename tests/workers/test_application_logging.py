@@ -99,3 +99,17 @@ def test_django_can_write_its_error_mail_for_an_exception_from_a_worker_process(
     quiet = "logging.disable()"
     output = output_of(executor="process", on_import=quiet, at_end=MAIL)
     assert 'raise ConnectionError("the bank does not answer")' in output
+
+
+def test_a_record_factory_may_set_the_attributes_of_our_records(output_of):
+    on_import = """
+make_record = logging.getLogRecordFactory()
+def with_job_name(*args, **kwargs):
+    record = make_record(*args, **kwargs)
+    record.job_name = record.queue = "-"
+    return record
+logging.setLogRecordFactory(with_job_name)
+logging.basicConfig(format="[%(job_name)s] %(filename)s:%(lineno)d %(message)s")
+"""
+    line = r"\[charge\] \w+\.py:[1-9]\d* queue 'q': job 'charge' .* failed permanently"
+    assert re.search(line, output_of(on_import=on_import))

@@ -1,4 +1,8 @@
-"""The log names a job that holds up its queue with `RateLimited`."""
+"""The log names a job that is postponed without end, by `RateLimited` or a negative `DelayJob`."""
+
+from datetime import timedelta
+
+import pytest
 
 from bunqueue_py import DelayJob, RateLimited
 
@@ -33,4 +37,29 @@ def test_another_outcome_ends_the_series(h, caplog):
     job = h.queue("q").add("summarise")
     h.advance(seconds=20)
     assert job.refresh().state == "completed"
+    assert warnings_of(caplog) == []
+
+
+@pytest.mark.parametrize("delay", [-0.5, timedelta(minutes=-3)])
+def test_a_job_that_keeps_computing_a_negative_delay_is_named(h, caplog, delay):
+    def poll(job):
+        raise DelayJob(delay)
+
+    h.worker("q", poll)
+    job = h.queue("q").add("poll")
+    h.advance(seconds=8.5)
+    assert warnings_of(caplog) == []
+    h.advance(seconds=1)
+    (warning,) = warnings_of(caplog)
+    assert f"({job.id}) has raised DelayJob with a negative delay 10 times" in warning
+    assert job.refresh().state == "delayed"
+
+
+def test_polling_with_a_proper_delay_is_not_reported(h, caplog):
+    def poll(job):
+        raise DelayJob(1)
+
+    h.worker("q", poll)
+    h.queue("q").add("poll")
+    h.advance(seconds=25)
     assert warnings_of(caplog) == []
