@@ -16,6 +16,7 @@ from typing_extensions import Unpack
 from bunqueue_py import _lazy_types as lazy_types
 from bunqueue_py._util.durations import optional_datetime, timeout_to_ms, to_ms
 from bunqueue_py._util.reprs import shown
+from bunqueue_py.client import redirection
 from bunqueue_py.client.arguments import (
     States,
     check_page,
@@ -28,7 +29,6 @@ from bunqueue_py.client.arguments import (
 )
 from bunqueue_py.client.cancelled_retries import warn_of_cancelled_jobs
 from bunqueue_py.client.iteration import load_in_pages
-from bunqueue_py.client.redirection import warn_of_global_queue
 from bunqueue_py.client.schedulers import QueueSchedulers
 from bunqueue_py.engines.values import CLEANABLE
 from bunqueue_py.errors import ValidationError
@@ -426,6 +426,8 @@ class Queue:
     (1, 5)
     """
 
+    _predates_suite = False
+
     def __init__(
         self,
         name: Queue | str,
@@ -449,7 +451,8 @@ class Queue:
             raise ValidationError(f"manager must be a QueueManager, not {shown(manager)}")
         if self._defaults:
             check_defaults(self._defaults)
-        warn_of_global_queue(name, manager)
+        redirection.warn_of_global_queue(name, manager)
+        self._predates_suite = redirection.manager_for is None
         self._manager = manager
         self._name = name
         # A worker process may import modules that create queues, before it can reach a storage.
@@ -575,6 +578,8 @@ class Queue:
         Raises `ValidationError`, `SerializationError`, and `TypeError` for an unknown option. In
         these cases, nothing is changed.
         """
+        if redirection.manager_for is not None and self._predates_suite:
+            redirection.warn_of_real_queue(self._name, self._manager)
         if options or self._defaults:
             job_options: dict[str, Any] = {**options}
             if custom_id is not NOT_GIVEN:
@@ -596,6 +601,8 @@ class Queue:
     def add_bulk(self, jobs: Iterable[JobSpec | tuple[str, Any]]) -> list[Job]:
         """Adds up to 100,000 jobs at once, each a `JobSpec` or (name, data), and returns them in
         order. If one is invalid, none is added; the error names it as `jobs[i]`."""
+        if redirection.manager_for is not None and self._predates_suite:
+            redirection.warn_of_real_queue(self._name, self._manager)
         if self._defaults:
             jobs = map(self._with_defaults, checked_iterable(jobs, "jobs"))
         return self._manager.push_batch(self._name, jobs)

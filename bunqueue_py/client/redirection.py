@@ -6,9 +6,10 @@ import sys
 import warnings
 from collections.abc import Callable, Collection, Hashable
 from typing import Any, NamedTuple
-from weakref import WeakKeyDictionary
+from weakref import WeakKeyDictionary, WeakSet
 
 from bunqueue_py import _lazy_types as lazy_types
+from bunqueue_py._util.callers import level_of_application
 from bunqueue_py.config import ManagerConfig
 
 
@@ -33,6 +34,10 @@ replaced: WeakKeyDictionary[object, Hashable] = WeakKeyDictionary()
 """The storage that each manager of a suite stands for. An application may keep such a manager
 beyond its test, as `Tasks(other_tasks.manager)` does."""
 
+real_managers: WeakSet[object] = WeakSet()
+"""The managers that applications have used. A module that `conftest.py` or a Django app imports gets
+one on the real storage, because it is imported before the suite begins."""
+
 
 def warn_of_global_queue(name: str, manager: object) -> None:
     """A `Queue` keeps its manager, so a global one would miss the harness of each test."""
@@ -48,4 +53,20 @@ def warn_of_global_queue(name: str, manager: object) -> None:
             "tests will not see its jobs or limits: create it in the function that uses it",
             RuntimeWarning,
             stacklevel=3,
+        )
+
+
+def warn_of_real_queue(name: str, manager: Any) -> None:
+    """Called when a suite adds a job through a `Queue` that was created before the suite began.
+    The warning waits for an add, because many suites never use such a queue, or mock it."""
+    from bunqueue_py.storage.choice import checked_storage
+
+    if manager not in real_managers or manager.backend.executor_class is not None:
+        return
+    if checked_storage(manager._source) is not None:
+        warnings.warn(
+            f"a test adds a job to the real queue, because Queue({name!r}) is created at import "
+            "and cannot use the harness of each test: create it in the function that uses it",
+            RuntimeWarning,
+            stacklevel=level_of_application(),
         )

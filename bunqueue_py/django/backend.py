@@ -120,7 +120,9 @@ class Backend(BaseTaskBackend):
         source = self._manager_source()
         if redirection.manager_for is not None:
             return redirection.manager_for(self._as_application())
-        return source.get() if isinstance(source, LazyManager) else source
+        manager = source.get() if isinstance(source, LazyManager) else source
+        redirection.real_managers.add(manager)
+        return manager
 
     def _as_application(self) -> Application:
         storage = self.options.get("manager") or self.options["path"]

@@ -70,7 +70,7 @@ class DjangoDatabase:
 
     def address(self) -> str:
         """The URL for libpq. Raises `ValidationError` if a test would reach the real database."""
-        if _is_test_run() and not self.is_for_tests:
+        if (_is_test_run() or self._is_blocked_by_pytest()) and not self.is_for_tests:
             raise ValidationError(
                 f"{self._place}: a test would use the real queue, because {self._name!r} is not a "
                 "test database. Django creates one after it has imported the tests, and only if a "
@@ -81,6 +81,12 @@ class DjangoDatabase:
             return _Url("postgresql://?" + urlencode(self._parameters(), quote_via=quote))
         except import_module("django.core.exceptions").ImproperlyConfigured as error:
             raise ValidationError(f"{self._place}: {error}") from None
+
+    def _is_blocked_by_pytest(self) -> bool:
+        # pytest-django sets up the test environment only after it has collected the tests. But it
+        # replaces this method earlier, as soon as Django's apps are loaded.
+        module: str = getattr(self._connection.ensure_connection, "__module__", "")
+        return module.startswith("pytest_django.")
 
     def _parameters(self) -> dict[str, Any]:
         # Django's backend removes its own options, and a wrapped engine may add credentials.

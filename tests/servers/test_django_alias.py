@@ -479,6 +479,27 @@ def test_a_test_run_without_a_test_database_does_not_reach_the_real_queue(projec
     assert real_schemas(server) == []
 
 
+COLLECTED = """
+import pytest
+from bunqueue_py import ValidationError
+from jobs import nothing
+
+with pytest.raises(ValidationError, match="'shop' is not a test database"):
+    nothing.delay()
+
+@pytest.mark.django_db
+def test_add():
+    nothing.delay()
+"""
+
+
+@needs("pytest_django")
+def test_tests_do_not_reach_the_real_queue_while_pytest_collects_them(project, server):
+    project.write("test_collected.py", COLLECTED)
+    assert "1 passed" in project.run("-m", "pytest")
+    assert real_schemas(server) == []
+
+
 def test_a_manager_that_was_opened_on_the_real_database_causes_a_warning(project):
     project.write("early/apps.py", EARLY_APP)
     project.write("settings.py", "INSTALLED_APPS += ['early']")

@@ -304,3 +304,27 @@ def test_a_harness_in_memory_joins_the_transactions_of_postgres(project, address
     database = {"ENGINE": "django.db.backends.postgresql", "NAME": options.pop("dbname")}
     database.update(OPTIONS=options, TEST={"NAME": schema})
     python(project(JOINING, f"DATABASES['default'] = {database}\n"), "manage.py", "test")
+
+
+EARLY_QUEUE = """
+from django_tasks import default_task_backend
+from bunqueue_py import Queue
+
+mails = Queue("mails", default_task_backend.manager)
+"""
+
+
+def test_a_queue_that_an_app_imports_warns_when_a_test_adds_a_job(project):
+    tests = """
+    from shop.models import mails
+
+    class Mails(TestCase):
+        def test_add(self):
+            with self.assertWarnsRegex(RuntimeWarning, "real queue"):
+                mails.add("welcome")
+    """
+    settings = 'INSTALLED_APPS += ["shop"]\nTASKS["default"]["OPTIONS"]["path"] = "jobs.db"\n'
+    folder = project(tests, settings + runner("RecordingRunner"))
+    (folder / "shop").mkdir()
+    (folder / "shop" / "models.py").write_text(EARLY_QUEUE)
+    python(folder, "manage.py", "test")

@@ -418,3 +418,39 @@ TOP_LEVEL_QUEUE = """
 
 def test_a_queue_of_a_script_or_doctest_that_a_test_runs_does_not_warn(run_suite):
     run_suite("recording", TOP_LEVEL_QUEUE)
+
+
+EARLY_QUEUES = """
+from bunqueue_py import Queue, QueueManager, Tasks, configure
+
+configure("default.db")
+tasks, given = Tasks("jobs.db"), Tasks(QueueManager("given.db"))
+real = [Queue("mails", tasks.manager), Queue("mails", given.manager), Queue("mails")]
+in_memory = Tasks(QueueManager())
+harmless = [Queue("mails", QueueManager("scratch.db")), Queue("mails", in_memory.manager)]
+"""
+EARLY_QUEUE_TESTS = """
+    from unittest import mock
+    import early
+
+    @pytest.mark.parametrize("queue", early.real)
+    def test_an_add_warns_before_it_writes(queue):
+        with pytest.raises(RuntimeWarning, match="real queue"):
+            queue.add_bulk([("welcome", 1)])
+        with pytest.raises(RuntimeWarning, match="real queue"):
+            asyncio.run(queue.aio.add("welcome"))
+        assert len(queue) == 0
+        with pytest.warns(RuntimeWarning, match="created at import") as caught:
+            queue.add("welcome")
+        assert [warning.filename for warning in caught] == [__file__]
+        queue.drain()
+
+    def test_other_queues_and_mocks_are_quiet():
+        for queue in [*early.harmless, mock.create_autospec(early.real[0])]:
+            queue.add("welcome")
+"""
+
+
+def test_a_queue_that_conftest_imports_warns_when_a_test_adds_a_job(run_suite, tmp_path):
+    (tmp_path / "early.py").write_text(EARLY_QUEUES)
+    run_suite("recording", EARLY_QUEUE_TESTS, conftest="import early")
