@@ -3,6 +3,7 @@ it is moved."""
 
 from __future__ import annotations
 
+import logging
 import warnings
 from collections import deque
 from collections.abc import Callable, Sequence
@@ -11,6 +12,7 @@ from typing import Any, TypeVar
 
 from bunqueue_py._util.callers import level_of_application
 from bunqueue_py._util.cpython import running_loop
+from bunqueue_py._util.log_calls import log
 from bunqueue_py.client.listeners import Listeners
 from bunqueue_py.clock import SystemClock
 from bunqueue_py.config import ManagerConfig
@@ -48,7 +50,12 @@ T = TypeVar("T")
 RUNAWAY = 100_000
 """More runs than this without time passing, or in one call of `drain`, count as endless."""
 
+SPIN = 100
+"""If handlers add this many jobs that should wait but are due at once, a task seems to spin."""
+
 _TEST_OUTCOMES = "_pytest.outcomes"
+
+_log = logging.getLogger("bunqueue_py.manager")
 
 
 _FailureFilter = Callable[[dict[str, Any]], bool]
@@ -86,6 +93,7 @@ class Simulation:
         self._deferred_runs: list[Callable[[], None]] | None = None
         self._raises_at_once = raises_at_once
         self._has_warned_of_run_at = False
+        self._jobs_due_too_soon = 0
         self.history = EventHistory()
         #: every job as it was when it was added or when it ran last
         self.jobs = JobHistory(lambda: self.manager)
@@ -219,6 +227,24 @@ class Simulation:
                 RuntimeWarning,
                 stacklevel=level_of_application(),
             )
+
+    def check_for_spin(self, job: Job) -> None:
+        """Takes a job that was added with `run_at`. `advance` does not move `datetime.now()`, so a
+        task that enqueues itself for an hour from now is soon due again at once."""
+        if not self._is_called_by_handler():
+            return
+        # The real clock keeps running, so each job may be due slightly later than the one before.
+        if SystemClock().wall_ms() < job._run_at_ms < self.clock.wall_ms() + 1_000:
+            self._jobs_due_too_soon += 1
+            if self._jobs_due_too_soon == SPIN:
+                log(
+                    _log,
+                    logging.WARNING,
+                    "handlers keep adding jobs such as %r for a time that the Harness has reached, "
+                    "so advance() may never end. It does not move datetime.now(): use "
+                    "task.after(delay) or delay=, or compute the time from job.now",
+                    job.name,
+                )
 
     def handler_began(self, job: Job) -> None:
         """A handler is about to be called."""

@@ -9,7 +9,8 @@ import threading
 from collections.abc import Hashable, Iterator
 from contextlib import ExitStack, contextmanager
 from enum import Enum
-from typing import Protocol
+from itertools import count
+from typing import Any, Protocol
 
 from bunqueue_py._util.durations import ms_to_datetime
 from bunqueue_py.client import redirection
@@ -37,6 +38,10 @@ class _HasManager(Protocol):
 
 
 _active: Suite | None = None
+
+_shared_seeds = count(1 << 32)
+"""For harnesses outside of tests. An application may store the ids of their jobs in a unique
+column, where they meet the ids of each test. The seeds are far from those that tests choose."""
 
 
 def current_harness(application: _HasManager | None = None) -> Harness:
@@ -86,6 +91,27 @@ class Suite:
                 yield
         finally:
             self.scope = outer
+
+
+class _LazyHarness(Harness):
+    """Starts at its first use. Fixtures and `setUp` run before a decorator such as `freeze_time`
+    takes effect, so a harness that started there would have the real time."""
+
+    def __init__(self, **options: Any) -> None:
+        self._options = options
+        self._starting = threading.RLock()
+
+    def __getattr__(self, name: str) -> Any:
+        if name in ("_clock", "_simulation", "_events"):
+            with self._starting:
+                if name not in vars(self):
+                    self._start()
+        return object.__getattribute__(self, name)
+
+    def _start(self) -> None:
+        # Existing tests compute times from the system's clock, whether it is real or frozen.
+        super().__init__(start=ms_to_datetime(SystemClock().wall_ms()), **self._options)
+        self._simulation.is_of_suite = True
 
 
 class _Scope:
@@ -145,14 +171,13 @@ class _Scope:
             harness._simulation.automatic_workers.outer = outer._simulation.automatic_workers
 
     def _new_harness(self, config: ManagerConfig | None) -> Harness:
-        harness = Harness(
-            start=ms_to_datetime(SystemClock().wall_ms()),  # Existing tests use the real clock.
+        harness = _LazyHarness(
+            seed=next(_shared_seeds) if self._outer is None else 0,
             immediate=self.mode is not Mode.RECORDING,
             raise_errors=self.mode is Mode.EAGER_RAISING,
             config=config,
             app_loop=True,
         )
-        harness._simulation.is_of_suite = True
         return self.closers.enter_context(harness)
 
 

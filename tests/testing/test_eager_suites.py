@@ -79,6 +79,22 @@ def test_a_time_from_the_real_clock_warns_once():
     assert [warning.filename for warning in caught] == [__file__]
 
 
+@pytest.mark.parametrize(("way", "lines"), [("fixed", 1), ("creeping", 1), ("virtual", 0)])
+def test_a_task_that_enqueues_itself_by_the_systems_clock_is_logged(tasks, caplog, way, lines):
+    hour = timedelta(hours=1)
+
+    @tasks.task
+    def poll(runs):
+        now = {"fixed": FAR, "creeping": FAR + timedelta(milliseconds=runs), "virtual": h.now}[way]
+        if runs < 250:
+            poll.at(now + hour, runs + 1)
+
+    with Harness(start=FAR) as h, tasks.on(h.manager), tasks.workers():
+        poll.delay(0)
+        h.advance(hours=250)
+    assert caplog.text.count("task.after(delay)") == lines
+
+
 @pytest.mark.parametrize(("own", "other"), [(PICKLE, None), (None, PICKLE)])
 def test_another_serializer_than_that_of_the_tasks_warns(tmp_path, own, other):
     tasks = Tasks(tmp_path / "jobs.db", config=own)

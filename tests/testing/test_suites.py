@@ -172,6 +172,72 @@ def test_a_recording_suite(run_suite, arguments):
     run_suite("recording", RECORDING, *arguments, conftest="import app")
 
 
+def test_the_jobs_of_a_module_have_other_ids_than_those_of_a_test(run_suite):
+    tests = """
+    @pytest.fixture(scope="module")
+    def earlier_ids():
+        return {send.delay("module").id, echo.delay(1).id}
+
+    def test_ids(earlier_ids):
+        job = send.delay("test")
+        assert len({job.id, *earlier_ids}) == 3
+        with Harness() as h:
+            assert job.id == h.queue("default").add("send").id
+    """
+    run_suite("recording", tests)
+
+
+FROZEN = """
+    THEN = datetime(2024, 3, 1, 9, tzinfo=timezone.utc)
+
+    def check(h):
+        job = send.at(THEN + timedelta(days=1), "ada")
+        h.run_until_idle()
+        assert (h.now, job.refresh().state) == (THEN, "delayed")
+        h.advance(days=1)
+        assert job.result() == "ada"
+
+    @freeze(THEN)
+    def test_with_the_fixture(bunqueue):
+        check(bunqueue)
+
+    @freeze(THEN)
+    def test_a_separate_harness_keeps_its_start(bunqueue):
+        assert bunqueue.now == THEN
+        with Harness() as h:
+            assert h.now.year == 2030
+
+    def test_a_clock_that_has_started_stays(bunqueue):
+        start = bunqueue.now
+        with freeze(THEN):
+            send.delay("ada")
+            assert bunqueue.now == start
+
+    class WithSetUp(unittest.TestCase):
+        def setUp(self):
+            self.harness = current_harness()
+
+        @freeze(THEN)
+        def test_with_the_function(self):
+            check(self.harness)
+"""
+
+
+@pytest.mark.parametrize(
+    "freeze",
+    [
+        pytest.param("from freezegun import freeze_time as freeze", marks=needs("freezegun")),
+        pytest.param(
+            "from time_machine import travel\nfreeze = lambda time: travel(time, tick=False)",
+            marks=needs("time_machine"),
+        ),
+    ],
+    ids=["freezegun", "time-machine"],
+)
+def test_the_clock_starts_at_the_frozen_time(run_suite, freeze):
+    run_suite("recording", freeze + dedent(FROZEN))
+
+
 def test_an_eager_suite(run_suite):
     tests = """
     def test_a_job_runs_at_once():
