@@ -81,7 +81,9 @@ def find_storage(args: Namespace, app: App | None) -> SqliteStorage | PostgresSt
     if app is not None and args.at is None:
         storage = app.storage
         if isinstance(storage, PostgresStorage):
-            return database_at(storage._address, storage.schema, storage._listen_address)
+            database = database_at(storage._address, storage.schema, storage._listen_address)
+            database._credentials = storage._credentials
+            return database
         return file_of(app)
     where = os.environ.get(DATA_PATH) if args.at is None else args.at
     if not where:

@@ -82,6 +82,15 @@ class DjangoDatabase:
         except import_module("django.core.exceptions").ImproperlyConfigured as error:
             raise ValidationError(f"{self._place}: {error}") from None
 
+    def credentials(self) -> dict[str, Any]:
+        """The user and password that Django would connect with now. An engine for short-lived
+        credentials returns new ones from time to time."""
+        return {
+            name: value
+            for name, value in self._parameters().items()
+            if name in ("user", "password")
+        }
+
     def _is_blocked_by_pytest(self) -> bool:
         # pytest-django sets up the test environment only after it has collected the tests. But it
         # replaces this method earlier, as soon as Django's apps are loaded.

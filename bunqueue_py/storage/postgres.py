@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from typing import Any
+
 from bunqueue_py._util.durations import to_ms
 from bunqueue_py._util.locations import address_and_schema, checked_address, split_schema
 from bunqueue_py._util.reprs import shown
@@ -33,6 +36,8 @@ class PostgresStorage:
     """For the commands that only read: the manager neither migrates nor writes anything."""
     _upgrades = True
     """False for a command that must write only to listen: the schema is used as it is."""
+    _credentials: Callable[[], dict[str, Any]] | None = None
+    """Returns the user and password for a new connection, in place of those of the address."""
 
     def __init__(
         self,
@@ -109,6 +114,10 @@ class AliasStorage(PostgresStorage):
         return self._database().address()
 
     @property
+    def _credentials(self) -> Callable[[], dict[str, Any]]:  # type: ignore[override]
+        return self._database().credentials
+
+    @property
     def _key(self) -> tuple[str, str]:
         return self._alias, self.schema
 
@@ -120,6 +129,7 @@ class AliasStorage(PostgresStorage):
         must reach one database."""
         storage = PostgresStorage("postgresql://")
         vars(storage).update(vars(self), _address=database.address())
+        storage._credentials = database.credentials
         if database.is_for_tests:
             storage._listen_address = None  # It names the real database.
         return storage

@@ -221,6 +221,49 @@ def test_a_wrapped_engine_supplies_its_own_parameters(project):
     project.shell(ADD)
 
 
+LEASING_ENGINE = """
+from django.db.backends.postgresql import base
+
+class DatabaseWrapper(base.DatabaseWrapper):
+    lease = {}
+
+    def get_connection_params(self):
+        if self.lease is None:
+            raise LookupError("the vault is sealed")
+        return {**super().get_connection_params(), **self.lease}
+"""
+NEW_LEASE = """
+import psycopg
+from bunqueue_py import PostgresStorage, QueueManager, Worker
+from tests.support.waiting import until
+from vault.base import DatabaseWrapper
+
+admin = psycopg.connect({address!r}, autocommit=True)
+sessions = "from pg_stat_activity where datname = 'shop'"
+
+def listeners():
+    return admin.execute(f"select usename {{sessions}} and query ilike 'listen %'").fetchall()
+
+with QueueManager(PostgresStorage.from_django()) as manager:
+    with Worker("mails", print, manager=manager):
+        until(listeners, "the worker listens")
+        DatabaseWrapper.lease = None
+        admin.execute(f"select pg_terminate_backend(pid, 30000) {{sessions}}")
+        until(lambda: "vault is sealed" in str(manager.health()), "health names the cause")
+        DatabaseWrapper.lease = {{"user": "bob", "password": "the next s3cr3t"}}
+        until(lambda: listeners() == [("bob",)], "the worker listens again")
+        manager.push("mails").result(30)
+        assert admin.execute(f"select distinct usename {{sessions}}").fetchall() == [("bob",)]
+"""
+
+
+def test_each_new_connection_gets_the_current_credentials(project, server):
+    server.sql("create role bob login password 'the next s3cr3t' in role ann")
+    project.write("vault/base.py", LEASING_ENGINE)
+    project.write("settings.py", "default['ENGINE'] = 'vault'")
+    project.shell(NEW_LEASE.format(address=server.address))
+
+
 REPORT = """
 import sys
 from django.views.debug import ExceptionReporter

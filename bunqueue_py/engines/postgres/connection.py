@@ -81,9 +81,11 @@ class _Options(dict[str, Any]):
 
 
 class Address:
-    """A parsed URL. Its `str` leaves out the password."""
+    """A parsed URL. Its `str` leaves out the password. `credentials` returns the user and
+    password for each new connection."""
 
-    def __init__(self, url: str) -> None:
+    def __init__(self, url: str, credentials: Callable[[], dict[str, Any]] | None = None) -> None:
+        self._credentials = credentials
         try:
             parts: dict[str, Any] | None = _Options(conninfo_to_dict(url))
         except (psycopg.Error, UnicodeError):  # its text would show the URL
@@ -119,6 +121,20 @@ class Address:
         password = self.options.get("password")
         return " ".join((text.replace(password, "***") if password else text).split())
 
+    def renew_options(self) -> dict[str, Any]:
+        """Returns the options for a new connection. Raises `psycopg.OperationalError` if the
+        credentials cannot be read, so that callers treat that like any failure to connect."""
+        if self._credentials is not None:
+            options = _Options(self.options)
+            options.pop("user", None)
+            options.pop("password", None)
+            try:
+                options.update(self._credentials())
+            except Exception as error:  # The application's database engine may raise anything.
+                raise psycopg.OperationalError(f"the credentials cannot be read: {error}") from None
+            self.options = options
+        return self.options
+
     def connect(self) -> Connection:
         """Gives each address of each host its `connect_timeout`. Raises `StorageError`, even if a
         name server does not answer."""
@@ -127,7 +143,7 @@ class Address:
         def attempt() -> None:
             try:
                 results.put(len(conninfo_attempts(options)) * timeout_from_conninfo(options))
-                results.put(Connection.connect(**options))
+                results.put(Connection.connect(**self.renew_options()))
             except (psycopg.Error, UnicodeError) as error:
                 results.put(self.explain(error))
 

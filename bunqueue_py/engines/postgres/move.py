@@ -91,7 +91,7 @@ def move(path: PathInput, storage: PostgresStorage, clock: Clock | None = None) 
     queues or webhooks."""
     clock = clock or SystemClock()
     virtual = getattr(clock, "is_virtual", False)
-    address = Address(storage._address)
+    address = Address(storage._address, storage._credentials)
     with _copy_of(os.path.realpath(absolute(path, "the file"))) as file:
         server = prepare(storage, file.serializer, virtual_clock=virtual)
         state = file.restore(clock if virtual else ServerClock(clock, server.now_ms))
