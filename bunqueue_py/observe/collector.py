@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+import os
+from collections.abc import Callable, Iterable, Iterator
+from copy import copy
+from typing import Any
 from wsgiref.simple_server import WSGIServer
 
 from bunqueue_py.errors import ManagerClosedError
@@ -11,6 +14,7 @@ from bunqueue_py.observe.metrics import Family
 try:
     from prometheus_client import start_http_server
     from prometheus_client.metrics_core import Metric
+    from prometheus_client.multiprocess import MultiProcessCollector
     from prometheus_client.registry import REGISTRY, Collector, CollectorRegistry
 except ImportError as error:
     raise ImportError(
@@ -48,24 +52,50 @@ class QueueCollector(Collector):
             return []
 
 
-class _WithDefaultRegistry(Collector):
-    """Adds the metrics of the application and of its process. The application may have registered
-    a collector of the same manager, and no name may come twice."""
+class _ServedMetrics(CollectorRegistry):
+    """Adds the metrics of the application and of its processes to those of a collector. With
+    `names`, it has only the samples of those names."""
 
-    def __init__(self, collector: Collector) -> None:
+    def __init__(self, collector: Collector, names: Iterable[str] | None = None) -> None:
+        super().__init__()
         self._collector = collector
+        self._names = None if names is None else set(names)
+
+    def restricted_registry(self, names: Iterable[str]) -> Any:
+        """For `?name[]=`. The base class knows only the names that exist at registration."""
+        return _ServedMetrics(self._collector, names)
 
     def collect(self) -> Iterator[Metric]:
-        own = {metric.name: metric for metric in self._collector.collect()}
-        yield from own.values()
-        yield from (metric for metric in REGISTRY.collect() if metric.name not in own)
+        for metric in self._all():
+            if self._names is None:
+                yield metric
+            elif samples := [each for each in metric.samples if each.name in self._names]:
+                restricted = copy(metric)
+                restricted.samples = samples
+                yield restricted
+
+    def _all(self) -> Iterable[Metric]:
+        # No name may come twice. The default registry may have a collector of the same manager, and
+        # it has only this process's share of the metrics of all processes.
+        own = self._collector.collect()
+        replacing = {metric.name: metric for metric in (*_of_all_processes(), *own)}
+        others = [metric for metric in REGISTRY.collect() if metric.name not in replacing]
+        return [*replacing.values(), *others]
+
+
+def _of_all_processes() -> Iterable[Metric]:
+    """The metrics that `prometheus_client` keeps in files, in its multiprocess mode."""
+    folder = os.environ.get("PROMETHEUS_MULTIPROC_DIR")
+    if not folder or not os.path.isdir(folder):
+        return ()
+    registry = CollectorRegistry()
+    MultiProcessCollector(registry, folder)  # type: ignore[no-untyped-call]
+    return registry.collect()
 
 
 def start_server(host: str, port: int, collector: Collector) -> WSGIServer:
-    """Serves the collector and the default registry on a thread. Raises `OSError`."""
-    registry = CollectorRegistry()
-    registry.register(_WithDefaultRegistry(collector))
-    server, _ = start_http_server(port, host, registry)
+    """Serves the collector and the application's metrics on a thread. Raises `OSError`."""
+    server, _ = start_http_server(port, host, _ServedMetrics(collector))
     return server
 
 

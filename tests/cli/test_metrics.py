@@ -33,9 +33,9 @@ def folder(tmp_path, monkeypatch):
     Path("settings.py").write_text("INSTALLED_APPS = ['bunqueue_py.django']")
 
 
-def scrape(port):
+def scrape(port, query=""):
     with closing(HTTPConnection("127.0.0.1", port, timeout=TIMEOUT)) as connection:
-        connection.request("GET", "/metrics")
+        connection.request("GET", f"/metrics{query}")
         return connection.getresponse().read().decode()
 
 
@@ -48,6 +48,38 @@ def test_the_command_serves_its_metrics_and_those_of_the_application(command):
         until(lambda: line in scrape(port), "the run is counted")
         assert scrape(port).count(line) == 1
         assert "orders_total 1.0" in scrape(port)
+        assert worker.stop() == 0
+
+
+IN_PROCESS = """
+import prometheus_client
+from bunqueue_py import Tasks
+
+tasks = Tasks("jobs.db")
+pages = prometheus_client.Counter("pages", "Pages.")
+
+@tasks.task(queue="processes", executor="process")
+def render():
+    pages.inc(2)
+
+@tasks.periodic(every=3600, immediately=True)
+def begin():
+    pages.inc()
+    render.delay()
+"""
+
+
+def test_the_counters_of_worker_processes_are_added_and_names_select_samples(monkeypatch):
+    write_app(IN_PROCESS)
+    Path("counts").mkdir()
+    monkeypatch.setenv("PROMETHEUS_MULTIPROC_DIR", str(Path("counts").resolve()))
+    with service(*RUN, "--metrics", "0") as worker:
+        port = int(re.search(r"http://127\.0\.0\.1:(\d+)/metrics", worker.log)[1])
+        until(lambda: "pages_total 3.0" in scrape(port), "both processes are counted")
+        assert scrape(port).count("\npages_total ") == 1
+        names = {"pages_total", "python_info", "bunqueue_task_run_seconds_count"}
+        page = scrape(port, "?" + "&".join(f"name[]={name}" for name in names))
+        assert set(re.findall(r"^\w+", page, re.M)) == names
         assert worker.stop() == 0
 
 
