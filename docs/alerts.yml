@@ -19,6 +19,12 @@ groups:
         for: 15m
         annotations:
           summary: "{{ $value | humanizePercentage }} of the runs of {{ $labels.task }} fail"
+      # The rule above misses a task that runs rarely, even if every run fails.
+      - alert: JobsFailPermanently
+        expr: max by (queue) (increase(bunqueue_jobs_total{outcome="failed"}[1h])) > 0
+        for: 1m
+        annotations:
+          summary: "Jobs of queue {{ $labels.queue }} have failed permanently in the last hour"
       - alert: StorageIsFailing
         expr: max(bunqueue_storage_failing) == 1
         for: 1m
