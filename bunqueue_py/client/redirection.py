@@ -35,8 +35,8 @@ replaced: WeakKeyDictionary[object, Hashable] = WeakKeyDictionary()
 beyond its test, as `Tasks(other_tasks.manager)` does."""
 
 real_managers: WeakSet[object] = WeakSet()
-"""The managers that applications have used. A module that `conftest.py` or a Django app imports gets
-one on the real storage, because it is imported before the suite begins."""
+"""The managers that applications have used. A module that `conftest.py` or a Django app imports
+gets one on the real storage, because it is imported before the suite begins."""
 
 
 def warn_of_global_queue(name: str, manager: object) -> None:

@@ -63,7 +63,7 @@ def _level_of(settings: dict[str, Any]) -> Level:
 
 
 def _with_schema(storage: PostgresStorage, use: Callable[[_Schema], _T]) -> _T:
-    address = Address(storage._address)
+    address = Address(storage._address, storage._credentials)
     with closing(address.connect()) as connection:
         try:
             return use(_Schema(connection, address, storage))
