@@ -28,12 +28,14 @@ from bunqueue_py import (
 )
 from bunqueue_py.engines.memory.engine import MemoryEngine
 from bunqueue_py.engines.operations import REPLAY, Operations, Replay
+from bunqueue_py.engines.rules.lost_jobs import ISOLATE_AFTER
 from bunqueue_py.engines.shared.channel import OwnerSilent
 from bunqueue_py.engines.shared.engine import SharedEngine
 from bunqueue_py.engines.shared.links import MemoryLink
 from bunqueue_py.engines.shared.protocol import Request
 from bunqueue_py.engines.shared.takeover import Takeover
 from bunqueue_py.engines.shared.transport import Disconnected, NotSent
+from bunqueue_py.model.cancel import Holder
 from bunqueue_py.model.no_waiting import without_waiting
 from bunqueue_py.model.settings import DlqSettings, StallSettings
 from bunqueue_py.storage.sqlite.writer import Writer
@@ -604,6 +606,81 @@ def test_a_completed_and_deleted_job_does_not_return(sharers: Sharers) -> None:
     sharers.owner.ack(sharers.owner.pull("q"))
     sharers.change_owner()
     assert sharers.joined.pull("q") is None
+
+
+# -- timeouts --------------------------------------------------------------------------------------
+
+
+def pass_time(sharers: Sharers, seconds: float) -> None:
+    sharers.clock.advance(seconds=seconds)
+    sharers.owner.run_pending()
+
+
+def assert_times_out_in(sharers: Sharers, job: Any, seconds: float) -> None:
+    pass_time(sharers, seconds - 0.5)
+    assert sharers.owner.get_job(job.id).state == "active"
+    pass_time(sharers, 1)
+    assert "timeout" in sharers.owner.get_job(job.id).error
+
+
+@pytest.mark.parametrize("ending", ["kill", "kill after a commit", "close", "two kills"])
+def test_a_timeout_counts_from_the_start_of_the_run(sharers: Sharers, ending: str) -> None:
+    sharers.owner.push("q", timeout=60, attempts=1)
+    run = sharers.joined.pull("q", lock_duration=3600)
+    pass_time(sharers, 20)
+    if ending == "kill after a commit":
+        sharers.commit()
+    elif ending == "close":
+        sharers.owner.close()
+    elif ending == "two kills":
+        sharers.change_owner()
+    sharers.change_owner()
+    assert_times_out_in(sharers, run, 40)
+
+
+@pytest.mark.parametrize("timeout, left", [(60, 5), (2, 2)])
+def test_a_run_may_report_after_a_long_time_without_an_owner(
+    sharers: Sharers, timeout: int, left: int
+) -> None:
+    sharers.owner.push("q", timeout=timeout, attempts=1)
+    run = sharers.joined.pull("q", lock_duration=3600)
+    sharers.clock.advance(seconds=100)
+    sharers.change_owner()
+    assert_times_out_in(sharers, run, left)
+
+
+def test_a_job_whose_claim_was_not_answered_times_out_in_its_next_run(sharers: Sharers) -> None:
+    job = sharers.owner.push("q", timeout=60, attempts=2, backoff=0)
+    sharers.die_in_next_call(made=True)
+    assert sharers.joined.pull("q", lock_duration=3600) == job
+    assert_times_out_in(sharers, job, 60)
+
+
+@pytest.mark.parametrize("death", ["while it waits", "before its start", "in its start", "later"])
+def test_the_timeout_of_an_isolated_job_begins_with_its_handler(
+    sharers: Sharers, death: str
+) -> None:
+    job = sharers.owner.push("q", timeout=60, attempts=3, backoff=0)
+    for _ in range(ISOLATE_AFTER):
+        sharers.owner.pull("q", lock_duration=1)
+        pass_time(sharers, 2)
+    engine = sharers.joined.backend
+    holder = Holder("w")
+    holder.on_end = lambda *_: None
+    holder.on_progress = None
+    (run,) = engine.claim("q", 1, 3_600_000, holder, engine.wait_handle(), timeout_ms=0)
+    if death == "while it waits":
+        sharers.change_owner()
+    pass_time(sharers, 100)
+    if death in ("before its start", "in its start"):
+        sharers.die_in_next_call(made=death == "in its start")
+    assert engine.start_isolated(run.id, run.token)
+    pass_time(sharers, 20)
+    if death == "later":
+        sharers.change_owner()
+        sharers.commit()
+        sharers.change_owner()
+    assert_times_out_in(sharers, job, 40)
 
 
 # -- runs that another call has ended --------------------------------------------------------------
