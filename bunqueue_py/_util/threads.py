@@ -27,6 +27,15 @@ class LibraryThread(threading.Thread):
     that is behind, as a thread of the application would."""
     slot: Any = None
     """If the thread runs the handlers of a worker: its `Slot`, a class of a higher layer."""
+    clean_up: Callable[[], None] | None = None
+    """Called on the thread when its work has ended."""
+
+    def run(self) -> None:
+        try:
+            super().run()
+        finally:
+            if self.clean_up is not None:
+                self.clean_up()
 
 
 def library_thread() -> LibraryThread | None:

@@ -19,6 +19,7 @@ from math import inf
 from typing import Any
 
 from bunqueue_py._util.cpython import running_loop
+from bunqueue_py._util.threads import library_thread
 from bunqueue_py.clock import elapsed
 
 SETTINGS = "DJANGO_SETTINGS_MODULE"
@@ -42,11 +43,14 @@ def is_set_up() -> bool:
 
 def like_a_request(fn: Callable[..., Any]) -> Callable[..., Any]:
     """Wraps a function so that the rule applies to the connections of the thread that calls it.
-    Without Django, returns the function itself."""
+    A thread of this package also closes them when it ends. Without Django, returns the function
+    itself."""
     if not may_use_django():
         return fn
 
     def call(*arguments: Any) -> Any:
+        if (thread := library_thread()) is not None:
+            thread.clean_up = _close_connections_of_thread
         connections = _connections_of_thread()
         _clear_query_logs(connections)
         _close_stale(connections, by_age=True)
@@ -130,6 +134,15 @@ def _connections_of_thread() -> list[Any]:
     if not _has_connections() or running_loop() is not None:
         return []
     return list(sys.modules["django.db"].connections.all(initialized_only=True))
+
+
+def _close_connections_of_thread() -> None:
+    """Without this, an ended thread's connections stay open until a full garbage collection."""
+    for connection in _connections_of_thread():
+        # A test may have lent its own connection to this thread.
+        if not connection.allow_thread_sharing:
+            with suppress(sys.modules["django.db"].Error, RuntimeError):
+                connection.close()
 
 
 def _all_connections() -> list[Any]:

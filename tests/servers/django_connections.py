@@ -67,6 +67,38 @@ def check_workers_keep_sound_connections_and_replace_broken_ones():
             assert queue.add("job", "old").result(30) != queue.add("job", "old").result(30)
 
 
+def check_threads_close_their_connections_when_they_end():
+    def connect(*values):
+        session("young")
+        opened.put((threading.current_thread(), connections["young"]))
+
+    def hang(job):
+        connect()
+        released.wait(30)
+
+    def assert_closed():
+        thread, connection = opened.get(timeout=30)
+        thread.join(30)
+        assert connection.connection is None, thread
+
+    opened = SimpleQueue()
+    released = threading.Event()
+    with QueueManager() as manager, Worker(queue := Queue("q", manager), hang, max_hung=1):
+        for _ in range(2):
+            queue.add("job", timeout=0.5, attempts=1)
+        replaced = opened.get(timeout=30)
+        opened.get(timeout=30)  # Another thread has taken the slot.
+        released.set()
+        opened.put(replaced)
+        assert_closed()
+    for handler in (connect, {"job": connect, "other": coroutine}):
+        with QueueManager() as manager, Worker(queue := Queue("q", manager), handler):
+            manager.events.subscribe(connect, types="completed")
+            queue.add("job").result(30)
+        assert_closed()
+        assert_closed()
+
+
 def check_a_pooled_connection_returns_to_its_pool():
     if django.VERSION < (5, 1):
         return
