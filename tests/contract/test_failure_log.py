@@ -56,3 +56,16 @@ def test_a_noisy_task_hides_no_other_task_of_its_queue(h, caplog):
     last = lines(caplog)[-1]
     assert last.failure_reason == "max_attempts_exceeded"
     assert (last.has_exception, last.is_worker_copy) == (True, False)
+
+
+@pytest.mark.parametrize("tasks", [1, 10], ids=["limit of the task", "overall limit"])
+def test_exceptions_hide_no_failure_without_an_exception(h, caplog, tasks):
+    queue = h.queue("q")
+    with h.worker("q", parse):
+        for number in range(10 * tasks):
+            queue.add(f"task-{number % tasks}", attempts=1)
+        h.run_until_idle()
+    queue.add("task-0", attempts=1, timeout=1)
+    h.manager.pull("q")
+    h.advance(seconds=2)
+    assert [each.has_exception for each in lines(caplog)] == [True] * 10 * tasks + [False]

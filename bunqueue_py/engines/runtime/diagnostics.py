@@ -6,6 +6,7 @@ import logging
 from collections import Counter, defaultdict, deque
 from collections.abc import Callable
 from heapq import nlargest
+from typing import NamedTuple
 
 from bunqueue_py._util.display import time_span
 from bunqueue_py._util.log_calls import PERIOD_MS, log
@@ -17,9 +18,11 @@ from bunqueue_py.model.job import JobRecord
 from bunqueue_py.model.tracebacks import as_text, group_members, place_of
 
 LINES_OF_TASK = 10
-"""Maximum number of lines in a period about one task's retries, and about its final failures."""
+"""Maximum number of lines in a period about one task's failures of one kind. Retries and final
+failures are different kinds, and so are failures with and without an exception: Sentry learns of
+the latter only from this log."""
 LINES_IN_ALL = 100
-"""The same for all tasks together. Retries take no line from final failures."""
+"""The same for all tasks together. No kind takes lines from another."""
 _QUEUES_NAMED = 5
 UNKNOWN_WAIT = -1
 """The job runs again, but only the process that has chosen the back-off knows when."""
@@ -67,6 +70,11 @@ def _by_queue(failures: Counter[tuple[str, str, bool]]) -> str:
     return ", ".join(parts)
 
 
+class _Kind(NamedTuple):
+    is_final: bool
+    has_exception: bool
+
+
 class FailureLog:
     """Logs each failed run: a warning if the job runs again, else an error with the traceback.
 
@@ -82,8 +90,8 @@ class FailureLog:
         self._now = timeline_ms
         self._lock = make_lock("failures", LEAF)
         self._ends_ms = 0
-        self._shown: Counter[tuple[str, str, bool]] = Counter()
-        self._lines = [0, 0]  # about retries, and about final failures
+        self._shown: Counter[tuple[str, str, _Kind]] = Counter()
+        self._lines: Counter[_Kind] = Counter()
         self._more: Counter[tuple[str, str, bool]] = Counter()
 
     def failed(
@@ -101,7 +109,7 @@ class FailureLog:
         level = logging.ERROR if final else logging.WARNING
         if failure.reason in CANCELLED_REASONS or not _log.isEnabledFor(level):
             return
-        if not self._has_room(queue, name, final):
+        if not self._has_room(queue, name, _Kind(final, has_exception=bool(failure.stack))):
             return
         which = "" if attempt is None else ", attempt {} of {}".format(*attempt)
         text = one_line(failure.error)
@@ -136,20 +144,19 @@ class FailureLog:
             },
         )
 
-    def _has_room(self, queue: str, name: str, final: bool) -> bool:
+    def _has_room(self, queue: str, name: str, kind: _Kind) -> bool:
         """Whether the failure gets a line of its own; otherwise it is counted."""
         now = self._now()
-        kind = (queue, name, final)
         if now >= self._ends_ms:
             self.sum_up()
         with self._lock:
             if not self._shown:
                 self._ends_ms = now + PERIOD_MS
-            if self._shown[kind] < LINES_OF_TASK and self._lines[final] < LINES_IN_ALL:
-                self._shown[kind] += 1
-                self._lines[final] += 1
+            if self._shown[queue, name, kind] < LINES_OF_TASK and self._lines[kind] < LINES_IN_ALL:
+                self._shown[queue, name, kind] += 1
+                self._lines[kind] += 1
                 return True
-            self._more[kind] += 1
+            self._more[queue, name, kind.is_final] += 1
             ends_ms = self._ends_ms
         self.due.arm(ends_ms)
         return False
@@ -159,7 +166,7 @@ class FailureLog:
         with self._lock:
             more, self._more = self._more, Counter()
             self._shown.clear()
-            self._lines = [0, 0]
+            self._lines.clear()
         if not more:
             return 0
         number = sum(more.values())
