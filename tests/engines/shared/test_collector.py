@@ -71,6 +71,21 @@ def test_collections_examine_only_recent_jobs(manager, queue, examined, monkeypa
     assert max(examined) <= 1500
 
 
+def test_a_shrinking_backlog_causes_no_full_collection(manager, queue, examined, monkeypatch):
+    monkeypatch.setattr(collector, "MAX_UNFROZEN", 0)
+    monkeypatch.setattr(collector, "SPARE_JOBS", 100)
+    tested = collector.Collector()
+    add(queue, 5000)
+    ids = [job.id for job in queue.iter_jobs()]
+    tested.tick(manager.backend)
+    examined.clear()
+    for number, job_id in enumerate(ids):
+        manager.remove(job_id)
+        if number % 250 == 0:
+            tested.tick(manager.backend)
+    assert max(examined) == 0
+
+
 def test_writing_jobs_leaves_no_cycles():
     with QueueManager("jobs.db", background=False) as manager:
         queue = Queue("backlog", manager)

@@ -31,13 +31,16 @@ class Collector:
     is loaded, so that it can tell the memory of jobs from that of modules.
 
     A frozen object may become cyclic garbage later, as a `Peer` does when its process exits. To
-    bound that garbage, all objects are examined once the memory per job has doubled.
+    bound that garbage, all objects are examined once the memory per job has doubled, unless memory
+    is below its peak. The memory per job also rises while a backlog shrinks, without any garbage.
     """
 
     def __init__(self) -> None:
         self._blocks_at_start = _allocated_blocks()
         #: the lowest memory per job since all objects were last examined, or since the load
         self._lowest: float | None = None
+        #: the most allocated blocks in the same period
+        self._peak_blocks = 0
 
     def tick(self, engine: Engine | None) -> None:
         """Must be called several times a second. Python's own trigger is no substitute: it counts
@@ -47,15 +50,22 @@ class Collector:
         if self._lowest is None:
             # The file has just been loaded, so a collection would examine all its jobs.
             gc.freeze()
-            self._lowest = self._blocks_per_job(engine)
+            self._begin_period(engine)
         elif _count_unfrozen() > MAX_UNFROZEN:
             _freeze_survivors()
             per_job = self._blocks_per_job(engine)
             self._lowest = min(self._lowest, per_job)
-            if per_job > 2 * self._lowest:
+            blocks = _allocated_blocks()
+            is_growing = blocks > self._peak_blocks
+            self._peak_blocks = max(self._peak_blocks, blocks)
+            if is_growing and per_job > 2 * self._lowest:
                 gc.unfreeze()
                 _freeze_survivors()
-                self._lowest = self._blocks_per_job(engine)
+                self._begin_period(engine)
+
+    def _begin_period(self, engine: MemoryEngine) -> None:
+        self._lowest = self._blocks_per_job(engine)
+        self._peak_blocks = _allocated_blocks()
 
     @contextmanager
     def ticking(self, current_engine: Callable[[], Engine]) -> Iterator[None]:
