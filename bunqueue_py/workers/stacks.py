@@ -28,11 +28,16 @@ _awaited: dict[int | None, tuple[Awaitable[Any], int]] = {}
 
 async def awaited_for_thread(thread_id: int, handler: Awaitable[Any]) -> Any:
     """Awaits the handler, and meanwhile shows its stack in place of the waiting thread's."""
+    # A handler that advances the clock of a `Harness` lets other handlers run on the same thread.
+    outer = _awaited.get(thread_id)
     _awaited[thread_id] = handler, threading.get_ident()
     try:
         return await handler
     finally:
-        del _awaited[thread_id]
+        if outer is None:
+            _awaited.pop(thread_id, None)
+        else:
+            _awaited[thread_id] = outer
 
 
 def stack_of_thread(thread_id: int | None) -> Stack:

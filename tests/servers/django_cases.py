@@ -84,6 +84,11 @@ async def own_id():
 
 
 @task
+async def takes_a_minute():
+    await sync_to_async(seen.pop().advance)(seconds=60)
+
+
+@task
 def query(fail=False):
     User.objects.count()
     seen.append(connections["default"])
@@ -128,6 +133,18 @@ class OnTheHarness(TestCase):
         for signal in signals:
             signal.connect(receiver)
             self.addCleanup(signal.disconnect, receiver)
+
+    def test_an_async_task_may_advance_the_clock_while_another_one_runs(self):
+        h = self.start()
+        seen.append(h)
+        soon = h.manager.now + timedelta(seconds=30)
+        results = [
+            takes_a_minute.enqueue(),
+            own_id.using(queue_name="emails", run_after=soon).enqueue(),
+        ]
+        h.drain()
+        assert [backend.get_result(each.id).status for each in results] == ["SUCCESSFUL"] * 2
+        assert [backend.get_result(each.id).errors for each in results] == [[], []]
 
     def test_only_a_manual_retry_repeats_a_task_with_at_most_once(self):
         h = self.start(job={"attempts": 3}, tasks={query.module_path: {"at_most_once": True}})
