@@ -16,8 +16,8 @@ import os
 import select
 import sys
 import threading
-from collections.abc import Callable, Coroutine, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Coroutine, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from contextvars import Context
 from dataclasses import dataclass
 from datetime import datetime
@@ -110,6 +110,8 @@ T = TypeVar("T")
 
 PROGRESS_MS = 100
 """Progress is sent to the parent at most this often. A report that comes sooner is held back."""
+IMPORT_STACK_S = 1.0
+"""How often a process that is not ready yet tells its parent where it is."""
 
 
 class ProcessSettings(NamedTuple):
@@ -162,13 +164,14 @@ def _load_and_serve(pipe: Connection, settings: ProcessSettings) -> None:
     files_of_parent.update(settings.declared_files)
     databases = settings.test_databases
     try:
-        is_prepared = databases is None or enter_django_test(databases)
-        set_up_django()
-        failures = _import_modules(settings.modules)
-        serializer = unpack_serializer(settings.serializer)
-        call = _import_handler(settings, serializer)
-        if databases is not None and not is_prepared:
-            enter_django_test(databases)
+        with _sending_stacks(pipe):
+            is_prepared = databases is None or enter_django_test(databases)
+            set_up_django()
+            failures = _import_modules(settings.modules)
+            serializer = unpack_serializer(settings.serializer)
+            call = _import_handler(settings, serializer)
+            if databases is not None and not is_prepared:
+                enter_django_test(databases)
     except BaseException as error:  # the imported modules may raise anything
         text, stack = describe(error)
         send(pipe, "unusable", [text, list(stack)])
@@ -183,6 +186,31 @@ def _load_and_serve(pipe: Connection, settings: ProcessSettings) -> None:
         )
     child_is_ready.set()
     HandlerProcess(pipe, call, serializer, settings).serve()
+
+
+@contextmanager
+def _sending_stacks(pipe: Connection) -> Iterator[None]:
+    """Sends the stack of the calling thread to the parent while the block runs, so that the warning
+    about a slow start can show which import blocks. The block must not use the pipe."""
+    thread_id = threading.get_ident()
+    has_ended = threading.Event()
+
+    def send_stacks() -> None:
+        with suppress(OSError):  # The parent has ended.
+            while not has_ended.wait(IMPORT_STACK_S):
+                calls = stack_of_thread(thread_id)
+                send(pipe, "stack", [call for call in calls if not _is_importlib(call[0])])
+
+    thread = spawn("child-imports", send_stacks)
+    try:
+        yield
+    finally:
+        has_ended.set()
+        thread.join()
+
+
+def _is_importlib(file: str) -> bool:
+    return file.startswith("<frozen importlib") or file == import_module.__code__.co_filename
 
 
 def _import_modules(names: Sequence[str]) -> dict[str, str]:

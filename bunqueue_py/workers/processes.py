@@ -57,7 +57,7 @@ from bunqueue_py.workers.messages import (
 )
 from bunqueue_py.workers.outcomes import RunError, RunOutcome
 from bunqueue_py.workers.process_groups import kill_group
-from bunqueue_py.workers.stacks import Stack
+from bunqueue_py.workers.stacks import Stack, stack_lines
 from bunqueue_py.workers.threads import ThreadExecutor
 
 _log = logging.getLogger("bunqueue_py.worker")
@@ -302,9 +302,16 @@ CANCEL_GRACE_MS = 5_000
 """How long a cancelled handler may take to return before its process is killed."""
 AT_EXIT_MS = 3_000
 """How long the end of the program waits for handlers, if the worker was not closed."""
+START_WARNING_MS = 20_000
+"""A process that is not ready after this time causes a warning."""
 SLOW_START_MS = 30_000
-"""A process that is not ready after this time is reported. It is not killed, because an import may
-load a large model."""
+"""A process that is not ready after this time is a health problem. It is not killed, because an
+import may load a large model."""
+_SLOW_START_ADVICE = (
+    "it is still importing the main module, the application or the handler. Put code that blocks, "
+    'such as a server or a lock, under `if __name__ == "__main__":`, or in any other module under '
+    '`if multiprocessing.current_process().name == "MainProcess":`'
+)
 MAX_DEATHS = 3
 """The worker stops if that many processes in a row die before they are ready."""
 
@@ -372,6 +379,8 @@ class ProcessExecutor(ThreadExecutor):
         self._children: dict[Slot, ChildProcess] = {}
         self._start_folder: str | None = None
         self._deaths = 0
+        #: the slots whose processes have exceeded `START_WARNING_MS`
+        self._warned_starts: set[Slot] = set()
         #: the slots whose processes have exceeded `SLOW_START_MS`
         self._slow_starts: set[Slot] = set()
         self._kill_at: dict[Slot, PendingKill] = {}
@@ -458,12 +467,12 @@ class ProcessExecutor(ThreadExecutor):
             settings = settings._replace(folder=self._start_folder)
             if folder is None:  # multiprocessing cannot start a process from a deleted folder.
                 os.chdir(self._start_folder)
-        late_ms = self._engine.clock.timeline_ms() + SLOW_START_MS
+        began_ms = self._engine.clock.timeline_ms()
         child = self._children[slot] = ChildProcess(f"{CHILD_NAME}-{self._name}-{number}", settings)
         if self.stopping:
             child.kill(CLOSING)
         try:
-            message = child.receive(partial(self._check_start, slot, late_ms))
+            message = self._await_start(slot, child, began_ms)
         except EOFError:
             message = None
         finally:
@@ -494,25 +503,48 @@ class ProcessExecutor(ThreadExecutor):
         self._sleep(50)
         return False
 
-    def _check_start(self, slot: Slot, late_ms: int) -> None:
-        """Reports a process that is still not ready at `late_ms`. Slots share one report."""
-        if self._engine.clock.timeline_ms() < late_ms:
-            return
-        problem = (
-            f"a process of worker {self._name!r} is not ready after {SLOW_START_MS / 1000:g} s, "
-            "and takes no jobs: it is still importing the main module or the handler. Put code "
-            'that does not return, such as a server, under `if __name__ == "__main__":`'
-        )
+    def _await_start(self, slot: Slot, child: ChildProcess, began_ms: int) -> Message:
+        """Returns the message that says whether the process is ready."""
+        stack: Stack = ()
+        while True:
+            message = child.receive(partial(self._check_start, slot, began_ms, stack))
+            if message.kind != "stack":
+                return message
+            stack = message.values
+
+    def _check_start(self, slot: Slot, began_ms: int, stack: Stack) -> None:
+        """Reports a process that takes long to become ready. Slots share one report."""
+        waited_ms = self._engine.clock.timeline_ms() - began_ms
+        if waited_ms >= START_WARNING_MS:
+            self._warn_of_slow_start(slot, stack)
+        if waited_ms >= SLOW_START_MS:
+            problem = self._slow_start_text(SLOW_START_MS)
+            with self._lock:
+                self._slow_starts.add(slot)
+                self.status.problem = problem
+            self._engine.report_problem(self.status, problem)
+
+    def _warn_of_slow_start(self, slot: Slot, stack: Stack) -> None:
         with self._lock:
-            is_first = not self._slow_starts
-            self._slow_starts.add(slot)
-            self.status.problem = problem
-        if is_first:
-            log(_log, logging.WARNING, "%s", problem)
-        self._engine.report_problem(self.status, problem)
+            is_first = not self._warned_starts
+            self._warned_starts.add(slot)
+        if not is_first:
+            return
+        lines = [self._slow_start_text(START_WARNING_MS)]
+        # There is no stack while `multiprocessing` imports the main module: our code runs later.
+        if stack:
+            lines += ["The process is here (most recent call last):", *stack_lines(stack)]
+        log(_log, logging.WARNING, "%s", "\n".join(lines))
+
+    def _slow_start_text(self, waited_ms: int) -> str:
+        return (
+            f"a process of worker {self._name!r} is not ready after {waited_ms / 1000:g} s, "
+            f"and takes no jobs: {_SLOW_START_ADVICE}"
+        )
 
     def _end_start(self, slot: Slot) -> None:
         with self._lock:
+            self._warned_starts.discard(slot)
             is_last = self._slow_starts == {slot}
             self._slow_starts.discard(slot)
             if is_last:

@@ -147,6 +147,7 @@ def check_slow_import(tmp_path, monkeypatch, caplog):
     the health reports of both managers."""
     (tmp_path / "slow_import.py").write_text(SLOW_IMPORT)
     monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.setattr(processes, "START_WARNING_MS", 100)
     monkeypatch.setattr(processes, "SLOW_START_MS", 100)
 
     def check(manager: QueueManager, other: QueueManager) -> None:
@@ -172,6 +173,27 @@ def test_a_slow_import_is_reported_and_not_killed(path, check_slow_import, share
             check_slow_import(owner, connected)
         else:
             check_slow_import(connected, owner)
+
+
+def test_the_warning_shows_the_blocking_import_before_health_fails(tmp_path, monkeypatch, caplog):
+    def receive_and_shorten_the_wait(pipe, receive=processes.receive):
+        message = receive(pipe)
+        if message.kind == "stack" and "slow_import.py" in str(message.values):
+            monkeypatch.setattr(processes, "START_WARNING_MS", 0)
+        return message
+
+    (tmp_path / "slow_import.py").write_text(SLOW_IMPORT)
+    monkeypatch.syspath_prepend(tmp_path)
+    monkeypatch.setattr(processes, "receive", receive_and_shorten_the_wait)
+    with QueueManager() as manager:
+        queue = Queue("q", manager)
+        with Worker(queue, "slow_import:handler", executor="process"):
+            until(lambda: "is not ready after" in caplog.text, "the warning is logged")
+            assert manager.health().ok
+            (tmp_path / "go").touch()
+            assert queue.add("n").result(timeout=TIMEOUT) == "done"
+    assert 'slow_import.py", line' in caplog.text
+    assert "frozen importlib" not in caplog.text
 
 
 def test_a_slow_import_is_reported_through_postgres(address, schema, check_slow_import) -> None:
