@@ -133,7 +133,13 @@ class KeeperChoice:
 
         settings = self._storage._settings._replace(lock_timeout_ms=self._lock_timeout_ms)
         try:
-            self._keeper = Keeper(self._storage._path, settings, self._config, release)
+            self._keeper = Keeper(
+                self._storage._path,
+                settings,
+                self._config,
+                release,
+                secure_delete=self._storage._secure_delete,
+            )
         except (OSError, RuntimeError) as error:  # RuntimeError: Python is exiting.
             warn_of_no_keeper(self._path, error)
         finally:

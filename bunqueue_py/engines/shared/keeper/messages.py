@@ -32,8 +32,12 @@ def release() -> str:
 # -- to the keeper ---------------------------------------------------------------------------------
 
 
+class DeleteSecurely(NamedTuple):
+    """Precedes `Open` if the storage has `secure_delete=True`."""
+
+
 class Open(NamedTuple):
-    """The first message. `parent` is the parent's `Greeting.process`. `config` has the fields of
+    """Starts the work. `parent` is the parent's `Greeting.process`. `config` has the fields of
     the `ManagerConfig`, except for the serializer and tracing."""
 
     parent: str

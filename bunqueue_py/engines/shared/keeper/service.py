@@ -39,13 +39,16 @@ def serve(from_parent: IO[bytes], to_parent: IO[bytes]) -> None:
         return
     incoming = messages.received(from_parent)
     order = next(incoming, None)
+    secure_delete = isinstance(order, messages.DeleteSecurely)
+    if secure_delete:
+        order = next(incoming, None)
     if order is None:
         return
     parent = Parent(incoming, to_parent)
     logging.basicConfig(level=logging.DEBUG, handlers=[ParentsLog(parent)])
     ownership.is_keeper = True
     ByPath.call_elsewhere = parent.call_backoff
-    service = Service(parent, order)
+    service = Service(parent, order, secure_delete=secure_delete)
     # The work has its own thread, so that this one can give up on a large file or a hanging disk.
     work = spawn("keeper", service.run)
     while work.is_alive():
@@ -59,9 +62,10 @@ def serve(from_parent: IO[bytes], to_parent: IO[bytes]) -> None:
 class Service:
     """Takes the place of a `QueueManager` in the keeper. It has no workers and no listeners."""
 
-    def __init__(self, parent: Parent, order: messages.Open) -> None:
+    def __init__(self, parent: Parent, order: messages.Open, *, secure_delete: bool) -> None:
         self._parent = parent
         self._order = order
+        self._secure_delete = secure_delete
         self._clock = SystemClock()
         self._owned: MemoryEngine | None = None
         self._collector = Collector()
@@ -83,7 +87,7 @@ class Service:
         order = self._order
         serializer = ParentsSerializer(self._parent, order.serializer_name)
         config = ManagerConfig(serializer=serializer, **order.config)
-        storage = SqliteStorage(order.path)
+        storage = SqliteStorage(order.path, secure_delete=self._secure_delete)
         storage._settings = order.settings
         sharing = Sharing(
             cast(SharingManager, self),

@@ -58,6 +58,8 @@ class Keeper:
         settings: StorageSettings,
         config: ManagerConfig,
         on_started: Callable[[], None],
+        *,
+        secure_delete: bool,
     ) -> None:
         self._path = path
         self._serializer = config.serializer
@@ -72,6 +74,8 @@ class Keeper:
         self._unsent: queue.Queue[object] = queue.Queue()
         names = {field.name for field in fields(ManagerConfig)} - {"serializer", "tracing"}
         values = {name: getattr(config, name) for name in names}
+        if secure_delete:
+            self._unsent.put(messages.DeleteSecurely())
         self._unsent.put(
             messages.Open(this_process(), path, settings, self._serializer.name, values)
         )
