@@ -89,7 +89,7 @@ def find_storage(args: Namespace, app: App | None) -> SqliteStorage | PostgresSt
     if not where:
         raise ValidationError(
             f"name your application with --app MODULE:NAME or {APP}, as in --app shop:tasks. Or "
-            f"name only the storage, with --at FILE, --at postgresql://... or {DATA_PATH}"
+            f"name only the storage, with --at postgresql://... or --at FILE, or set {DATA_PATH}"
         )
     if is_postgres_address(where):
         return database_at(where)
