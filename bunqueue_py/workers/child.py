@@ -17,7 +17,7 @@ import select
 import sys
 import threading
 from collections.abc import Callable, Coroutine, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
 from contextvars import Context
 from dataclasses import dataclass
 from datetime import datetime
@@ -134,6 +134,9 @@ class ProcessSettings(NamedTuple):
     modules: Sequence[str] = ()
     #: whether the parent needs the size of the process after each run
     reports_memory: bool = False
+    #: whether the parent accepts stacks before the process is ready. If the library was upgraded
+    #: while the parent ran, the parent may be too old for that.
+    reports_imports: bool = False
 
 
 def run_process(pipe: Connection, settings: ProcessSettings) -> None:
@@ -164,7 +167,7 @@ def _load_and_serve(pipe: Connection, settings: ProcessSettings) -> None:
     files_of_parent.update(settings.declared_files)
     databases = settings.test_databases
     try:
-        with _sending_stacks(pipe):
+        with _sending_stacks(pipe) if settings.reports_imports else nullcontext():
             is_prepared = databases is None or enter_django_test(databases)
             set_up_django()
             failures = _import_modules(settings.modules)

@@ -371,6 +371,7 @@ class ProcessExecutor(ThreadExecutor):
             dict(declared_files),
             [_function_path(hook, "hook") for hook in options.hooks],
             reports_memory=self._recycle.memory_mib is not None,
+            reports_imports=True,
         )
         wrap: Callable[[Callable[..., Any]], Callable[..., Any]] = setup.tracing.wrap
         self._calls = {slot: wrap(partial(self._run_in_child, slot)) for slot in self.slots}
