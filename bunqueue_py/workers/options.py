@@ -83,7 +83,7 @@ _IMPORT_THE_TASK = (
 def task_of(handler: Any) -> Any:
     """The `Task` whose method the handler is; otherwise `None`."""
     owner = getattr(handler, "__self__", None)
-    return owner if hasattr(owner, "_prepare_process") else None
+    return owner if hasattr(type(owner), "_prepare_process") else None
 
 
 def checked_handler(handler: Any, *, unwrapped: Any = None) -> CheckedHandler:

@@ -102,3 +102,17 @@ def test_a_command_without_a_location(capsys, monkeypatch):
     monkeypatch.delenv("BUNQUEUE_DATA_PATH", raising=False)
     _, _, error = run_command(capsys, monkeypatch, "status")
     assert error.index("--app") < error.index("BUNQUEUE_APP") < error.index("BUNQUEUE_DATA_PATH")
+
+
+def test_a_handler_may_be_a_method_of_an_object_with_dynamic_attributes(h):
+    class Service:
+        def __getattr__(self, name):
+            raise KeyError(name)
+
+        def run(self, job):
+            return "done"
+
+    h.worker("q", {"known": Service().run})
+    job = h.queue("q").add("known")
+    h.run_until_idle()
+    assert job.result() == "done"
