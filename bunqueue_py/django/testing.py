@@ -35,6 +35,7 @@ class _Result:
     def startTest(self, test: unittest.TestCase) -> None:
         self._result.startTest(test)
         self._test.enter_context(self._suite.test())
+        self._suite.scope.before_call_of(getattr(test, test.id().rpartition(".")[2], None))
 
     def stopTest(self, test: unittest.TestCase) -> None:
         self._test.close()

@@ -39,3 +39,7 @@ class _EachTest:
     def _bunqueue_harness_of_test(self) -> Iterator[None]:
         with self._suite.test():
             yield
+
+    @pytest.hookimpl(tryfirst=True)
+    def pytest_runtest_call(self, item: pytest.Item) -> None:
+        self._suite.scope.before_call_of(getattr(item, "obj", None))

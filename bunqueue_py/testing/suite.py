@@ -127,6 +127,14 @@ class _Scope:
         self._by_storage: dict[Hashable, Harness] = {}
         #: The test has asked for this harness before it has used a storage. It goes to the first.
         self._unassigned: Harness | None = None
+        self._awaits_decorators = True
+
+    def before_call_of(self, test_function: object) -> None:
+        """Starts the clocks now, unless a decorator may still freeze the time. A block that freezes
+        the time for a part of the test must not set the clock for the rest."""
+        self._awaits_decorators = hasattr(test_function, "__wrapped__")
+        if not self._awaits_decorators and self._unassigned is not None:
+            _ = self._unassigned.now
 
     def only_harness(self) -> Harness:
         if len(self._by_storage) > 1:
@@ -178,6 +186,8 @@ class _Scope:
             config=config,
             app_loop=True,
         )
+        if not self._awaits_decorators:
+            _ = harness.now
         return self.closers.enter_context(harness)
 
 

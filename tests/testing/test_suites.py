@@ -207,11 +207,10 @@ FROZEN = """
         with Harness() as h:
             assert h.now.year == 2030
 
-    def test_a_clock_that_has_started_stays(bunqueue):
-        start = bunqueue.now
+    def test_a_block_does_not_set_the_clock(bunqueue):
         with freeze(THEN):
             send.delay("ada")
-            assert bunqueue.now == start
+            assert bunqueue.now.year > THEN.year
 
     class WithSetUp(unittest.TestCase):
         def setUp(self):
