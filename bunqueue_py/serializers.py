@@ -17,10 +17,11 @@ from types import BuiltinFunctionType
 from typing import Any, Final, NoReturn, Protocol, TypeVar, cast
 
 from bunqueue_py._util import cpython
-from bunqueue_py._util.json_tags import MAX_DEPTH, Mode, Tags, brief, type_text
+from bunqueue_py._util.json_tags import MAX_DEPTH, Mode, Tags, brief, own_advice, type_text
 from bunqueue_py._util.models import is_model
 from bunqueue_py._util.reprs import shown
 from bunqueue_py.errors import SerializationError, ValidationError
+from bunqueue_py.types import ResultOf
 
 __all__ = ["MAX_DEPTH", "JsonSerializer", "PickleSerializer", "Serializer"]
 
@@ -79,6 +80,7 @@ class JsonSerializer:
     def __init__(self) -> None:
         self._encode = _make_encode()
         self._tags = Tags()
+        self._tags.declare(ResultOf)
         self._registered: dict[str, type] = {}
 
     def register(self, cls: _Class) -> _Class:
@@ -234,7 +236,7 @@ class PickleSerializer:
         except Exception as fault:  # user code such as `__reduce__` may raise anything
             raise SerializationError(
                 f"Cannot pickle a value of the type {type(value).__qualname__} "
-                f"({type(fault).__name__}: {brief(str(fault))})."
+                f"({type(fault).__name__}: {brief(str(fault))}). {_advice_for(value)}".rstrip()
             ) from fault
 
     def loads(self, data: bytes) -> Any:
@@ -246,6 +248,14 @@ class PickleSerializer:
             raise SerializationError(
                 f"The payload cannot be unpickled ({type(fault).__name__}: {brief(str(fault))})."
             ) from fault
+
+
+def _advice_for(value: Any, depth: int = 2) -> str:
+    """What to store in place of a `Job` among a task's arguments, or directly inside one."""
+    if depth and type(value) in (dict, list, tuple):
+        parts = value.values() if type(value) is dict else value
+        return next(filter(None, (_advice_for(part, depth - 1) for part in parts)), "")
+    return own_advice(type(value)) or ""
 
 
 def _check_registrable(cls: object) -> None:

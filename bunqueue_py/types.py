@@ -134,6 +134,17 @@ class JobCounts:
 
 
 @dataclass(frozen=True)
+class ResultOf:
+    """Stands in a job's data for an argument that is the result of another job.
+
+    It is a class and not a reserved key, so that a worker without `result_of` cannot decode the
+    job, and never passes it to the function. Stored jobs name the class by this module.
+    """
+
+    job_id: str
+
+
+@dataclass(frozen=True)
 class Outcome:
     """Whether an `ack` or `fail` had an effect, and if not, why.
 

@@ -48,6 +48,7 @@ class FlowNode(Generic[R]):
     """
 
     __slots__ = ("children", "data", "name", "on_failure", "options", "queue")
+    _why_not_stored = "To give a task the result of another, pass other.result_of(...)."
 
     def __init__(
         self,

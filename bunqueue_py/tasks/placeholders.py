@@ -1,0 +1,143 @@
+"""`Placeholder`: what `result_of` returns, and where in a call's arguments it may stand.
+
+The caller passes a `Placeholder`. The job stores a `ResultOf` in its place, and waits for the job
+that this names (`pipeline.py`). The worker puts the result there (`inputs.py`).
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterator
+from functools import lru_cache
+from typing import TYPE_CHECKING, Any, NoReturn, TypeVar, cast
+
+from bunqueue_py._util.log_calls import log
+from bunqueue_py._util.reprs import shown
+from bunqueue_py.job import Job
+
+if TYPE_CHECKING:
+    from bunqueue_py.tasks.task import Task
+
+R = TypeVar("R")
+
+_log = logging.getLogger("bunqueue_py")
+
+LIVING: set[int] = set()
+"""The `id` of each placeholder that exists. While there is none, `delay` need not look for any."""
+
+
+class Placeholder:
+    """A result that does not exist yet. Type checkers take it for the result, so any use raises."""
+
+    __slots__ = ("_arguments", "_job_id", "_task", "_was_used")
+    _why_not_stored = (
+        "Pass result_of(...) to delay, after or at: as an argument, or directly in a list, tuple "
+        "or dict that is an argument."
+    )
+
+    def __init__(self, task: Task[..., Any, Any] | None, arguments: dict[str, Any]) -> None:
+        self._task = task
+        #: set once the job exists, so that a second use does not run the function again
+        self._job_id: str | None = None
+        self._was_used = task is None
+        # Each list and dict is copied, since a loop may clear and refill them before the add.
+        self._arguments = replaced(Placeholder, lambda same: same, arguments)
+        if task is not None:
+            inputs_of(task, arguments)
+        LIVING.add(id(self))
+
+    def __repr__(self) -> str:
+        if self._job_id is None and self._task is not None:
+            return f"<result of {self._task.name}(...)>"
+        return f"<result of job {self._job_id}>"
+
+    def __del__(self, forget: Callable[[int], None] = LIVING.discard) -> None:
+        forget(id(self))
+        if not self._was_used and self._task is not None:
+            _warn_of_unused(self._task.name)
+
+    def __getattr__(self, name: str) -> NoReturn:
+        raise AttributeError(f"{self!r} has no {name!r} here. {self._why_not_stored}")
+
+    def _refuse(self, *_: object) -> NoReturn:
+        raise TypeError(f"{self!r} has no value here. {self._why_not_stored}")
+
+    __bool__ = __str__ = __format__ = __hash__ = __reduce__ = _refuse
+    __iter__ = __len__ = __getitem__ = __contains__ = _refuse
+    __eq__ = __lt__ = __le__ = __gt__ = __ge__ = _refuse
+    __add__ = __sub__ = __mul__ = __truediv__ = _refuse
+    __radd__ = __rsub__ = __rmul__ = __rtruediv__ = _refuse
+
+
+@lru_cache(256)
+def _warn_of_unused(name: str) -> None:
+    text = "%s.result_of(...) was never passed to delay, after or at, so it enqueued nothing"
+    log(_log, logging.WARNING, text, name)
+
+
+def result_of(job: Job[R]) -> R:
+    """Stands for the result of an existing job, in the arguments of `delay`, `after` or `at`; see
+    `Task.result_of`.
+
+    >>> from bunqueue_py import QueueManager, Tasks
+    >>> with QueueManager() as manager:
+    ...     tasks = Tasks(manager)
+    ...     @tasks.task
+    ...     def double(n: int) -> int:
+    ...         return 2 * n
+    ...     first = double.delay(5)
+    ...     with tasks.workers():
+    ...         double.delay(result_of(first)).result(timeout=10)
+    20
+    """
+    if not isinstance(job, Job):
+        raise TypeError(f"result_of needs a Job, not {shown(job)}")
+    placeholder = Placeholder(None, {})
+    placeholder._job_id = job.id
+    return cast(R, placeholder)
+
+
+def inputs_of(task: Task[..., Any, Any], arguments: dict[str, Any]) -> list[Placeholder]:
+    """The placeholders of a call: in its arguments, then in its `depends_on`. They count as used
+    from now on, so that only the last call of a forgotten or refused pipeline is reported."""
+    ordering = {"depends_on": task._options.get("depends_on")}
+    inputs = [*found(Placeholder, arguments), *found(Placeholder, ordering)]
+    for each in inputs:
+        each._was_used = True
+    return inputs
+
+
+def found(kind: type, arguments: dict[str, Any]) -> Iterator[Any]:
+    """Yields each argument of that class, and each such item of an argument."""
+    for value in arguments.values():
+        if type(value) is kind:
+            yield value
+        elif type(value) in (list, tuple, dict):
+            items = value.values() if type(value) is dict else value
+            yield from (item for item in items if type(item) is kind)
+
+
+def has(kind: type, arguments: dict[str, Any]) -> bool:
+    """Whether `found` would yield anything. Every run of a task asks, so this is faster."""
+    for value in arguments.values():
+        cls = type(value)
+        if cls is list or cls is tuple or cls is dict:
+            if kind in map(type, value.values() if cls is dict else value):
+                return True
+        elif cls is kind:
+            return True
+    return False
+
+
+def replaced(kind: type, by: Callable[[Any], Any], arguments: dict[str, Any]) -> dict[str, Any]:
+    """A copy of the arguments, with `by(value)` in place of each value that `found` yields."""
+
+    def item(value: Any) -> Any:
+        return by(value) if type(value) is kind else value
+
+    def argument(value: Any) -> Any:
+        if type(value) is dict:
+            return {key: item(each) for key, each in value.items()}
+        return type(value)(map(item, value)) if type(value) in (list, tuple) else item(value)
+
+    return {name: argument(value) for name, value in arguments.items()}
