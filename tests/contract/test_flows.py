@@ -999,3 +999,13 @@ def test_a_retried_and_removed_child_has_no_result_for_its_failed_parent(
     first.remove()
     with pytest.raises(ResultExpiredError, match="retried and then removed"):
         parent.children_values()
+
+
+@pytest.mark.parametrize("method", ["chain", "fan_in"])
+def test_a_node_whose_dependency_has_already_failed_fails_the_jobs_after_it(manager, method):
+    failed = manager.push("q")
+    failed.cancel()
+    doomed, last = FlowNode("q", "doomed", depends_on=[failed]), FlowNode("q", "last")
+    flows = FlowProducer(manager)
+    job = flows.chain([doomed, last])[-1] if method == "chain" else flows.fan_in([doomed], last).job
+    assert job.refresh().failed_reason == "dependency_failed"

@@ -368,3 +368,16 @@ def test_the_harness_takes_a_config_and_shares_no_classes_with_another():
             h.queue("q").add("n", "x" * 3_000)
     with Harness() as h, pytest.raises(SerializationError):
         h.queue("q").add("n", Size.SMALL)
+
+
+def test_a_model_is_the_next_tasks_argument(h, tasks):
+    @tasks.task
+    def load(number: int) -> Order:
+        return Order(orderNumber=number, lines=[Line(item="tea")])
+
+    @tasks.task
+    def items(orders: list[Order]) -> list[str]:
+        return [f"{order.number}: {order.lines[0].item}" for order in orders]
+
+    job = items.delay([load.result_of(1), load.result_of(2)])
+    assert run(h, tasks, job).result() == ["1: tea", "2: tea"]

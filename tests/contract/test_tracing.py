@@ -27,6 +27,7 @@ from bunqueue_py import (
     Queue,
     QueueManager,
     RateLimited,
+    Tasks,
     UnrecoverableError,
     ValidationError,
     Worker,
@@ -503,3 +504,22 @@ def test_a_wait_in_another_asyncio_task_is_not_marked_as_failed(
         serve(queue, handler)
     codes = [span.status.status_code for span in named(exporter, "process q")]
     assert codes == [trace.StatusCode.UNSET] * 2
+
+
+def test_all_jobs_of_a_pipeline_are_in_one_trace(
+    provider: TracerProvider, exporter: InMemorySpanExporter
+) -> None:
+    with traced(provider) as manager:
+        tasks = Tasks(manager)
+
+        @tasks.task
+        def add(a: int, b: int) -> int:
+            return a + b
+
+        shared = add.result_of(1, 1)
+        with tasks.workers():
+            assert add.delay(add.result_of(shared, 1), shared).result(10) == 5
+    assert tree(exporter).splitlines() == [
+        "add flow default [PRODUCER]",
+        *["  process default [CONSUMER]"] * 3,
+    ]

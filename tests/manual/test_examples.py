@@ -153,3 +153,9 @@ def test_the_quickstart_reads_more_results_than_the_queue_keeps(tmp_path: Path) 
         "QueueManager()": "QueueManager(config=ManagerConfig(keep_results=3000))",
     }
     assert "retried: jobs.md" in run(adapted("quickstart.py", tmp_path, changes), tmp_path)
+
+
+@pytest.mark.slow
+def test_the_pipeline_with_a_progress_bar_counts_every_part(tmp_path: Path) -> None:
+    lines = run("word_counts.py", tmp_path, log=f"[{'#' * 30}] 42 of 42 jobs").splitlines()
+    assert (len(lines), lines[0].split()[1]) == (5, "self")

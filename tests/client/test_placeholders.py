@@ -1,0 +1,93 @@
+"""Mistakes with `result_of`, and the traps of the older ways to link jobs, are pointed out."""
+
+import copy
+import gc
+from itertools import count
+
+import pytest
+
+from bunqueue_py import FlowNode, FlowProducer, SerializationError, Tasks
+
+_numbers = count()
+
+
+@pytest.fixture
+def task(h):
+    """Each has a new name, because a process logs these warnings once for each name."""
+
+    @Tasks(h.manager).task(name=f"convert {next(_numbers)}")
+    def convert(file): ...
+
+    return convert
+
+
+@pytest.mark.parametrize(
+    "use",
+    [bool, str, len, list, copy.deepcopy, lambda x: f"{x}", lambda x: x == 1, lambda x: 1 + x],
+)
+def test_a_placeholder_has_no_value(task, use):
+    placeholder = task.result_of(1)
+    with pytest.raises(TypeError, match="has no value here"):
+        use(placeholder)
+    with pytest.raises(AttributeError, match="to delay, after or at"):
+        _ = placeholder.path
+    task.delay(placeholder)
+
+
+def test_result_of_checks_its_arguments(task):
+    with pytest.raises(TypeError, match="missing a required argument: 'file'"):
+        task.result_of()
+
+
+def test_a_forgotten_pipeline_is_reported_once(task, caplog):
+    task.delay(task.result_of(1))
+    gc.collect()
+    assert caplog.messages == []
+    for n in range(3):
+        task.result_of([task.result_of(n)])
+    gc.collect()
+    (warning,) = caplog.messages
+    assert f"{task.name}.result_of(...) was never passed" in warning
+
+
+def test_a_node_is_no_argument_and_gets_none(task):
+    with pytest.raises(SerializationError, match="result_of"):
+        task.delay([task.node(1)])
+    with pytest.raises(TypeError, match=r"argument: 'file'.*convert\.delay\(other\.result_of"):
+        task.node()
+
+
+def test_a_chain_warns_once_of_children_that_start_early(h, task, caplog):
+    flows = FlowProducer(h.manager)
+    stage = FlowNode("default", task.name, children=[task.node(1)])
+    flows.chain([stage, task.node(2)])
+    assert caplog.messages == []
+    for _ in range(2):
+        last = flows.chain([task.node(2), stage])[-1]
+    (warning,) = caplog.messages
+    assert f"the children of {task.name!r} start at once" in warning
+    assert "result_of" in warning
+    assert h.manager.get_state(last.children_ids[0]) == "waiting"
+
+
+@pytest.mark.parametrize("method", ["chain", "fan_in"])
+@pytest.mark.parametrize("policy", ["ignore", "wait"])
+def test_a_policy_without_effect_is_reported_once(h, task, caplog, method, policy):
+    flows = FlowProducer(h.manager)
+
+    def add(first, last):
+        if method == "chain":
+            return flows.chain([first, last])[-1]
+        return flows.fan_in([first], last).job
+
+    lenient = task.using(on_dependency_failure=policy)
+    add(FlowNode("default", "first", on_failure="ignore_dependency"), lenient.node(1))
+    add(task.node(1), lenient.using(depends_on=[task.delay(1)]).node(1))
+    assert caplog.messages == []
+    for _ in range(2):
+        last = add(task.node(1), lenient.node(2))
+    (warning,) = caplog.messages
+    assert f"{method} disregards on_dependency_failure={policy!r} of {task.name!r}" in warning
+    assert "result_of" in warning
+    h.manager.cancel((last.children_ids or last.depends_on)[0])
+    assert last.refresh().state == "failed"
