@@ -84,7 +84,7 @@ class Pipeline:
             raise ValidationError(f"depends_on must be a list or a tuple, not {shown(depends_on)}")
 
     def _new_node(self, placeholder: Placeholder, level: int) -> FlowNode:
-        task = placeholder._task
+        task = placeholder._producer
         assert task is not None
         spec, children = self._prepare(task, placeholder._arguments, level)
         if len(self._new) == MAX_NODES - 1:

@@ -29,14 +29,14 @@ LIVING: set[int] = set()
 class Placeholder:
     """A result that does not exist yet. Type checkers take it for the result, so any use raises."""
 
-    __slots__ = ("_arguments", "_job_id", "_task", "_was_used")
+    __slots__ = ("_arguments", "_job_id", "_producer", "_was_used")
     _why_not_stored = (
         "Pass result_of(...) to delay, after or at: as an argument, or directly in a list, tuple "
         "or dict that is an argument."
     )
 
     def __init__(self, task: Task[..., Any, Any] | None, arguments: dict[str, Any]) -> None:
-        self._task = task
+        self._producer = task
         #: set once the job exists, so that a second use does not run the function again
         self._job_id: str | None = None
         self._was_used = task is None
@@ -47,14 +47,14 @@ class Placeholder:
         LIVING.add(id(self))
 
     def __repr__(self) -> str:
-        if self._job_id is None and self._task is not None:
-            return f"<result of {self._task.name}(...)>"
+        if self._job_id is None and self._producer is not None:
+            return f"<result of {self._producer.name}(...)>"
         return f"<result of job {self._job_id}>"
 
     def __del__(self, forget: Callable[[int], None] = LIVING.discard) -> None:
         forget(id(self))
-        if not self._was_used and self._task is not None:
-            _warn_of_unused(self._task.name)
+        if not self._was_used and self._producer is not None:
+            _warn_of_unused(self._producer.name)
 
     def __getattr__(self, name: str) -> NoReturn:
         raise AttributeError(f"{self!r} has no {name!r} here. {self._why_not_stored}")
