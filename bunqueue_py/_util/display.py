@@ -12,6 +12,8 @@ from enum import Enum
 from typing import Any
 from uuid import UUID
 
+from bunqueue_py.types import ResultOf
+
 HIDDEN = "(hidden)"
 PATH_MODULES = ("pathlib", "pathlib._local")
 """Paths are recognised by their module, so that a program without paths need not import it."""
@@ -113,6 +115,8 @@ def as_json_value(value: Any, hides: Callable[[str], object] | None = None, dept
         value = value.value
     if value is None or isinstance(value, _SCALARS) or type(value).__module__ in PATH_MODULES:
         return _json_scalar(value)
+    if isinstance(value, ResultOf):
+        return f"(result of job {value.job_id})"
     if is_dataclass(value):
         value = {field.name: getattr(value, field.name, None) for field in fields(value)}
     elif hasattr(value, "_asdict"):

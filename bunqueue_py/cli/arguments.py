@@ -130,6 +130,8 @@ def _parser() -> ArgumentParser:
     option("--one", action="store_true", help="retry only the newest job, as a trial")
     option("--skip-cancelled", action="store_true", help="leave out cancelled and discarded jobs")
     option("--fresh", action="store_true", help="forget the jobs' steps, and start over")
+    option("--flow", action="store_true", help="retry the failed jobs that JOB needs, then JOB")
+    option("--include-cancelled", action="store_true", help="with --flow: also cancelled jobs")
     option("--spread", **time, help="spread the retries evenly over this duration")
 
     option = command("remove", "delete jobs")
@@ -145,6 +147,8 @@ def _parser() -> ArgumentParser:
     option(
         "--state", type=state_name, choices=states, metavar="STATE", help="with --all: %(choices)s"
     )
+    option("--flow", action="store_true", help="also cancel all jobs that JOB waits for")
+    option("--f", dest="find", help=SUPPRESS)  # --flow must not make this abbreviation ambiguous
     option("--reason", metavar="TEXT", help="is stored in the error of each job")
 
     option = command("signal", "send a signal to a job's steps.wait")

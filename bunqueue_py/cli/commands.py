@@ -21,7 +21,7 @@ from bunqueue_py._util.display import (
 )
 from bunqueue_py._util.durations import to_ms
 from bunqueue_py._util.json_tags import for_display
-from bunqueue_py.cli import bulk
+from bunqueue_py.cli import bulk, flows
 from bunqueue_py.cli.app import load_app
 from bunqueue_py.cli.inputs import look_up, parse_json, read_text, require_queues
 from bunqueue_py.cli.kept_options import KeptOptions
@@ -54,14 +54,10 @@ from bunqueue_py.errors import (
 from bunqueue_py.job import Job
 from bunqueue_py.model.failure import CANCELLED_REASONS, one_line
 from bunqueue_py.model.failure_calls import ON_FAILURE_TAG
-from bunqueue_py.model.links import FAIL, UNMET, policy_of, status_of
 from bunqueue_py.model.search import SearchTerms
 from bunqueue_py.model.steps import WAITS, Step
 from bunqueue_py.model.tracebacks import as_text, has_details
 from bunqueue_py.types import DlqCause
-
-MAX_ADVISED = 20
-"""The most jobs that a suggested `retry` names."""
 
 # -- jobs and job ----------------------------------------------------------------------------------
 
@@ -111,11 +107,12 @@ def show_job(args: Namespace) -> int:
         log = job.logs().entries
         why = job.why_waiting()
         steps = list(map(_step_fields, job.steps()))
-        to_retry = _jobs_to_retry(manager, job) if job.state == "failed" and not args.json else []
+        relatives = flows.Relatives(manager, job)
         values = _data_and_result(job)
     if args.json:
         more = {"attempts": job.failed_attempts, "stacktrace": job.stacktrace, "log": log}
-        print_json({**job_fields(job), **more, **values, "why_waiting": why, "steps": steps})
+        fields = {**job_fields(job), **more, **values, "why_waiting": why, "steps": steps}
+        print_json(fields | relatives.fields())
         return EXIT_OK
     lines = [f"{job.name} of {job.queue}: {_summary(job, now)}"]
     if why is not None:
@@ -125,14 +122,15 @@ def show_job(args: Namespace) -> int:
     if tags := [tag for tag in job.tags if tag != ON_FAILURE_TAG]:
         lines.append(f"tags    {', '.join(tags)}")
     lines += [*_attempt_lines(job), *_stack_lines(job.stacktrace), *map(_step_line, steps)]
+    lines += relatives.lines()
     lines += [f"log     {local_time(line.at)}  {line.level}  {line.text}" for line in log]
     for title, value in values.items():
         if value is not None:
             lines.append(f"{title:8}{json.dumps(value, ensure_ascii=False)}")
     print_lines([_shortened(line) for line in lines])
-    if to_retry:
-        say(f"again with: {command_line(args, 'retry', *to_retry)}")
-    elif job.finished_at is None and location.why_not_connected is not None:
+    for advice in relatives.advice(args):
+        say(advice)
+    if job.finished_at is None and location.why_not_connected is not None:
         say(f"read from the file: {location.why_not_connected}")
     return EXIT_OK
 
@@ -189,36 +187,6 @@ def _step_line(step: dict[str, Any]) -> str:
     return f"step    {at}  {kind} {name!r}  {step['status']}  {one_line(value)}".rstrip()
 
 
-def _jobs_to_retry(manager: BaseManager, job: Job) -> list[str]:
-    """The ids of the dead letter and, before it, of the dead letters that it depends on. Empty if
-    a retry would be refused anyway, or if they are too many."""
-    ids: list[str] = []
-    seen = {job.id}
-
-    def visit(dead: Job) -> bool:
-        if dead.custom_id is not None:
-            holder = manager.get_job(queue=dead.queue, custom_id=dead.custom_id)
-            if holder is not None and holder.finished_at is None:
-                return False
-        links = dead._extras and dead._extras.links
-        edges = {} if not links else links.edges
-        if isinstance(edges, int):  # a read-only view has only the number of so many edges
-            return False
-        for other_id, edge in edges.items():
-            if (status_of(edge), policy_of(edge)) == (UNMET, FAIL) and other_id not in seen:
-                other = manager.get_job(other_id)
-                if other is None:
-                    return False
-                if other.state == "failed":
-                    seen.add(other_id)
-                    if len(seen) > MAX_ADVISED or not visit(other):
-                        return False
-        ids.append(dead.id)
-        return True
-
-    return ids if visit(job) else []
-
-
 def _summary(job: Job, now: datetime) -> str:
     age = _age(job, now)
     attempt = f"attempt {job.attempt} of {job.max_attempts}"
@@ -264,7 +232,13 @@ def _search_terms(args: Namespace) -> SearchTerms:
 
 
 def retry_jobs(args: Namespace) -> int:
+    if args.include_cancelled and not args.flow:
+        raise ValidationError("--include-cancelled needs --flow")
+    if args.flow and args.fresh:
+        raise ValidationError("give --flow or --fresh, not both")
     if not _is_for_all(args):
+        if args.flow:
+            return _change_each(args, _named_jobs(args), partial(flows.retry, args), "retried")
         return _retry_each(args, _named_jobs(args))
     if args.fresh:
         raise ValidationError(
@@ -347,10 +321,12 @@ def cancel_jobs(args: Namespace) -> int:
             return EXIT_NEGATIVE
         return _report(args, "cancelled", bulk.cancel(args, ids, reason))
 
-    def cancel(job: Job) -> bool:
-        if not job.cancel(reason):
-            raise JobStateError(f"job {job.id} has finished already", job_id=job.id)
-        return True
+    def cancel(job: Job) -> int:
+        cancelled = job.flow().cancel(reason) if args.flow else job.cancel(reason)
+        if not cancelled:
+            what = f"the flow of job {job.id}" if args.flow else f"job {job.id}"
+            raise JobStateError(f"{what} has finished already", job_id=job.id)
+        return cancelled
 
     return _change_each(args, _named_jobs(args), cancel, "cancelled")
 
@@ -390,6 +366,8 @@ def _remove_matching(args: Namespace) -> int:
 def _is_for_all(args: Namespace) -> bool:
     if bool(args.jobs) == (args.all is not None):
         raise ValidationError("give either jobs or --all QUEUE")
+    if not args.jobs and getattr(args, "flow", False):
+        raise ValidationError("--flow needs the id of the flow's last job, not --all")
     filters = ("name", "tag", "group", "error", "find", "older_than")
     for option in (*filters, "one", "spread", "state", "skip_cancelled"):
         if args.jobs and getattr(args, option, None) not in (None, False):
@@ -435,7 +413,7 @@ def _total(causes: Sequence[DlqCause]) -> int:
 
 
 def _change_each(
-    args: Namespace, names: Sequence[str], change: Callable[[Job], bool], action: str
+    args: Namespace, names: Sequence[str], change: Callable[[Job], int], action: str
 ) -> int:
     done = 0
     code = EXIT_OK

@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 
 from bunqueue_py._util.durations import ms_to_datetime
 from bunqueue_py.client.base_manager import BaseManager
+from bunqueue_py.client.flow_report import retry_flow
 from bunqueue_py.errors import JobStateError, ValidationError
 from bunqueue_py.job import Job
 from bunqueue_py.model.checks import checked_name
@@ -76,6 +77,16 @@ def _send_signal(manager: BaseManager, query: Query) -> None:
         )
 
 
+def _retry_flow(manager: BaseManager, query: Query, hider: Hider) -> int:
+    include_cancelled = bool(number_in(query, "include_cancelled", 1))
+    remedy = 'To run cancelled jobs too, choose "Retry the flow" again'
+    try:
+        return retry_flow(manager, query["id"], include_cancelled, remedy)
+    except JobStateError as error:
+        text = str(error)
+        raise JobStateError(f"{text[0].upper()}{text[1:]}.", job_id=error.job_id) from None
+
+
 class Action(NamedTuple):
     """`needs`: the required query parameters. `done`: the message on the next page, in which `{}`
     stands for the number of jobs."""
@@ -99,6 +110,10 @@ ACTIONS = {
     "run-again": Action(_ID, lambda m, q, _: m.retry(q["id"]), "The job will run again."),
     "promote": Action(_ID, lambda m, q, _: m.promote(q["id"]), "The job is ready."),
     "cancel": Action(_ID, lambda m, q, _: m.cancel(q["id"], "in the dashboard"), "Cancelled {}."),
+    "retry-flow": Action(_ID, _retry_flow, "Retried {}."),
+    "cancel-flow": Action(
+        _ID, lambda m, q, _: m._flow(q["id"]).cancel("in the dashboard"), "Cancelled {}."
+    ),
     "signal": Action(_ID, lambda m, q, _: _send_signal(m, q), "The signal was sent."),
     "remove": Action(_ID, lambda m, q, _: m.remove(q["id"]), "Removed {}."),
     "retry-selected": Action(

@@ -36,7 +36,7 @@ SHORTEST_SECRET = 4
 
 # as `bounded`, `dependency_failure` and `as_json_value` write them
 _CUT_MARK = re.compile(r"(\.\.\. \([\d,]+ characters in all\))")
-_DEPENDENCY_FAILED = re.compile(r"(?:child|dependency) (?P<id>[\da-f-]{36}) .*?failed(?=: )")
+_DEPENDENCY_FAILED = re.compile(r"(?:child|dependency) [\da-f-]{36} .*?failed(?=: )")
 _QUOTED_ERROR = re.compile(r"(?<= failed) with .*", re.S)
 _BYTES = re.compile(r"""b(['"])(?P<escaped>(?:[ -\[\]-~]|\\[\\'tnr]|\\x[0-9a-f]{2})*)\1""")
 
@@ -273,12 +273,6 @@ class RedactedJob:
     def preview(self) -> str:
         """The start of its data, if that is short enough to have come with a search."""
         return "" if self._job._row[DATA] is None else self._as_text(self._data, PREVIEW_CHARACTERS)
-
-    @property
-    def failed_dependency_id(self) -> str | None:
-        """The child or dependency whose failure has made it a dead letter."""
-        match = _DEPENDENCY_FAILED.match(self._job.error or "")
-        return match["id"] if match and self.failed_reason == "dependency_failed" else None
 
     @property
     def error(self) -> str:

@@ -3,21 +3,20 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
 from dataclasses import replace
 from itertools import islice
-from operator import attrgetter
 from typing import Any, TypeVar
 
 from bunqueue_py._util.display import counted
 from bunqueue_py._util.durations import datetime_to_ms
 from bunqueue_py._util.reprs import shown
 from bunqueue_py.client.base_manager import BaseManager
+from bunqueue_py.client.flow_report import MAX_NAMED, counts_of, dependents_of, progress_text
 from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.errors import JobNotFoundError, ValidationError
 from bunqueue_py.model.failure import CANCELLED_REASONS
 from bunqueue_py.model.figures import QueueOverview, TaskOverview
-from bunqueue_py.model.flow_node import MAX_LEVELS
 from bunqueue_py.model.minutes import HOUR_MS
 from bunqueue_py.model.search import SearchTerms
 from bunqueue_py.model.state_words import STATES_BY_WORD
@@ -30,6 +29,7 @@ from bunqueue_py.web.actions import (
     number_in,
     signal_of,
 )
+from bunqueue_py.web.flow_tree import failed_and_running, tree_rows
 from bunqueue_py.web.hiding import MAX_BYTES_IN_LIST, MAX_BYTES_ON_JOB_PAGE, Hider, RedactedJob
 from bunqueue_py.web.render import link, state_name
 
@@ -45,6 +45,8 @@ LOOK_AT_BY_LABEL = 200_000
 columns have up to two states."""
 MAX_JOBS_FOR_POLLING = 20_000
 """The Tasks page reads every job, so it does not refresh itself if there are more."""
+MAX_FLOW_FOR_POLLING = 2_000
+"""The same for the jobs of a flow, whose page may need a round trip for each."""
 LONG_WAIT = 300
 """Seconds of waiting after which a queue is shown as being behind."""
 
@@ -281,7 +283,18 @@ def job_page(request: PageRequest) -> Values:
     # a reason names the states of the job's dependencies
     reason = re.sub(r"(?<=\()[\w-]+(?= in queue ')", lambda state: state_name(state[0]), reason)
     steps, earlier = job.steps()
-    return {"job": job, "reason": reason, "steps": steps, "earlier_steps": earlier, "waits": WAITS}
+    direct, last = dependents_of(request.manager, job.id)
+    return {
+        "job": job,
+        "reason": reason,
+        "steps": steps,
+        "earlier_steps": earlier,
+        "waits": WAITS,
+        "dependents": list(request.find_many(direct[:MAX_NAMED]).values()),
+        "dependent_count": len(direct),
+        "last_jobs": list(request.find_many(last[:MAX_NAMED]).values()),
+        "last_count": len(last),
+    }
 
 
 def dead_letters_page(request: PageRequest) -> Values:
@@ -307,6 +320,8 @@ def confirm_page(request: PageRequest) -> Values:
         signal_of(query)  # so that a mistake shows before the confirmation
     if query.get("do") in ("cancel", "remove", "signal"):
         return {"jobs": [request.job()], "back": back, "count": 1}
+    if query.get("do") in ("retry-flow", "cancel-flow"):
+        return {**_flow_to_confirm(request), "back": back}
     if query.get("do") in ("retry-selected", "remove-selected"):
         ids = [name.removeprefix("job-") for name in query if name.startswith("job-")]
         jobs = [
@@ -341,50 +356,70 @@ def confirm_page(request: PageRequest) -> Values:
     }
 
 
-def flows_page(request: PageRequest) -> Values:
-    result = request.manager.recent_flows()
-    roots = [RedactedJob(job, request.hider) for job in result.jobs]
-    chosen = request.job() if "id" in request.query else next(iter(roots), None)
-    top = _follow(request, chosen, attrgetter("parent_id"))
-    if chosen is not None:
-        request.link_query["id"] = chosen.id  # "Next" stays in this flow when a newer one is added
-    rows, pager = request.paged(() if top is None else _walk_flow(request, top), FLOW_ROWS)
+def _flow_to_confirm(request: PageRequest) -> Values:
+    last = request.job()
+    jobs = request.manager._flow(last.id).jobs()
     return {
-        "roots": roots,
-        "top": top,
-        "chosen": chosen,
-        "first_failed": _follow(request, chosen, attrgetter("failed_dependency_id")),
-        "rows": rows,
-        "pager": pager,
-        "looked_at": result.looked_at,
-        "total": result.total,
+        "jobs": [last],
+        "progress": progress_text(counts_of(request.manager, jobs)),
+        "count": sum(job.finished_at is None for job in jobs),
+        "cancelled": sum(job.failed_reason in CANCELLED_REASONS for job in jobs),
     }
 
 
-def _follow(
-    request: PageRequest, job: RedactedJob | None, next_id: Callable[[RedactedJob], str | None]
-) -> RedactedJob | None:
-    """Follows `next_id` from job to job, and returns the last job that still exists."""
-    for _ in range(MAX_LEVELS):
-        following = None if job is None else request.find(next_id(job))
-        if following is None:
-            break
-        job = following
-    return job
+def flows_page(request: PageRequest) -> Values:
+    result = request.manager.recent_flows()
+    roots = [RedactedJob(job, request.hider) for job in result.jobs]
+    values = {"roots": roots, "top": None, "looked_at": result.looked_at, "total": result.total}
+    if "id" in request.query:
+        chosen = request.job()
+        last_ids = _last_ids(request, chosen)
+    elif roots:
+        chosen = roots[0]
+        last_ids = [chosen.id]
+    else:
+        return values
+    request.link_query["id"] = chosen.id  # Links stay in this flow when a newer one is added.
+    others = list(request.find_many(last_ids[1 : 1 + MAX_NAMED]).values())
+    return {
+        **values,
+        **_flow_values(request, last_ids[0]),
+        "here": link(request.link_query),
+        "chosen": chosen,
+        "others": others,
+        "other_count": len(last_ids) - 1,
+    }
 
 
-def _walk_flow(request: PageRequest, top: RedactedJob) -> Iterator[tuple[int, RedactedJob]]:
-    """The job and all that it waits for, each once, with its depth."""
-    stack = [(0, top.id)]
-    seen = {top.id}
-    while stack:
-        depth, job_id = stack.pop()
-        job = top if job_id == top.id else request.find(job_id)
-        if job is not None:
-            yield depth, job
-            below = [other for other in (*job.children_ids, *job.depends_on) if other not in seen]
-            seen.update(below)
-            stack += [(depth + 1, other) for other in reversed(below)]
+def _last_ids(request: PageRequest, job: RedactedJob) -> list[str]:
+    """The last jobs of the flows that the job is part of. The engines do not list completed
+    dependents, but a job names its parent even then."""
+    if last := dependents_of(request.manager, job.id).last:
+        return last
+    top = job
+    while (parent := request.find(top.parent_id)) is not None:
+        top = parent
+    return (top is not job and dependents_of(request.manager, top.id).last) or [top.id]
+
+
+def _flow_values(request: PageRequest, last_id: str) -> Values:
+    jobs = request.manager._flow(last_id).jobs()
+    counts = counts_of(request.manager, jobs)
+    urgent = failed_and_running(jobs)
+    rows, pager = request.paged(tree_rows(jobs, request.query.get("unfold")), FLOW_ROWS)
+    return {
+        "top": RedactedJob(jobs[0], request.hider),
+        "counts": counts,
+        "progress": progress_text(counts),
+        "urgent": [RedactedJob(job, request.hider) for job in urgent[:MAX_NAMED]],
+        "urgent_count": len(urgent),
+        "rows": [
+            (row.depth, RedactedJob(row.job, request.hider), row.size, row.needed_by)
+            for row in rows
+        ],
+        "pager": pager,
+        "is_cheap": len(jobs) <= MAX_FLOW_FOR_POLLING,
+    }
 
 
 def schedules_page(request: PageRequest) -> Values:

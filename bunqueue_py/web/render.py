@@ -14,7 +14,7 @@ from urllib.parse import urlencode
 
 from bunqueue_py._util.display import counted, run_time, time_span, total_run_time, visible_lines
 from bunqueue_py.model.state_words import STATES_BY_WORD
-from bunqueue_py.types import TimelineEntry
+from bunqueue_py.types import JobCounts, TimelineEntry
 
 try:
     import jinja2
@@ -105,6 +105,21 @@ def _sums(counts: Sequence[int], step: int) -> list[int]:
     return list(map(sum, zip(*[iter(counts)] * step, strict=True)))
 
 
+def progress_bars(counts: JobCounts) -> list[tuple[str, float, float]]:
+    """The parts of a flow's progress bar as (kind, start, width), in percent. Each is at least one
+    percent wide, so that one failure among thousands of jobs is visible."""
+    parts = {"ok": counts.completed, "bad": counts.failed, "run": counts.active}
+    parts["wait"] = counts.total - sum(parts.values())
+    widths = {kind: max(n / counts.total, 0.01) for kind, n in parts.items() if n}
+    scale = 100 / sum(widths.values())
+    bars = []
+    start = 0.0
+    for kind, width in widths.items():
+        bars.append((kind, round(start * scale, 2), round(width * scale, 2)))
+        start += width
+    return bars
+
+
 def time_range(
     timelines: Iterable[Sequence[TimelineEntry]], now: datetime
 ) -> tuple[datetime, datetime]:
@@ -161,7 +176,13 @@ _templates.filters.update(
     state_name=state_name,
 )
 _templates.globals.update(
-    link=link, time_range=time_range, time_bars=time_bars, style=STYLE, script=SCRIPT, icon=ICON
+    link=link,
+    progress_bars=progress_bars,
+    time_range=time_range,
+    time_bars=time_bars,
+    style=STYLE,
+    script=SCRIPT,
+    icon=ICON,
 )
 
 

@@ -205,6 +205,17 @@ def test_the_keeper_of_one_version_serves_a_process_of_the_other(start, packages
     producer.call("close")
 
 
+def test_the_dependents_of_a_job_are_found_under_an_older_owner(start, released_package, tmp_path):
+    start(released_package).call("owner")
+    with bunqueue_py.QueueManager(tmp_path / "jobs.db", share="join") as manager:
+        first = manager.push("a")
+        failed = manager.push("b", depends_on=[first])
+        waiting = manager.push("c", depends_on=[failed], on_dependency_failure="wait")
+        first.discard()
+        above = manager.backend.dependents_above(first.id)
+        assert above == {first.id: [failed.id], failed.id: [waiting.id]}
+
+
 @without_overview_and_filters
 def test_an_older_owner_refuses_a_tag_or_a_group(start, released_package, tmp_path):
     start(released_package).call("owner")

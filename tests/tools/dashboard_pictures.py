@@ -82,6 +82,32 @@ def fill_shop(h: Harness) -> dict[str, str]:
     }
 
 
+def fill_flow(h: Harness) -> dict[str, str]:
+    """One download, 200 conversions of which one has failed, and a job that merges them."""
+    manager = h.manager
+
+    def finish(jobs, seconds):
+        h.advance(seconds=seconds)
+        for job in jobs:
+            manager.ack(job)
+
+    download = manager.push("files", name="download")
+    spec = JobSpec("convert", depends_on=[download], attempts=1)
+    last = manager.push("files", name="merge", depends_on=manager.push_batch("media", [spec] * 200))
+    finish([manager.pull("files")], 6)
+    finish([manager.pull("media") for _ in range(190)], 14)
+    broken, *others = (manager.pull("media") for _ in range(10))
+    finish(others[2:], 9)
+    manager.fail(broken, GatewayTimeout("the converter did not answer"))
+    others[0].update_progress(60)
+    h.advance(seconds=3)
+    return {
+        "flow": "?page=flows",
+        "needed": f"?page=job&id={broken.id}",
+        "retry-flow": f"?page=confirm&do=retry-flow&id={last.id}",
+    }
+
+
 def fill_tasks(h: Harness, count: int = 7) -> dict[str, str]:
     """Tasks that share a queue: one fills it, one is slow, and one fails."""
     manager = h.manager
@@ -146,5 +172,6 @@ def save_pictures(folder, fill, *arguments):
 if __name__ == "__main__":
     logging.disable()
     save_pictures(sys.argv[1], fill_shop)
+    save_pictures(sys.argv[1], fill_flow)
     for task_count in (3, 7, 300):
         save_pictures(sys.argv[1], fill_tasks, task_count)

@@ -125,20 +125,6 @@ def test_a_search_finds_text_of_the_preview(h, hide):
         assert job.id in web.get(query_string={"page": "jobs", "text": text}).text, text
 
 
-def test_a_large_flow_has_pages_and_names_the_job_that_failed(h):
-    children = [*(FlowNode("q", "fine") for _ in range(200)), FlowNode("c", "bad", attempts=1)]
-    FlowProducer(h.manager).add(FlowNode("p", "order", children=children))
-    job, web = h.manager.pull("c"), client(h.manager)
-    h.manager.fail(job, "no")
-    assert ">bad<" in web.get(f"?page=flows&id={job.id}").text
-    for address in ("?page=dead-letters", f"?page=job&id={job.parent_id}"):
-        (flow,) = addresses(web.get(address).text, "href", "See the flow")
-        assert re.search(rf"because of .*{job.id}.*\s+Retry that job first", web.get(flow).text)
-    (second,) = addresses(web.get("?page=flows").text, "href", "Next")
-    FlowProducer(h.manager).chain([FlowNode("q", "a"), FlowNode("q", "b")])
-    assert re.findall("level 2.*?<bdi>(.*?)<", web.get(second).text) == ["fine", "bad"]
-
-
 def test_a_search_covers_the_newest_jobs_of_all_queues(h):
     oldest = h.manager.push("big", name="oldest")
     h.manager.push_batch("big", [JobSpec("n")] * 600)

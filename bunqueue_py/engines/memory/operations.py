@@ -77,6 +77,7 @@ class MemoryOperations(Operations, OutboxOperations):
     find_jobs = with_state(search.find_jobs)
     matching_ids = if_open(selection.matching_ids)
     select_ids = if_open(selection.select_ids)
+    dependents_above = if_open(search.dependents_above)
     recent_flows = with_state(search.recent_flows)
 
     # queues

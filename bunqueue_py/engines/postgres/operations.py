@@ -78,6 +78,7 @@ class PostgresOperations(Operations):
     get_state = if_open(query.get_state)
     get_result = if_open(query.get_result)
     why_waiting = if_open(reasons.why_waiting)
+    dependents_above = if_open(query.dependents_above)
     ids_ending_with = if_open(query.ids_ending_with)
     read_steps = if_open(steps.read_steps)
     log_page = if_open(query.log_page)

@@ -1,0 +1,86 @@
+"""What the command and the dashboard tell an operator about a flow."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from bunqueue_py.client.base_manager import BaseManager
+from bunqueue_py.client.edges import edges_of
+from bunqueue_py.client.readonly import ReadonlyManager
+from bunqueue_py.errors import JobStateError
+from bunqueue_py.job import Job
+from bunqueue_py.model.failure import CANCELLED_REASONS
+from bunqueue_py.model.steps import AT_MOST_ONCE
+from bunqueue_py.types import JobCounts
+
+MAX_NAMED = 10
+"""The most jobs that a list of related jobs names."""
+
+
+class Dependents(NamedTuple):
+    """Ids of jobs that have not completed, oldest first. `direct` need the job themselves. `last`
+    need it directly or through others, and no job needs them."""
+
+    direct: list[str]
+    last: list[str]
+
+
+def dependents_of(manager: BaseManager, job_id: str) -> Dependents:
+    above = manager._engine.dependents_above(job_id)
+    last = {other for others in above.values() for other in others if other not in above}
+    return Dependents(sorted(above.get(job_id, ())), sorted(last))
+
+
+def counts_of(manager: BaseManager, jobs: Sequence[Job]) -> JobCounts:
+    """The counts of the flow whose `jobs()` these are. Reads the flow again only if some of its
+    jobs were deleted. A read-only view cannot tell how those had ended, and leaves them out."""
+    ids = {job.id for job in jobs}
+    has_deleted = any(other not in ids for job in jobs for other, _ in edges_of(job))
+    if has_deleted and not isinstance(manager, ReadonlyManager):
+        return jobs[0].flow().counts()
+    return JobCounts(**Counter(str(job.state).replace("-", "_") for job in jobs))
+
+
+def progress_text(counts: JobCounts) -> str:
+    """Returns the counts as a sentence.
+
+    >>> progress_text(JobCounts(completed=199, failed=1))
+    '199 of 200 completed, 1 failed'
+    """
+    parts = [f"{counts.completed:,} of {counts.total:,} completed"]
+    if counts.failed:
+        parts.append(f"{counts.failed:,} failed")
+    if counts.active:
+        parts.append(f"{counts.active:,} running")
+    return ", ".join(parts)
+
+
+def retry_flow(
+    manager: BaseManager, job_id: str, include_cancelled: bool, if_cancelled: str
+) -> int:
+    """`Flow.retry`, with refusals whose remedies need no Python. `if_cancelled` is the remedy for
+    a cancelled job."""
+    try:
+        return manager._flow(job_id).retry(include_cancelled=include_cancelled)
+    except JobStateError as error:
+        if error.job_id is None:
+            raise
+        obstacle = manager.get_job(error.job_id)
+        if obstacle is None:
+            why = f"the flow needs job {error.job_id}, which was deleted. Start the flow anew"
+        elif any(
+            row.name.startswith(AT_MOST_ONCE) for row in manager._engine.read_steps(obstacle.id)
+        ):
+            why = (
+                f"job {obstacle.id} ({obstacle.name}) may run at most once, and has started. Check "
+                "whether its work was done. If not, retry that job by itself, and then the flow"
+            )
+        elif obstacle.failed_reason in CANCELLED_REASONS and not include_cancelled:
+            why = (
+                f"job {obstacle.id} ({obstacle.name}) was {obstacle.failed_reason}. {if_cancelled}"
+            )
+        else:
+            raise
+        raise JobStateError(f"nothing was retried: {why}", job_id=error.job_id) from None

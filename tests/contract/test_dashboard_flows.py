@@ -1,0 +1,155 @@
+"""The dashboard's flow page and its buttons, and the way to them from the job that failed."""
+
+import re
+from html import unescape
+
+import pytest
+
+from bunqueue_py import FlowNode, FlowProducer, JobSpec, QueueManager, Tasks
+from tests.support.dashboard import NASTY, OWN, addresses, client, crawl, press
+
+
+def text_of(page):
+    return " ".join(unescape(re.sub(r"<[^>]+>", " ", page.partition("<main>")[2])).split())
+
+
+def tree_of(page):
+    """The level and the name of each row."""
+    return re.findall(r">level ([\d,]+)<.*?<bdi>(.*?)<", page, re.S)
+
+
+def broken_pipeline(manager, width=7):
+    """Returns the conversion that has failed, and the last job."""
+    download = manager.push("files", name="download")
+    spec = JobSpec("convert", {"iban": "SECRET"}, depends_on=[download], attempts=1)
+    merge = manager.push("end", name="merge", depends_on=manager.push_batch("q", [spec] * width))
+    last = manager.push("end", name="publish", depends_on=[merge])
+    manager.ack(manager.pull("files"))
+    for _ in range(width - 1):
+        manager.ack(manager.pull("q"))
+    broken = manager.pull("q")
+    manager.fail(broken, ValueError(f"bad SECRET {NASTY}"))
+    return broken, last
+
+
+def test_the_job_that_failed_leads_to_its_flow_which_is_retried_at_once(manager):
+    broken, last = broken_pipeline(manager)
+    web, address = client(manager), f"?page=job&id={broken.id}"
+    job_page = web.get(address).text
+    assert "Needed by 1 job See the flow of publish merge" in text_of(job_page)
+    assert f"?page=flows&amp;id={last.id}" in job_page
+    page = web.get(addresses(job_page, "href", "View flow")[0]).text
+    assert "7 of 10 completed, 3 failed" in page
+    assert re.search(r"running jobs convert q · \w+ ValueError: bad", text_of(page))
+    assert "<x-evil" not in page
+    after = press(web, address, "View flow", "Retry the flow", "Retry")
+    assert ("Retried 3 jobs." in after, "7 of 10 completed<" in after) == (True, True)
+    assert (broken.refresh().state, last.refresh().state) == ("waiting", "waiting-children")
+
+
+def test_equal_siblings_are_folded_after_the_failed_one_and_a_shared_input_appears_once(manager):
+    broken_pipeline(manager)
+    web = client(manager)
+    page = web.get("?page=flows").text
+    names = [name for _, name in tree_of(page)]
+    assert names == ["publish", "merge", "convert", "download", "convert"]
+    assert "shared by 7 jobs" in page
+    unfolded = web.get(addresses(page, "href", "Show 6 jobs")[0]).text
+    assert len(tree_of(unfolded)) == 10
+    assert tree_of(web.get(addresses(unfolded, "href", "Fold equal jobs")[0]).text) == tree_of(page)
+
+
+def test_a_cancelled_flow_is_retried_only_after_saying_so(manager):
+    FlowProducer(manager).add(FlowNode("p", "order", children=[FlowNode("q", "part")] * 2))
+    web = client(manager)
+    last = manager.get_jobs("p", "waiting-children")[0]
+    (earlier,) = addresses(web.get(f"?page=confirm&do=retry-flow&id={last.id}").text, "formaction")
+    assert "Cancelled 3 jobs." in press(web, "?page=flows", "Cancel the flow", "Cancel the flow")
+    refusal = web.post(earlier, headers=OWN)
+    assert (refusal.status_code, "(order) was cancelled. To run" in refusal.text) == (409, True)
+    labels = "Retry the flow", "Retry with cancelled jobs"
+    assert "Retried 3 jobs." in press(web, "?page=flows", *labels)
+
+
+def test_a_retry_names_the_deleted_job_that_prevents_it(manager):
+    broken, last = broken_pipeline(manager)
+    manager.remove(broken.id)
+    web = client(manager)
+    assert "3 failed" in web.get("?page=flows").text
+    refusal = web.post(f"?do=retry-flow&id={last.id}", headers=OWN)
+    assert f"Nothing was retried: the flow needs job {broken.id}, which was deleted" in refusal.text
+
+
+def test_a_retry_names_the_job_that_may_run_at_most_once(h):
+    tasks = Tasks(h.manager)
+
+    @tasks.task(name="pay", at_most_once=True)
+    def pay():
+        raise OSError("no answer")
+
+    @tasks.task(name="thank")
+    def thank(payment): ...
+
+    last = thank.delay(pay.result_of())
+    h.workers(tasks)
+    h.run_until_idle()
+    web = client(h.manager)
+    assert "(result of job " in web.get(f"?page=job&id={last.id}").text
+    refusal = web.post(f"?do=retry-flow&id={last.id}", headers=OWN)
+    assert "(pay) may run at most once, and has started" in refusal.text
+
+
+def test_hide_and_may_cover_flows(manager):
+    _, last = broken_pipeline(manager)
+    assert "SECRET" not in crawl(client(manager, hide={"iban"}))
+    viewer = client(manager, "look")
+    assert "Retry the flow" not in crawl(viewer)
+    for action in ("retry-flow", "cancel-flow"):
+        page = viewer.get(f"?page=confirm&do={action}&id={last.id}").text
+        assert not addresses(page, "formaction")
+        assert viewer.post(f"?do={action}&id={last.id}", headers=OWN).status_code == 403
+
+
+def test_a_job_is_needed_by_neither_completed_nor_unlinked_jobs(manager):
+    shared = manager.push("a")
+    manager.push("done", depends_on=[shared])
+    ends = [manager.push("end", name=name, depends_on=[shared]) for name in ("one", "two")]
+    manager.ack(manager.pull("a"))
+    manager.ack(manager.pull("done"))
+    web = client(manager)
+    assert "Needed by 2 jobs" in web.get(f"?page=job&id={shared.id}").text
+    page = web.get(f"?page=flows&id={shared.id}").text
+    assert all(end.id in page.partition("Recent flows")[0] for end in ends)
+    child = FlowNode("c", "optional", attempts=1, on_failure="remove_dependency")
+    FlowProducer(manager).add(FlowNode("p", "order", children=[child]))
+    job = manager.pull("c")
+    manager.fail(job, "no")
+    assert "Needed by" not in web.get(f"?page=job&id={job.id}").text
+
+
+def test_a_completed_child_leads_to_its_completed_parent(h):
+    FlowProducer(h.manager).add(FlowNode("p", "order", children=[FlowNode("c", "part")]))
+    child = h.manager.pull("c")
+    h.manager.ack(child)
+    h.manager.ack(h.manager.pull("p"))
+    assert "2 of 2 completed" in client(h.manager).get(f"?page=flows&id={child.id}").text
+
+
+def test_a_long_chain_has_pages_and_stays_chosen(h):
+    FlowProducer(h.manager).chain([FlowNode("q", f"step {n}", attempts=1) for n in range(202)])
+    h.manager.fail(h.manager.pull("q"), "no")
+    web = client(h.manager)
+    page = web.get("?page=flows").text
+    assert "Failed and running jobs 10 of 202 step 0 " in text_of(page)
+    (second,) = addresses(page, "href", "Next")
+    FlowProducer(h.manager).chain([FlowNode("q", "a"), FlowNode("q", "b")])
+    assert tree_of(web.get(second).text) == [("201", "step 1"), ("202", "step 0")]
+
+
+@pytest.mark.parametrize("width", [7, 40])
+def test_a_read_only_view_shows_the_same_flow(path, clock, width):
+    with QueueManager(path, clock=clock, background=False) as manager:
+        broken, _ = broken_pipeline(manager, width)
+    web = client(QueueManager.open_readonly(path, clock=clock))
+    page = web.get(f"?page=flows&id={broken.id}").text
+    assert f"{width} of {width + 3} completed, 3 failed" in page
