@@ -60,7 +60,8 @@ def test_equal_siblings_are_folded_after_the_failed_one_and_a_shared_input_appea
 
 
 def test_a_cancelled_flow_is_retried_only_after_saying_so(manager):
-    FlowProducer(manager).add(FlowNode("p", "order", children=[FlowNode("q", "part")] * 2))
+    parts = [FlowNode("q", "part") for _ in range(2)]
+    FlowProducer(manager).add(FlowNode("p", "order", children=parts))
     web = client(manager)
     last = manager.get_jobs("p", "waiting-children")[0]
     (earlier,) = addresses(web.get(f"?page=confirm&do=retry-flow&id={last.id}").text, "formaction")
@@ -91,8 +92,8 @@ def test_a_retry_names_the_job_that_may_run_at_most_once(h):
     def thank(payment): ...
 
     last = thank.delay(pay.result_of())
-    h.workers(tasks)
-    h.run_until_idle()
+    with tasks.workers():
+        h.run_until_idle()
     web = client(h.manager)
     assert "(result of job " in web.get(f"?page=job&id={last.id}").text
     refusal = web.post(f"?do=retry-flow&id={last.id}", headers=OWN)
@@ -153,3 +154,4 @@ def test_a_read_only_view_shows_the_same_flow(path, clock, width):
     web = client(QueueManager.open_readonly(path, clock=clock))
     page = web.get(f"?page=flows&id={broken.id}").text
     assert f"{width} of {width + 3} completed, 3 failed" in page
+    assert "Retry the flow" not in crawl(web)
