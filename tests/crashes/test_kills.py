@@ -11,6 +11,7 @@ from tests.crashes.failure_rounds import run_rounds as run_failure_rounds
 from tests.crashes.flow_rounds import Found, play_big_flow, play_flows
 from tests.crashes.once_rounds import run_rounds as run_once_rounds
 from tests.crashes.payload_rounds import run_rounds as run_payload_rounds
+from tests.crashes.pipeline_rounds import run_rounds as run_pipeline_rounds
 from tests.crashes.rounds import Totals, play, play_one
 from tests.crashes.share_rounds import play as play_shared
 from tests.crashes.step_rounds import run_rounds as run_step_rounds
@@ -120,3 +121,9 @@ def test_no_job_with_at_most_once_starts_twice_despite_kills(slow_rounds):
 @pytest.mark.posix
 def test_handlers_get_their_long_payloads_despite_kills(slow_rounds):
     assert run_payload_rounds(slow_rounds(3, 30), seed=1)["runs"]
+
+
+@pytest.mark.slow
+@pytest.mark.posix
+def test_each_pipeline_is_whole_or_absent_and_has_the_right_result_despite_kills(slow_rounds):
+    assert run_pipeline_rounds("file", slow_rounds(3, 50), seed=1)["pipelines"]

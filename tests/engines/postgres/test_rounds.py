@@ -4,6 +4,7 @@ import pytest
 
 from tests.crashes.failure_rounds import run_rounds as run_failure_rounds
 from tests.crashes.once_rounds import run_rounds as run_once_rounds
+from tests.crashes.pipeline_rounds import run_rounds as run_pipeline_rounds
 from tests.crashes.step_rounds import run_rounds as run_step_rounds
 from tests.engines.postgres.rounds import run_rounds
 from tests.support.postgres_server import needs_programs
@@ -32,3 +33,7 @@ def test_no_job_with_at_most_once_starts_twice_despite_kills(slow_rounds):
 
 def test_every_dead_letter_reaches_on_failure_despite_kills(slow_rounds):
     assert run_failure_rounds("postgres", slow_rounds(3, 50), seed=1)["dead letters"]
+
+
+def test_each_pipeline_is_whole_or_absent_and_has_the_right_result_despite_kills(slow_rounds):
+    assert run_pipeline_rounds("postgres", slow_rounds(3, 50), seed=1)["pipelines"]

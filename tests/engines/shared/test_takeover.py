@@ -25,6 +25,7 @@ from bunqueue_py import (
     Queue,
     QueueManager,
     StorageError,
+    Tasks,
 )
 from bunqueue_py.engines.memory.engine import MemoryEngine
 from bunqueue_py.engines.operations import REPLAY, Operations, Replay
@@ -362,6 +363,23 @@ def test_an_unanswered_add_adds_its_job_once(sharers: Sharers, add: str, made: b
     sharers.die_in_next_call(made=made)
     job = ADDS[add](sharers.joined)
     assert [sharers.owner.pull("q") for _ in range(2)] == [job, None]
+
+
+@pytest.mark.parametrize("made", [False, True])
+def test_an_unanswered_pipeline_is_added_once_and_delay_returns_its_job(
+    sharers: Sharers, made: bool
+) -> None:
+    @Tasks(sharers.joined, queue="q").task
+    def add(a: int, b: int) -> int:
+        return a + b
+
+    shared = add.result_of(1, 2)
+    sharers.die_in_next_call(made=made)
+    job = add.delay(add.result_of(shared, 10), add.result_of(shared, 20))
+    assert sharers.owner.counts("q").total == job.flow().counts().total == 4
+    for _ in range(3):
+        sharers.owner.ack(sharers.owner.pull("q"))
+    assert sharers.owner.pull("q") == job
 
 
 @pytest.mark.parametrize("made", [False, True])
