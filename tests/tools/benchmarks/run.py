@@ -47,6 +47,7 @@ BENCHMARKS = {
     "keeper": "keeper_costs",
     "tools": "tools",
     "steps": "peer_dbos",
+    "pipelines": "peer_celery",
     "pgqueuer": "peer_pgqueuer",
     "postgres": "postgres_load",
     "network": "postgres_network",
