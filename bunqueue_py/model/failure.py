@@ -26,6 +26,15 @@ def timeout_failure(timeout_ms: int) -> Failure:
     return Failure(FailureReason.TIMEOUT, f"ran longer than its timeout of {timeout_ms / 1000:g} s")
 
 
+def is_follow_up(failure: Failure) -> bool:
+    """Whether the job failed only because a dependency had failed, and not because one was removed.
+    Only the text tells these apart, since older processes know no other reason."""
+    if failure.reason is not FailureReason.DEPENDENCY_FAILED:
+        return False
+    # After "failed: " comes the dependency's own error, which may mention an earlier removal.
+    return " was removed " not in failure.error.partition("failed: ")[0]
+
+
 class RemoteError(NamedTuple):
     """An exception that was raised in another process: its text, the lines of its traceback, and
     the import paths of its class and base classes, `module:name`."""

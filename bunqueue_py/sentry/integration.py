@@ -84,10 +84,13 @@ class _Observer(RunObserver):
 
 
 def _watch_record(record: logging.LogRecord) -> bool:
-    """Reports a permanent failure that has no exception. Lets every record pass."""
-    has_exception = getattr(record, "has_exception", True)
-    is_worker_copy = getattr(record, "is_worker_copy", False)
-    if record.levelno >= logging.ERROR and not has_exception and not is_worker_copy:
+    """Reports a permanent failure, unless another event covers it. Lets every record pass."""
+    is_covered = (
+        getattr(record, "has_exception", True)
+        or getattr(record, "is_worker_copy", False)
+        or getattr(record, "is_follow_up", False)
+    )
+    if record.levelno >= logging.ERROR and not is_covered:
         with capture_internal_exceptions():
             # The thread that logs may be serving a request, or running another job.
             Context().run(_report_record, record)

@@ -69,3 +69,33 @@ def test_exceptions_hide_no_failure_without_an_exception(h, caplog, tasks):
     h.manager.pull("q")
     h.advance(seconds=2)
     assert [each.has_exception for each in lines(caplog)] == [True] * 10 * tasks + [False]
+
+
+def causes(caplog):
+    """The ids of the logged jobs that did not merely follow a failed dependency."""
+    return [each.job_id for each in lines(caplog) if not getattr(each, "is_follow_up", True)]
+
+
+def test_follow_up_failures_leave_room_for_timeouts(h, caplog):
+    first = h.manager.push("q")
+    for _ in range(12):
+        h.manager.push("q", depends_on=[first])
+    first.cancel()
+    late = h.manager.push("q", attempts=1, timeout=1)
+    h.manager.pull("q")
+    h.advance(seconds=2)
+    assert causes(caplog) == [late.id]
+    assert sum(getattr(each, "is_follow_up", False) for each in lines(caplog)) == 10
+
+
+@pytest.mark.parametrize("policy", ["fail", "wait"])
+def test_only_the_job_whose_dependency_was_removed_is_no_follow_up(h, caplog, policy):
+    first = h.manager.push("q")
+    second = h.manager.push("q", depends_on=[first], on_dependency_failure=policy)
+    third = h.manager.push("q", depends_on=[second])
+    if policy == "wait":
+        first.cancel("no flour")
+    first.remove()
+    assert [each.job_id for each in lines(caplog)] == [second.id, third.id]
+    assert causes(caplog) == [second.id]
+    assert ("no flour" in second.refresh().error) == (policy == "wait")

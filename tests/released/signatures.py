@@ -22,9 +22,9 @@ import bunqueue_py
 
 MODULES = ("", ".steps", ".steps.aio", ".testing", ".web", ".django")
 
-UNEXPORTED = """AsyncCalls AsyncQueue AsyncTask Cancellation DeadLetterQueue DeduplicationKeys
-    EventHub ManagerSchedulers Metrics OtherOptions QueueGroup QueueGroups QueueLimits
-    QueueSchedulers ReadonlyManager StallCheck TaskWorkerOptions Timeline Webhooks
+UNEXPORTED = """AsyncCalls AsyncFlow AsyncQueue AsyncTask Cancellation DeadLetterQueue
+    DeduplicationKeys EventHub ManagerSchedulers Metrics OtherOptions QueueGroup QueueGroups
+    QueueLimits QueueSchedulers ReadonlyManager StallCheck TaskWorkerOptions Timeline Webhooks
     Workers""".split()
 """Classes that programs use without importing them, such as that of `queue.dlq`. They are listed by
 their bare names and without their constructors."""

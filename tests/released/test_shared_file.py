@@ -193,6 +193,22 @@ def test_the_task_overview_asks_to_restart_an_older_owner(owner, connected):
     assert list(connected.call("waiting_by_task").values()) == [1]
 
 
+def test_a_flow_is_cancelled_and_retried_under_an_older_owner(start, released_package, tmp_path):
+    start(released_package).call("owner")
+    with bunqueue_py.QueueManager(tmp_path / "jobs.db", share="join") as manager:
+        done, removed = manager.push("a", remove_on_complete=True), manager.push("b")
+        middle = manager.push("c", depends_on=[done, manager.push("d")])
+        flow = manager.push(
+            "e", depends_on=[middle, removed], on_dependency_failure="ignore"
+        ).flow()
+        manager.ack(manager.pull("a"))
+        removed.remove()
+        assert manager.backend.completed_before_deletion([done.id, removed.id]) == [done.id]
+        assert flow.cancel() == 3
+        assert (flow.counts().completed, flow.counts().failed) == (1, 4)
+        assert flow.retry(include_cancelled=True) == 3
+
+
 def test_the_keeper_of_one_version_serves_a_process_of_the_other(start, packages):
     worker = start(packages[0], has_keeper=True)
     producer = start(packages[1])

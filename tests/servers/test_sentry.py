@@ -9,10 +9,11 @@ import sys
 
 import pytest
 
-from bunqueue_py import BatchOptions, Queue, QueueManager, Worker
+from bunqueue_py import BatchOptions, FlowNode, FlowProducer, Queue, QueueManager, Worker
 from bunqueue_py.testing import Harness
 from tests.servers.programs import needs
 from tests.support import ROOT
+from tests.support.waiting import until
 
 sentry_sdk = pytest.importorskip("sentry_sdk")
 
@@ -146,6 +147,43 @@ def test_a_batch_has_one_event_for_each_exception(init):
     ids = run_jobs(handler, 4, batch=BatchOptions(4))
     assert [event["tags"]["job_id"] for event in events] == ids[1:3]
     assert list(map(crumbs, events)) == [["batch"], ["batch"]]
+
+
+def test_one_failure_in_a_chain_is_one_event(init):
+    events = init()
+    with Harness() as h:
+        h.worker(h.queue("q"), fail)
+        first, *_ = FlowProducer(h.manager).chain([FlowNode("q", "a") for _ in range(4)])
+        h.drain(raise_errors=False)
+    assert [event["tags"]["job_id"] for event in events] == [first.id]
+
+
+def test_a_flow_that_is_cancelled_while_it_runs_sends_no_event(init):
+    def handler(job):
+        last.flow().cancel()
+        job.cancelled.raise_if_set()
+
+    events = init()
+    with Harness() as h:
+        h.worker(h.queue("q"), handler)
+        first, *_, last = FlowProducer(h.manager).chain([FlowNode("q", "a") for _ in range(4)])
+        other = h.manager.push("q", depends_on=[first])
+        h.drain(raise_errors=False)
+        assert other.refresh().state == "failed"
+    assert events == []
+
+
+@pytest.mark.slow
+@pytest.mark.posix
+def test_a_removed_dependency_is_one_event_under_a_keeper(init, path, monkeypatch):
+    monkeypatch.setenv("BUNQUEUE_KEEPER", "1")
+    events = init()
+    with QueueManager(path, share=True) as manager:
+        first, second, *_ = FlowProducer(manager).chain([FlowNode("q", "a") for _ in range(4)])
+        first.remove()
+        expired = manager.push("other", ttl=0.01)
+        until(lambda: any(each["tags"]["queue"] == "other" for each in events), "the last event")
+    assert [event["tags"]["job_id"] for event in events] == [second.id, expired.id]
 
 
 def test_only_the_last_timeout_is_reported(init):

@@ -65,6 +65,8 @@ class MemoryOperations(Operations, OutboxOperations):
     # jobs
     get_job = with_state(query.get_job)
     get_many = if_open(query.get_many)
+    ids_below = if_open(query.ids_below)
+    completed_before_deletion = if_open(query.completed_before_deletion)
     get_by_custom_id = if_open(query.get_by_custom_id)
     get_state = if_open(query.get_state)
     get_result = if_open(query.get_result)
@@ -150,6 +152,7 @@ class MemoryOperations(Operations, OutboxOperations):
     promote_all = with_state(change.promote_all)
     remove_jobs = with_state(selection.remove_jobs)
     cancel_jobs = if_open(selection.cancel_jobs)
+    retry_jobs = if_open(selection.retry_jobs)
     drain = with_state(control.drain)
     obliterate = with_state(control.obliterate)
     clean = with_state(control.clean)

@@ -177,10 +177,20 @@ def retry_dead_letters(
 
 
 def cancel_jobs(
-    engine: PostgresEngine, queue: str, job_ids: Sequence[str], states: Sequence[JobState], why: str
+    engine: PostgresEngine,
+    queue: str | None,
+    job_ids: Sequence[str],
+    states: Sequence[JobState],
+    why: str,
 ) -> int:
     error = cancel_text(why)
     return int(engine.db.change("cancel_jobs", queue, job_ids, states, error, size=len(job_ids)))
+
+
+def retry_jobs(engine: PostgresEngine, job_ids: Sequence[str]) -> int:
+    size = len(job_ids)
+    delays = [0] * size
+    return int(engine.db.change("retry_jobs", job_ids, JobState.FAILED, delays, False, size=size))
 
 
 def promote_all(engine: PostgresEngine, queue: str, limit: int | None) -> int:

@@ -74,6 +74,8 @@ class PostgresOperations(Operations):
     # jobs
     get_job = if_open(query.get_job)
     get_many = if_open(query.get_many)
+    ids_below = if_open(query.ids_below)
+    completed_before_deletion = if_open(query.completed_before_deletion)
     get_by_custom_id = if_open(query.get_by_custom_id)
     get_state = if_open(query.get_state)
     get_result = if_open(query.get_result)
@@ -159,6 +161,7 @@ class PostgresOperations(Operations):
     promote_all = if_open(change.promote_all)
     remove_jobs = sql_change(Operations.remove_jobs, "remove_jobs")
     cancel_jobs = if_open(change.cancel_jobs)
+    retry_jobs = if_open(change.retry_jobs)
     drain = if_open(change.drain)
     obliterate = if_open(change.obliterate)
     clean = if_open(change.clean)

@@ -12,7 +12,7 @@ from bunqueue_py._util.display import time_span
 from bunqueue_py._util.log_calls import PERIOD_MS, log
 from bunqueue_py._util.sync import LEAF, make_lock
 from bunqueue_py.engines.runtime.alarms import DueTime
-from bunqueue_py.model.failure import CANCELLED_REASONS, Failure, one_line
+from bunqueue_py.model.failure import CANCELLED_REASONS, Failure, is_follow_up, one_line
 from bunqueue_py.model.figures import Distribution, Histogram, distribution
 from bunqueue_py.model.job import JobRecord
 from bunqueue_py.model.tracebacks import as_text, group_members, place_of
@@ -20,7 +20,8 @@ from bunqueue_py.model.tracebacks import as_text, group_members, place_of
 LINES_OF_TASK = 10
 """Maximum number of lines in a period about one task's failures of one kind. Retries and final
 failures are different kinds, and so are failures with and without an exception: Sentry learns of
-the latter only from this log."""
+the latter only from this log. Failures that only follow from the failure of a dependency are
+another kind, because one flow can have thousands."""
 LINES_IN_ALL = 100
 """The same for all tasks together. No kind takes lines from another."""
 _QUEUES_NAMED = 5
@@ -73,6 +74,7 @@ def _by_queue(failures: Counter[tuple[str, str, bool]]) -> str:
 class _Kind(NamedTuple):
     is_final: bool
     has_exception: bool
+    is_follow_up: bool
 
 
 class FailureLog:
@@ -109,7 +111,8 @@ class FailureLog:
         level = logging.ERROR if final else logging.WARNING
         if failure.reason in CANCELLED_REASONS or not _log.isEnabledFor(level):
             return
-        if not self._has_room(queue, name, _Kind(final, has_exception=bool(failure.stack))):
+        kind = _Kind(final, has_exception=bool(failure.stack), is_follow_up=is_follow_up(failure))
+        if not self._has_room(queue, name, kind):
             return
         which = "" if attempt is None else ", attempt {} of {}".format(*attempt)
         text = one_line(failure.error)
@@ -139,7 +142,8 @@ class FailureLog:
                 "job_id": job_id,
                 "job_name": name,
                 "failure_reason": failure.reason.value,
-                "has_exception": bool(failure.stack),
+                "has_exception": kind.has_exception,
+                "is_follow_up": kind.is_follow_up,
                 "is_worker_copy": self._is_worker_copy,
             },
         )

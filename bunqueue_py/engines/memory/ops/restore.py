@@ -15,7 +15,6 @@ from bunqueue_py._util.lists import consume
 from bunqueue_py.engines.memory.ops.cleanup import trim_completed
 from bunqueue_py.engines.memory.ops.counters import begin_counting, restore_minutes
 from bunqueue_py.engines.memory.ops.dependencies import apply_effects, review_all
-from bunqueue_py.engines.memory.ops.dependents import TOMBSTONE_KIND
 from bunqueue_py.engines.memory.ops.fail import fail_run, wait_before_retry
 from bunqueue_py.engines.memory.ops.failure_calls import admit_own_job
 from bunqueue_py.engines.memory.ops.finish import fail_permanently
@@ -55,7 +54,7 @@ from bunqueue_py.model.checks import checked_int, checked_name, checked_queue_na
 from bunqueue_py.model.failure import Failure, bounded
 from bunqueue_py.model.job import ACTIVE, COMPLETED, FAILED, PENDING, new_delivery
 from bunqueue_py.model.limits import Limits
-from bunqueue_py.model.links import EDGES_KIND, put_edges, read_chunk
+from bunqueue_py.model.links import EDGES_KIND, TOMBSTONE_KIND, put_edges, read_chunk
 from bunqueue_py.model.logs import LOG_KIND, LogLine, read_log_line
 from bunqueue_py.model.minutes import MINUTES_KIND
 from bunqueue_py.model.options import REPLACE, SKIP, DedupPolicy, is_held

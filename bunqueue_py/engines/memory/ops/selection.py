@@ -1,4 +1,4 @@
-"""Selects many jobs, and removes or cancels those that are still in the selected states."""
+"""Selects many jobs, and removes, cancels or retries those that are still in the same states."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from heapq import merge
 from itertools import chain, islice
 from operator import itemgetter
 
-from bunqueue_py.engines.memory.ops import change, workers
+from bunqueue_py.engines.memory.ops import change, dead_letters, workers
 from bunqueue_py.engines.memory.ops.cleanup import request_cleanup
 from bunqueue_py.engines.memory.ops.finish import notify_if_empty, remove_job
 from bunqueue_py.engines.memory.ops.locking import after_change, changing, check_status
@@ -18,7 +18,7 @@ from bunqueue_py.engines.memory.ops.queues import unlocked_queue
 from bunqueue_py.engines.memory.shard.copies import copy_newest
 from bunqueue_py.engines.memory.shard.ready_queue import Stamped
 from bunqueue_py.engines.memory.state import State
-from bunqueue_py.errors import JobNotFoundError, JobStateError
+from bunqueue_py.errors import DuplicateJobError, JobNotFoundError, JobStateError
 from bunqueue_py.model.job import ACTIVE
 from bunqueue_py.model.search import JobFilter, SearchFilter, is_selected
 from bunqueue_py.types import JobState
@@ -115,10 +115,23 @@ def remove_jobs(
 
 
 def cancel_jobs(
-    state: State, queue_name: str, job_ids: Sequence[str], states: Sequence[JobState], why: str
+    state: State,
+    queue_name: str | None,
+    job_ids: Sequence[str],
+    states: Sequence[JobState],
+    why: str,
 ) -> int:
     cancelled = 0
     for job_id in job_ids:
         with suppress(JobNotFoundError, JobStateError):
             cancelled += workers.cancel(state, job_id, queue_name, why, states)
     return cancelled
+
+
+def retry_jobs(state: State, job_ids: Sequence[str]) -> int:
+    retried = 0
+    for job_id in job_ids:
+        with suppress(JobNotFoundError, JobStateError, DuplicateJobError):
+            dead_letters.retry_dead_letter(state, job_id, None)
+            retried += 1
+    return retried

@@ -193,9 +193,12 @@ $$;
 -- Stores the failure and notes it for the log. `wait` is null if no attempt follows.
 create or replace function _with_failure(j job, failure jsonb, wait bigint) returns job language plpgsql as $$
 begin
-  perform _note('failure', jsonb_build_array(
-    j.queue, j.name, j.id, case when j.state = 'active' then array[j.attempts_made, _max_attempts(j)] end,
-    failure, wait));
+  -- Cancellations are not logged, and each note makes the later notes of a call slower.
+  if failure->>0 not in ('discarded', 'cancelled') then
+    perform _note('failure', jsonb_build_array(
+      j.queue, j.name, j.id, case when j.state = 'active' then array[j.attempts_made, _max_attempts(j)] end,
+      failure, wait));
+  end if;
   failure[2] := _last(failure->2, coalesce((j.options->'stack_trace_limit')::int, 10));
   j.extras := jsonb_set(j.extras, '{failure}', failure);
   return j;

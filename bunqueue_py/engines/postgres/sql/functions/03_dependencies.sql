@@ -80,9 +80,12 @@ begin
     return _failure('dependency_failed', concat(
       case when e.is_child then 'child ' else 'dependency ' end, other_id,
       ' of queue ' || quote_literal(coalesce(seen.queue, other_queue)),
+      -- `is_follow_up` in `model/failure.py` reads these words.
       case when seen.kind = 'gone' then ' was removed before it had completed'
-        when length(seen.error) <= 1000 then ' failed: ' || seen.error
-        else ' failed: ' || left(seen.error, 500) || ' ... ' || right(seen.error, 500) end));
+        when e.policy = 'wait' then ' was removed after it had failed: '
+        else ' failed: ' end,
+      case when length(seen.error) <= 1000 then seen.error
+        else left(seen.error, 500) || ' ... ' || right(seen.error, 500) end));
   elsif e.policy = 'continue' then
     update edge set status = 'skipped' where job = job_id and status = 'unmet';
     e.status := 'failed_child';
@@ -163,6 +166,17 @@ begin
   if exists (select from edge where other = job_id) then
     insert into loss (job, queue) values (job_id, queue_name);
     perform _note('loss', ''::text);
+  end if;
+end $$;
+
+-- Empties `loss` if no dependent waits for any of its jobs, as when a whole flow is cancelled. That is
+-- faster than `_apply_losses`. The locks keep other calls from retrying a dependent.
+create or replace function _drop_idle_losses() returns void language plpgsql as $$
+declare
+  dependents text[] := _lock_dependents(array(select job from loss where number > 0));
+begin
+  if not exists (select from job where id = any(dependents) and state::text = 'waiting-children') then
+    delete from loss where number > 0;
   end if;
 end $$;
 

@@ -59,6 +59,7 @@ begin
 end $$;
 
 -- Locks the listed jobs, and returns the ids of those that are in the queue and in one of the states.
+-- If `queue_name` is null, they may be in any queue.
 create or replace function _lock_selected(queue_name text, listed_ids jsonb, states jsonb)
 returns text[] language plpgsql as $$
 declare
@@ -67,7 +68,8 @@ begin
   return array(
     with locked as materialized (
       select id, queue, state, priority, run_at_ms from job where id = any(ids) order by id for update)
-    select id from locked where queue = queue_name and states ? _seen_state(state, priority, run_at_ms)::text
+    select id from locked
+    where queue = coalesce(queue_name, queue) and states ? _seen_state(state, priority, run_at_ms)::text
     order by array_position(ids, id::text));
 end $$;
 
@@ -97,6 +99,7 @@ begin
     continue when not exists (select from job where id = job_id);
     done := done + cancel(job_id, queue_name, error)::int;
   end loop;
+  perform _drop_idle_losses();
   return done;
 end $$;
 

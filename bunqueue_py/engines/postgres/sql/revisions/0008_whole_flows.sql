@@ -1,0 +1,3 @@
+-- No table changes. `cancel_jobs` accepts null for any queue. The error of a job that has waited for
+-- the retry of a dependency says that the dependency was removed. Cancellations leave no
+-- `failure` note.
