@@ -184,6 +184,7 @@ def test_cancel_finds_children_that_are_added_during_the_call(manager, monkeypat
     assert last.flow().cancel() == 3
 
 
+@pytest.mark.not_on("shared", reason="the manager of `Harness.join` has no eager mode")
 @pytest.mark.parametrize("is_async", [False, True])
 def test_in_eager_mode_on_failure_and_retried_jobs_run_at_once(is_async):
     tasks = Tasks("unused.db")
