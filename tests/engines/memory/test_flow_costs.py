@@ -173,3 +173,17 @@ def test_adding_a_child_writes_only_the_last_edges_of_its_parent(tmp_path: Path)
         found = manager.get_job(parent.id)
         assert found is not None
         assert found.children_ids == children
+
+
+def test_an_ignored_failure_writes_only_its_own_row_of_edges(tmp_path: Path, monkeypatch) -> None:
+    with QueueManager(tmp_path / "jobs.db") as manager:
+        children = [FlowNode("q", "child", on_failure="ignore_dependency") for _ in range(600)]
+        parent = FlowProducer(manager).add(FlowNode("q", "parent", children=children)).job
+        failed = parent.children_ids[300]
+        with monkeypatch.context() as patch:
+            patch.delattr("bunqueue_py.model.links.Links.chunks")
+            manager.cancel(failed)
+            manager.flush()
+        manager.retry(failed)  # Only the stored edge can now tell that the child was ignored.
+    with QueueManager(tmp_path / "jobs.db") as manager:
+        assert list(manager.ignored_failures(parent)) == [failed]
