@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Iterator
+from copy import deepcopy
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any, NoReturn, TypeVar, cast
 
@@ -40,8 +41,7 @@ class Placeholder:
         #: set once the job exists, so that a second use does not run the function again
         self._job_id: str | None = None
         self._was_used = task is None
-        # Each list and dict is copied, since a loop may clear and refill them before the add.
-        self._arguments = replaced(Placeholder, lambda same: same, arguments)
+        self._arguments = _copied(arguments)
         if task is not None:
             inputs_of(task, arguments)
         LIVING.add(id(self))
@@ -67,6 +67,15 @@ class Placeholder:
     __eq__ = __lt__ = __le__ = __gt__ = __ge__ = _refuse
     __add__ = __sub__ = __mul__ = __truediv__ = _refuse
     __radd__ = __rsub__ = __rmul__ = __rtruediv__ = _refuse
+
+
+def _copied(arguments: dict[str, Any]) -> dict[str, Any]:
+    """The arguments as they are now, since a loop may change them before the jobs are added."""
+    not_copied = {id(each): each for each in found(Placeholder, arguments)}
+    try:
+        return deepcopy(arguments, not_copied)
+    except Exception:  # Such a value can hardly be stored, and the serializer will say why.
+        return arguments
 
 
 @lru_cache(256)

@@ -105,6 +105,19 @@ def test_a_list_may_be_refilled_before_the_add(same, run):
     assert run(same.delay(results)).result() == [[0], [1]]
 
 
+def test_a_nested_value_may_change_before_the_add(same, run):
+    query, results = {"filter": {"page": 0}}, []
+    for n in range(2):
+        query["filter"]["page"] = n
+        results.append(same.result_of(query))
+    assert [each["filter"]["page"] for each in run(same.delay(results)).result()] == [0, 1]
+
+
+def test_an_input_that_cannot_be_copied_gets_the_error_of_the_serializer(same):
+    with pytest.raises(SerializationError, match="generator"):
+        same.delay(same.result_of(n for n in range(2)))
+
+
 def test_each_job_keeps_its_own_options(h, tasks, same):
     job = same.after(timedelta(hours=1), same.using(priority=5, tags=["first"]).result_of(1))
     first = h.manager.get_job(job.children_ids[0])
