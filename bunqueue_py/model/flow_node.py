@@ -19,6 +19,8 @@ R = TypeVar("R", default=Any, covariant=True)
 
 MAX_NODES = 10_000
 MAX_LEVELS = 100
+PIPELINE = "pipeline"
+"""The `what` of a plan that was made from calls of tasks. Its author has never seen a node."""
 
 _REFUSED = ("deduplication", "repeat")
 _DEFAULT_POLICY = "fail_parent"
@@ -111,6 +113,8 @@ class FlowPlan:
 
     def path(self, i: int) -> str:
         """Returns the name of a node for errors, such as `nodes[0].children[2]`."""
+        if self.what == PIPELINE:
+            return f"{self.nodes[i].name}(...)"
         steps = []
         while (above := self.parents[i]) is not None:
             steps.append(self.children[above].index(i))

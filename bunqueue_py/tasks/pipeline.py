@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from bunqueue_py._util.reprs import shown
 from bunqueue_py.errors import FlowError, SerializationError, ValidationError
 from bunqueue_py.job import Job
-from bunqueue_py.model.flow_node import MAX_LEVELS, MAX_NODES, FlowNode, plan_flow
+from bunqueue_py.model.flow_node import MAX_LEVELS, MAX_NODES, PIPELINE, FlowNode, plan_flow
 from bunqueue_py.model.links import policy_for_inputs
 from bunqueue_py.model.options import RESERVED_ID, JobSpec
 from bunqueue_py.serializers import Serializer
@@ -47,7 +47,7 @@ class Pipeline:
         if not self._children:
             return self._task._push(self._spec)  # Unlike a flow, this may find a duplicate.
         root = _node(self._task, self._spec, self._children)
-        job = self._manager.add_flows(plan_flow([root], "node"))[-1]
+        job = self._manager.add_flows(plan_flow([root], PIPELINE))[-1]
         for placeholder, job_id in self._new.values():
             placeholder._job_id = job_id
         return job

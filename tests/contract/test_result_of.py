@@ -279,7 +279,7 @@ class TestFailures:
 class TestRefusals:
     def test_a_refused_call_adds_nothing_and_may_be_repeated(self, h, same, run):
         shared = same.result_of("shared")
-        with pytest.raises(SerializationError):
+        with pytest.raises(SerializationError, match=r"^echo\(\.\.\.\): Cannot store"):
             same.delay([same.result_of(shared), same.result_of(object())])
         assert h.manager.counts().total == 0
         assert run(same.delay(shared)).result() == "shared"
