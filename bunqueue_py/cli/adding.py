@@ -18,6 +18,7 @@ from bunqueue_py.cli.task_arguments import build_arguments
 from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.errors import BulkAddError, BunqueueError, ValidationError
 from bunqueue_py.job import Job
+from bunqueue_py.model.failure import describe
 from bunqueue_py.model.options import MAX_BATCH, JobSpec, merged_options
 from bunqueue_py.tasks import Task
 
@@ -30,11 +31,11 @@ def add_jobs(args: Namespace) -> int:
     location = find_location(args)
     task = _find_task(args, location.app)
     payloads = _read_lines(args, task) if args.lines else {1: _read_one(args, task)}
-    options = merged_options({} if task is None else task._options, _given_options(args))
+    specs = {number: _spec_of(args, task, data, number) for number, data in payloads.items()}
     with location.open_for_writing() as manager:
         if task is None:
             _warn_of_typos(args, known_queues(location, manager))
-        jobs = _add(args, manager, payloads, options)
+        jobs = _add(args, manager, specs)
         if task is None:
             _mention_attempts(args, jobs[0], has_app=location.app is not None)
         if args.wait:
@@ -46,6 +47,15 @@ def add_jobs(args: Namespace) -> int:
     else:
         print_lines([job.id for job in jobs])
     return EXIT_OK
+
+
+def _spec_of(args: Namespace, task: Task[..., Any] | None, data: Any, line: int) -> JobSpec:
+    try:
+        declared = {} if task is None else task._options_for(data)
+    except Exception as error:  # A rule of the task may be a function that raises anything.
+        place = f"line {line}: " if args.lines else ""
+        raise ValidationError(f"{place}{describe(error)[0]}; nothing was added") from None
+    return JobSpec(args.name, data, **merged_options(declared, _given_options(args)))
 
 
 def _given_options(args: Namespace) -> dict[str, Any]:
@@ -60,18 +70,16 @@ def _mention_attempts(args: Namespace, job: Job, *, has_app: bool) -> None:
         say(f"{'each' if args.lines else 'the'} job gets {attempts}; to change that, give {remedy}")
 
 
-def _add(
-    args: Namespace, manager: QueueManager, payloads: dict[int, Any], options: dict[str, Any]
-) -> list[Job]:
+def _add(args: Namespace, manager: QueueManager, specs: dict[int, JobSpec]) -> list[Job]:
+    """`specs` are by line number."""
     if not args.lines:
-        job = manager.push(args.queue, payloads[1], name=args.name, **options)
+        job = manager.push(args.queue, specs[1].data, name=args.name, **specs[1].options)
         if job.duplicate:
             say(f"nothing was added: job {job.id} has this custom id or key, and is unfinished")
         return [job]
-    numbers = list(payloads)
-    specs = [JobSpec(args.name, data, **options) for data in payloads.values()]
+    numbers = list(specs)
     try:
-        jobs = manager.push_batch(args.queue, specs)
+        jobs = manager.push_batch(args.queue, list(specs.values()))
     except BunqueueError as error:
         if isinstance(error, BulkAddError):
             say("the jobs of the lines before the refused one were added")

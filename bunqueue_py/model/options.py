@@ -511,7 +511,8 @@ def _unknown_option(options: Iterable[str]) -> str:
     meant = dict.fromkeys(filter(None, map(_similar_option, unknown)))
     guess = f"did you mean {', '.join(map(repr, meant))}? The" if meant else "the"
     names = ", ".join(map(repr, unknown))
-    return f"unknown job option {names}; {guess} options are {', '.join(sorted(_KNOWN))}"
+    text = f"unknown job option {names}; {guess} options are {', '.join(sorted(_KNOWN))}"
+    return ". ".join([text, *dict.fromkeys(_ELSEWHERE[n] for n in unknown if n in _ELSEWHERE)])
 
 
 def _similar_option(name: str) -> str | None:
@@ -602,6 +603,18 @@ _OTHER_NAMES = {
     for name in names.split()
 }
 """The names of our options in Celery, RQ, Huey, dramatiq, arq and BullMQ."""
+_ELSEWHERE = {
+    **dict.fromkeys(
+        ("unique", "unique_key", "unique_by", "debounce", "max_wait", "group_by"),
+        "To compute a key or a group from a task's arguments, give @tasks.task(...) unique_by, "
+        "debounce or group_by",
+    ),
+    **dict.fromkeys(
+        ("rate_limit", "concurrency"),
+        "Limits belong to a queue: give the task its own queue, and declare tasks.limits(...)",
+    ),
+}
+"""What to say about names that are no job options, but have a meaning elsewhere."""
 _PER_JOB = frozenset((*_PER_JOB_NAMES, TRACE))
 _KNOWN = frozenset((*_SHARED, *_PER_JOB_NAMES, "priority"))
 

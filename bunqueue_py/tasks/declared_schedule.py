@@ -24,7 +24,9 @@ class DeclaredSchedule(NamedTuple):
         task = self.task.using(**self.job_options)
         if tag is not None:
             task = task.using(tags=[*task._options.get("tags", ()), tag])
-        return task.spec(**self.arguments)
+        task._tasks._prepare_given_manager()
+        data = task._parameters.by_name((), self.arguments)
+        return JobSpec(task.name, data, **task._options_for(data, for_schedule=True))
 
     def replaces(self, old: DeclaredSchedule) -> bool:
         """Whether this is the same declaration, whose module or notebook cell has run again."""

@@ -237,6 +237,9 @@ class Window:
                 raise
             finally:
                 self._jobs += jobs
+        for spec, job in zip(specs, jobs, strict=True):
+            if job.duplicate:
+                self._task._tasks._key_warnings.check(self._task, spec, job)
 
     def _result_after(self, error: BunqueueError) -> Any:
         """What to yield after the wait for the first job has raised that error."""

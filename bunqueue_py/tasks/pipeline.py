@@ -69,6 +69,8 @@ class Pipeline:
         data = replaced(Placeholder, lambda each: ResultOf(self._job_id_of(each)), arguments)
         if given or depends_on:
             task = task.using(depends_on=depends_on)
+        if children or level > 1:
+            task._check_for_flow()
         spec = task._spec_for(data)
         policy = policy_for_inputs(spec.options)
         for child in children:

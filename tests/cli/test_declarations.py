@@ -80,3 +80,15 @@ def test_retry_compares_the_options_in_a_closed_file(run, path):
     with QueueManager(path) as manager:
         manager.push("q", name="report").cancel()
     assert "keeps timeout=None" in run("retry", "--all", "q", "--yes")[2]
+
+
+def test_add_applies_the_rules_of_the_task(run, owner):
+    @sys.modules["declaring"].tasks.task(unique_by="user", group_by="team")
+    def sync(user, team): ...
+
+    lines = b'{"user": 1, "team": "a"}\n{"user": 1, "team": "b"}\n{"user": 2, "team": "b"}\n'
+    assert run("add", "q", "sync", "--lines", stdin=lines)[0] == 0
+    assert "nothing was added" in run("add", "q", "sync", '{"user": "2", "team": "c"}')[2]
+    code, _, error = run("add", "q", "sync", "--lines", stdin=lines.replace(b"2", b"2.5"))
+    assert (code, "line 3: TypeError: unique_by of sync" in error) == (2, True)
+    assert [job.group for job in owner.get_jobs("q", "waiting")] == ["a", "b"]

@@ -1,0 +1,88 @@
+"""A key that drops a call which was meant to run is reported, and the call is still dropped."""
+
+import pytest
+
+from bunqueue_py import Deduplication, Tasks
+
+KEYS = [{"custom_id": "order-1"}, {"deduplication": Deduplication("order-1")}]
+REPLACING = {"deduplication": Deduplication("order-1", mode="replace")}
+
+
+def work(value=None): ...
+
+
+@pytest.fixture
+def tasks(h):
+    return Tasks(h.manager)
+
+
+@pytest.mark.parametrize("key", [*KEYS, REPLACING])
+def test_two_tasks_with_one_key(h, tasks, key, caplog):
+    receipt, ship = (tasks.task(name=name)(work).using(**key) for name in ("receipt", "ship"))
+    receipt.delay()
+    receipt.delay()
+    assert caplog.messages == []
+    ship.delay()
+    ship.delay()
+    (warning,) = caplog.messages
+    assert "the tasks 'receipt' and 'ship' use the same key 'order-1'" in warning
+    assert "unique_by" in warning
+    assert h.manager.counts().total == 1
+
+
+@pytest.mark.parametrize("key", [*KEYS, REPLACING])
+def test_a_key_that_another_task_has_finished_with(h, tasks, key, caplog):
+    receipt, ship = (tasks.task(name=name)(work).using(**key) for name in ("receipt", "ship"))
+    receipt.delay()
+    h.manager.ack(h.manager.pull("default"))
+    ship.delay()
+    assert caplog.messages == []
+
+
+@pytest.mark.parametrize("key", [*KEYS, None])
+def test_a_task_that_enqueues_itself_under_its_own_key(h, tasks, key, caplog):
+    pages = []
+
+    @tasks.task(**({} if key else {"unique_by": "user"}))
+    def read(user, page):
+        pages.append(page)
+        read.using(**(key or {})).delay(user, page + 1)
+
+    with tasks.workers():
+        for _ in range(2):
+            read.using(**(key or {})).delay("ada", 1)
+            h.run_until_idle()
+    (warning,) = caplog.messages
+    assert "'read' has enqueued itself under the key" in warning
+    assert pages == [1, 1]
+
+
+@pytest.mark.parametrize("key", KEYS)
+def test_a_key_in_the_decorator_warns_only_if_the_arguments_differ(h, tasks, key, caplog):
+    sync = tasks.task(**key)(work)
+    sync.delay((1, 2))
+    sync.delay(value=(1, 2))
+    assert caplog.messages == []
+    sync.delay(2)
+    sync.using(priority=1).delay(3)
+    (warning,) = caplog.messages
+    assert "the key 'order-1' in the decorator" in warning
+    assert "unique_by" in warning
+    assert h.manager.counts().total == 1
+
+
+def test_map_warns_too(h, tasks, caplog):
+    sync = tasks.task(**KEYS[1])(work)
+    with pytest.raises(TimeoutError):
+        list(sync.map([1, 2], timeout=0))
+    assert ["in the decorator" in text for text in caplog.messages] == [True]
+
+
+def test_deliberate_duplicates_are_silent(h, tasks, caplog):
+    by_call = tasks.task(name="by call")(work).using(**KEYS[0])
+    by_rule = tasks.task(name="by rule", unique_by=())(work)
+    daily = tasks.task(deduplication=Deduplication("daily", ttl=86_400, hold="ttl"))(work)
+    daily.delay(0).remove()
+    for task in (by_call, by_rule, daily):
+        assert [task.delay(n).duplicate for n in (1, 2)][-1]
+    assert caplog.messages == []
