@@ -12,7 +12,7 @@ from bunqueue_py.cli.location import describe_storage
 from bunqueue_py.cli.schedules import describe_timing
 from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.errors import StorageError
-from bunqueue_py.model.handler_options import Errors
+from bunqueue_py.model.handler_options import Errors, name_of_function
 from bunqueue_py.storage.choice import checked_storage
 from bunqueue_py.tasks.registry import PERIODIC_PREFIX
 from bunqueue_py.workers.extensions import Extensions
@@ -98,11 +98,11 @@ def _changed_options(options: WorkerOptions) -> list[str]:
         "heartbeat_interval": _unless_default(options.beat_ms, options.lease_ms // 3),
         "lock_duration": _unless_default(options.lease_ms, _DEFAULT_MS),
         "max_hung": options.max_hung,
-        "no_retry_on": _class_names(options.retry_rules.no_retry_on),
+        "no_retry_on": _names(options.retry_rules.no_retry_on),
         "prefetch": options.prefetch,
         "rate_limit": rate and f"{rate[0]} per {rate[1] / 1000:g} s",
         "recycle": options.recycle,
-        "retry_on": _class_names(options.retry_rules.retry_on),
+        "retry_on": _names(options.retry_rules.retry_on),
     }
     return [f"{name}={value}" for name, value in values.items() if value is not None]
 
@@ -113,8 +113,11 @@ def _unless_default(ms: int | None, default_ms: int) -> str | None:
     return "None" if ms is None else f"{ms / 1000:g} s"
 
 
-def _class_names(classes: Errors | None) -> str | None:
-    return None if classes is None else f"({', '.join(cls.__name__ for cls in classes)})"
+def _names(errors: Errors | None) -> str | None:
+    if errors is None:
+        return None
+    names = [*(cls.__name__ for cls in errors.classes), *map(name_of_function, errors.functions)]
+    return f"({', '.join(names)})"
 
 
 def _where(worker: Worker) -> str:

@@ -69,15 +69,33 @@ def members_of(
     if members:
         object.__setattr__(error, "_bunqueue_members", members)
     found: dict[object, BaseException] = {}
+    for part in leaves_of(error):
+        delay_ms = plain_attribute(part, "delay_ms")
+        found.setdefault((id(type(part)), type(delay_ms) is int and delay_ms), part)
+    return plain_attribute(error, "_bunqueue_members") or list(found.values())
+
+
+def leaves_of(error: BaseException) -> list[BaseException]:
+    """Returns all exceptions in an exception group and in its nested groups."""
+    leaves = []
     todo = [error]
     for part in todo:
         # The class is found by name, because Python 3.10 has it only as a backport.
         if any(cls.__name__ == "BaseExceptionGroup" for cls in type(part).__mro__):
             todo += plain_attribute(part, "exceptions") or ()
         elif part is not error:
-            delay_ms = plain_attribute(part, "delay_ms")
-            found.setdefault((id(type(part)), type(delay_ms) is int and delay_ms), part)
-    return plain_attribute(error, "_bunqueue_members") or list(found.values())
+            leaves.append(part)
+    return leaves
+
+
+def verdict_of(error: BaseException, is_retryable: bool | None = None) -> bool | None:
+    """Returns whether a worker process has found the error retryable; `None` if none has decided.
+
+    With `is_retryable`, sets it first.
+    """
+    if is_retryable is not None:
+        object.__setattr__(error, "_bunqueue_verdict", is_retryable)
+    return plain_attribute(error, "_bunqueue_verdict")  # type: ignore[no-any-return]
 
 
 def remote_of(error: BaseException | str, remote: RemoteError | None = None) -> RemoteError | None:

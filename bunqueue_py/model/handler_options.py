@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from inspect import isasyncgenfunction, iscoroutinefunction, isgeneratorfunction
-from typing import Any, Literal, NamedTuple
+from typing import Any, Literal, NamedTuple, cast, get_origin
 
 from typing_extensions import TypedDict
 
@@ -22,9 +22,11 @@ from bunqueue_py.types import Duration, RateLimit, Recycle
 MAX_CONCURRENCY = 10_000
 MAX_PREFETCH = 1_000
 
+_NOT_PLAIN = (iscoroutinefunction, isgeneratorfunction, isasyncgenfunction)
+
 Hook = Callable[[Any], Iterator[None]] | Callable[[Any], AsyncIterator[None]]
-ErrorClasses = type[BaseException] | Sequence[type[BaseException]]
-Errors = tuple[type[BaseException], ...]
+_ErrorTest = type[BaseException] | Callable[[Any], bool]
+ErrorClasses = _ErrorTest | Sequence[_ErrorTest]
 
 
 class CommonWorkerOptions(TypedDict, total=False):
@@ -45,11 +47,24 @@ class CommonWorkerOptions(TypedDict, total=False):
     max_hung: int | None
 
 
+class Errors(NamedTuple):
+    """The errors that `retry_on` or `no_retry_on` names: those that match any class or function."""
+
+    classes: tuple[type[BaseException], ...]
+    functions: tuple[Callable[[Any], object], ...]
+    #: replaces `classes` in a worker process
+    class_paths: tuple[str, ...] = ()
+
+
 class RetryRules(NamedTuple):
     """The checked options `retry_on` and `no_retry_on` of a worker or a task."""
 
     retry_on: Errors | None
     no_retry_on: Errors | None
+
+    @property
+    def has_functions(self) -> bool:
+        return any(errors is not None and errors.functions for errors in self)
 
 
 def checked_retry_rules(retry_on: object, no_retry_on: object) -> RetryRules:
@@ -59,16 +74,29 @@ def checked_retry_rules(retry_on: object, no_retry_on: object) -> RetryRules:
 
 
 def _checked_errors(value: object, option: str) -> Errors | None:
-    """Checks `retry_on` or `no_retry_on`, which may be one exception class or several."""
+    """Checks `retry_on` or `no_retry_on`: an exception class, a function, or several of these."""
     if value is None:
         return None
-    classes = (value,) if isinstance(value, type) else value
-    if not isinstance(classes, Sequence) or isinstance(classes, str):
-        raise ValidationError(f"{option} must be exception classes, not {shown(value)}")
-    for cls in classes:
-        if not isinstance(cls, type) or not issubclass(cls, BaseException):
-            raise ValidationError(f"{option} must be exception classes, not {shown(cls)}")
-    return tuple(classes)
+    is_list = isinstance(value, Sequence) and not isinstance(value, (str, bytes))
+    classes: list[type[BaseException]] = []
+    functions: list[Callable[[Any], object]] = []
+    for item in cast("Sequence[object]", value) if is_list else [value]:
+        if isinstance(item, type) and issubclass(item, BaseException):
+            classes.append(item)
+        # Other classes and type hints such as `Union[...]` are callable too, but are mistakes.
+        elif isinstance(item, type) or get_origin(item) is not None or not callable(item):
+            raise ValidationError(
+                f"{option} must be exception classes or functions of the exception, "
+                f"not {shown(item)}"
+            )
+        elif any(is_function(kind, item) for kind in _NOT_PLAIN):
+            raise ValidationError(
+                f"{option} needs a plain function that returns true or false, but "
+                f"{name_of_function(item)} is async or a generator"
+            )
+        else:
+            functions.append(item)
+    return Errors(tuple(classes), tuple(functions))
 
 
 def checked_executor(executor: object) -> str:

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Any
 
 from bunqueue_py._util.durations import timeout_to_ms, to_ms
 from bunqueue_py.model import handler_options as checks
 from bunqueue_py.model.checks import checked_int, checked_name
+from bunqueue_py.model.import_path import path_for_process
 from bunqueue_py.model.limits import MAX_PER_WINDOW
 
 _CHECKS: dict[str, Callable[[Any], object]] = {
@@ -36,6 +37,18 @@ def check_each(options: dict[str, Any]) -> None:
             raise TypeError(f"{name!r} is no worker option; they are {', '.join(_CHECKS)}")
         if value is not None:
             _CHECKS[name](value)
+
+
+def check_rules_for_processes(
+    options: dict[str, Any], of_tasks: Iterable[checks.RetryRules | None]
+) -> None:
+    """Raises `ValidationError` for a function among the retry rules that a process cannot import.
+    The Harness starts no process, but must refuse the same."""
+    of_worker = checks.checked_retry_rules(options.get("retry_on"), options.get("no_retry_on"))
+    for rules in filter(None, [of_worker, *of_tasks]):
+        for option, errors in rules._asdict().items():
+            for fn in errors.functions if errors else ():
+                path_for_process(fn, f"function of {option}")
 
 
 def combined(*layers: dict[str, Any]) -> dict[str, Any]:

@@ -51,7 +51,7 @@ from bunqueue_py.model.cancel import CANCELLED, LOCK_LOST, TIMEOUT, Cancellation
 from bunqueue_py.model.checks import checked_log_line, checked_percent
 from bunqueue_py.model.failure import describe
 from bunqueue_py.model.flow_node import FlowNode
-from bunqueue_py.model.handler_options import checked_hooks
+from bunqueue_py.model.handler_options import RetryRules, checked_hooks
 from bunqueue_py.model.import_path import import_object
 from bunqueue_py.model.steps import (
     IN_BATCH,
@@ -98,6 +98,7 @@ from bunqueue_py.workers.outcomes import (
     with_interruptions,
 )
 from bunqueue_py.workers.process_groups import exit_as_orphan, own_process_group
+from bunqueue_py.workers.retries import PackedRules, is_retryable, unpack_rules
 from bunqueue_py.workers.runs import RunReporter
 from bunqueue_py.workers.stacks import awaited_for_thread, stack_of_thread
 
@@ -137,6 +138,9 @@ class ProcessSettings(NamedTuple):
     #: whether the parent accepts stacks before the process is ready. If the library was upgraded
     #: while the parent ran, the parent may be too old for that.
     reports_imports: bool = False
+    #: the worker's retry rules, and those for each job name; see `pack_rules`
+    retry_rules: PackedRules | None = None
+    retry_rules_by_name: Sequence[tuple[str, PackedRules | None]] = ()
 
 
 def run_process(pipe: Connection, settings: ProcessSettings) -> None:
@@ -173,6 +177,7 @@ def _load_and_serve(pipe: Connection, settings: ProcessSettings) -> None:
             failures = _import_modules(settings.modules)
             serializer = unpack_serializer(settings.serializer)
             call = _import_handler(settings, serializer)
+            retry_rules = _import_retry_rules(settings)
             if databases is not None and not is_prepared:
                 enter_django_test(databases)
     except BaseException as error:  # the imported modules may raise anything
@@ -188,7 +193,7 @@ def _load_and_serve(pipe: Connection, settings: ProcessSettings) -> None:
             text,
         )
     child_is_ready.set()
-    HandlerProcess(pipe, call, serializer, settings).serve()
+    HandlerProcess(pipe, call, serializer, settings, retry_rules).serve()
 
 
 @contextmanager
@@ -246,6 +251,12 @@ def _import_handler(settings: ProcessSettings, serializer: Serializer) -> Callab
     return call if settings.instrument is None else import_object(settings.instrument)(call)
 
 
+def _import_retry_rules(settings: ProcessSettings) -> dict[str | None, RetryRules | None]:
+    """Returns the rules by job name. The key `None` has those for all other names."""
+    packed = [(None, settings.retry_rules), *settings.retry_rules_by_name]
+    return {name: None if rules is None else unpack_rules(rules) for name, rules in packed}
+
+
 def wait_for_exit(pid: int) -> None:
     """Waits until that process has ended. Returns at once if the system has no such call."""
     pidfd_open = getattr(os, "pidfd_open", None)
@@ -281,10 +292,12 @@ class HandlerProcess:
         call: Callable[[Any], Any],
         serializer: Serializer,
         settings: ProcessSettings,
+        retry_rules: dict[str | None, RetryRules | None],
     ) -> None:
         self._pipe = pipe
         self._pid = os.getpid()
         self._call = call
+        self._retry_rules = retry_rules
         self._serializer = serializer
         self._max_bytes = settings.max_bytes
         self._takes_batches = settings.takes_batches
@@ -435,6 +448,7 @@ class HandlerProcess:
         if (note := jobs[0]._steps) is not None and note.ending is not None:
             outcomes = [RunError(note.ending)]
         outcomes = _without_repeated_error(with_interruptions(jobs, outcomes))
+        outcomes = list(map(self._with_verdict, jobs, outcomes))
         for job in jobs:
             run = self.runs.pop(str(job.token), None)
             if run is not None:
@@ -453,6 +467,17 @@ class HandlerProcess:
                 note.ending.__traceback__ = note.ending.__context__ = None
         memory_mib = resident_mib() if self._reports_memory else None
         self.send("outcomes", [memory_mib, observed, *values], blob)
+
+    def _with_verdict(self, job: Job, outcome: RunOutcome) -> RunOutcome:
+        """Applies retry rules that have functions, which must see the real exception."""
+        if not isinstance(outcome, RunError) or outcome.work_done:
+            return outcome
+        rules = self._retry_rules.get(job.name, self._retry_rules[None])
+        has_ended = self.cancellation(job.id, job.token).reason in (CANCELLED, LOCK_LOST, TIMEOUT)
+        # In a batch, the outcome may also be that of other jobs, which have not ended.
+        if rules is None or (has_ended and not self._takes_batches):
+            return outcome
+        return outcome._replace(is_retryable=is_retryable(rules, outcome.error))
 
     def _pack_failures(self, jobs: list[Job], outcomes: list[RunOutcome]) -> list[tuple[int, Any]]:
         """What the observers have to tell the parent, with the index of each failed outcome."""

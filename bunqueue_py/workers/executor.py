@@ -26,7 +26,6 @@ from bunqueue_py.errors import (
     ManagerClosedError,
     RateLimited,
     StorageError,
-    UnrecoverableError,
     WaitForChildren,
 )
 from bunqueue_py.job import Job
@@ -34,13 +33,12 @@ from bunqueue_py.model.cancel import CANCELLED, LOCK_LOST, STALLED, TIMEOUT, Hol
 from bunqueue_py.model.failure import (
     Failure,
     describe,
-    is_instance_of,
     members_of,
     plain_attribute,
     type_of_error,
     undecodable_of,
 )
-from bunqueue_py.model.handler_options import Errors
+from bunqueue_py.model.handler_options import RetryRules
 from bunqueue_py.model.import_path import Tracing
 from bunqueue_py.model.limits import RateWindow
 from bunqueue_py.model.rows import with_start
@@ -51,6 +49,7 @@ from bunqueue_py.workers.hung import HUNG_AFTER_MS, HungHandlers
 from bunqueue_py.workers.isolation import process_isolation
 from bunqueue_py.workers.late_timeouts import LateTimeouts
 from bunqueue_py.workers.options import WorkerOptions
+from bunqueue_py.workers.retries import is_retryable
 from bunqueue_py.workers.runs import COMPLETED, RunEnd, RunReporter, is_in_handler
 from bunqueue_py.workers.stacks import Stack, stack_lines
 from bunqueue_py.workers.stop_errors import BrokenPools, is_caused_by_stop, is_interpreter_shutdown
@@ -582,23 +581,14 @@ class Executor:
         return True
 
     def _is_retryable(self, job: Job, error: BaseException) -> bool:
+        # After a timeout or a cancellation, the handler's error is not why the run has failed.
+        has_ended = job.token in self._end_reasons
+        return is_retryable(self._retry_rules_of(job.name), error, may_ask=not has_ended)
+
+    def _retry_rules_of(self, name: str) -> RetryRules:
         rules_of = self._extensions().retry_rules_of
-        task_rules = None if rules_of is None else rules_of(job.name)
-        rules = task_rules or self._options.retry_rules
-
-        def allows(part: BaseException) -> bool:
-            # A rule may name the class of an exception group, or the class of one of its members.
-            def matches(classes: Errors) -> bool:
-                return is_instance_of(part, classes) or is_instance_of(error, classes)
-
-            if issubclass(type(part), UnrecoverableError):
-                return False
-            if rules.no_retry_on is not None and matches(rules.no_retry_on):
-                return False
-            return rules.retry_on is None or matches(rules.retry_on)
-
-        verdicts = set(map(allows, members_of(error)))
-        return verdicts.pop() if len(verdicts) == 1 else allows(error)
+        task_rules = None if rules_of is None else rules_of(name)
+        return task_rules or self._options.retry_rules
 
     # -- jobs that run alone -------------------------------------------------------------------
 

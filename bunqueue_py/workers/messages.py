@@ -19,6 +19,7 @@ from bunqueue_py.errors import (
 )
 from bunqueue_py.job import Job, RunManager
 from bunqueue_py.model.codec import row_from_parts, row_parts
+from bunqueue_py.model.failure import verdict_of
 from bunqueue_py.model.import_path import import_object, import_path, is_out_of_reach
 from bunqueue_py.model.job import ExtrasRow
 from bunqueue_py.model.rows import DATA, EXTRAS
@@ -156,7 +157,7 @@ def pack_outcomes(
     for outcome in outcomes:
         if isinstance(outcome, RunError):
             packed, blob = pack_error(outcome.error, serializer)
-            values.append([outcome.work_done, len(blob), packed])
+            values.append([outcome.work_done, len(blob), packed, outcome.is_retryable])
         else:
             blob = outcome or NO_BLOB
             values.append([outcome is not None, len(blob)])
@@ -171,7 +172,10 @@ def unpack_outcomes(values: Sequence[Any], blob: bytes, serializer: Serializer) 
         part = blob[offset : offset + size]
         offset += size
         if error:
-            outcomes.append(RunError(unpack_error(error[0], part, serializer), work_done=flag))
+            packed, is_retryable = error
+            unpacked = unpack_error(packed, part, serializer)
+            verdict_of(unpacked, is_retryable)
+            outcomes.append(RunError(unpacked, work_done=flag))
         else:
             outcomes.append(part if flag else None)
     return outcomes

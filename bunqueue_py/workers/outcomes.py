@@ -20,6 +20,8 @@ class RunError(NamedTuple):
 
     error: BaseException
     work_done: bool = False
+    #: the verdict of a worker process, if a function among the retry rules needs one
+    is_retryable: bool | None = None
 
 
 RunOutcome = bytes | RunError | None

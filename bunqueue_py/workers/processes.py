@@ -22,16 +22,15 @@ from typing_extensions import assert_never
 
 from bunqueue_py._util.log_calls import log
 from bunqueue_py._util.process_role import CHILD_NAME
-from bunqueue_py._util.reprs import shown
 from bunqueue_py._util.sync import CONNECTION, make_lock
 from bunqueue_py._util.threads import spawn
 from bunqueue_py.client.default_manager import declared_files
 from bunqueue_py.engines.interface import Engine
-from bunqueue_py.errors import BunqueueError, LockError, ManagerClosedError, ValidationError
+from bunqueue_py.errors import BunqueueError, LockError, ManagerClosedError
 from bunqueue_py.job import Job, RunManager
 from bunqueue_py.model.cancel import CANCELLED, CLOSING, TIMEOUT
-from bunqueue_py.model.failure import HandlerError, RemoteError, remote_of
-from bunqueue_py.model.import_path import Handler, import_path, is_out_of_reach
+from bunqueue_py.model.failure import HandlerError, RemoteError, remote_of, verdict_of
+from bunqueue_py.model.import_path import Handler, path_for_process
 from bunqueue_py.model.rows import CURRENT_JOB
 from bunqueue_py.model.steps import read_key
 from bunqueue_py.types import FailureReason, Recycle
@@ -57,6 +56,7 @@ from bunqueue_py.workers.messages import (
 )
 from bunqueue_py.workers.outcomes import RunError, RunOutcome
 from bunqueue_py.workers.process_groups import kill_group
+from bunqueue_py.workers.retries import is_retryable, pack_rules
 from bunqueue_py.workers.stacks import Stack, stack_lines
 from bunqueue_py.workers.threads import ThreadExecutor
 
@@ -315,9 +315,6 @@ _SLOW_START_ADVICE = (
 MAX_DEATHS = 3
 """The worker stops if that many processes in a row die before they are ready."""
 
-_PROMPTS = ("<stdin>", "<python-input", "<ipython-input", "<console>", "<input>", "<pyshell")
-"""The file names of code that was typed at a prompt begin with one of these."""
-
 
 _FREEZE_SUPPORT = (
     'A frozen program that uses executor="process" must call multiprocessing.freeze_support() '
@@ -369,9 +366,10 @@ class ProcessExecutor(ThreadExecutor):
             options.batch is not None,
             setup.tracing.in_process,
             dict(declared_files),
-            [_function_path(hook, "hook") for hook in options.hooks],
+            [path_for_process(hook, "hook") for hook in options.hooks],
             reports_memory=self._recycle.memory_mib is not None,
             reports_imports=True,
+            retry_rules=pack_rules(options.retry_rules),
         )
         wrap: Callable[[Callable[..., Any]], Callable[..., Any]] = setup.tracing.wrap
         self._calls = {slot: wrap(partial(self._run_in_child, slot)) for slot in self.slots}
@@ -392,6 +390,11 @@ class ProcessExecutor(ThreadExecutor):
         if _lacks_freeze_support():
             raise BunqueueError(f"this program has started a copy of itself. {_FREEZE_SUPPORT}")
         self._start_folder = _current_folder()
+        paths = self._settings.handler
+        names = [] if isinstance(paths, str) else [name for name, _ in paths]
+        self._settings = self._settings._replace(
+            retry_rules_by_name=[(name, pack_rules(self._retry_rules_of(name))) for name in names]
+        )
         atexit.register(self._at_exit)
         super().start()
 
@@ -618,6 +621,11 @@ class ProcessExecutor(ThreadExecutor):
         child.work_done = False
         return outcomes
 
+    def _is_retryable(self, job: Job, error: BaseException) -> bool:
+        if (verdict := verdict_of(error)) is not None:
+            return verdict
+        return is_retryable(self._retry_rules_of(job.name), error, may_ask=False)
+
     def _await_outcomes(self, child: ChildProcess, jobs: Mapping[str, Job]) -> Message:
         """Waits for the message with the outcomes, and answers requests meanwhile. Raises
         `ChildDied`."""
@@ -759,27 +767,8 @@ def _handler_paths(handler: Any) -> str | list[tuple[str, str]]:
     """See `ProcessSettings.handler`. Raises `ValidationError` for a function that a process cannot
     import."""
     if isinstance(handler, Mapping):
-        return [(name, _function_path(fn)) for name, fn in handler.items()]
-    return _function_path(handler)
-
-
-def _function_path(fn: Any, role: str = "handler") -> str:
-    path = import_path(fn)
-    if path is None:
-        raise ValidationError(
-            f'executor="process": a process imports the {role} by its name, so it must be a '
-            "function at the top of a module (or a static method)"
-            + ', or the path of one, "package.module:function"' * (role == "handler")
-            + f"; {shown(fn)} cannot be found that way"
-        )
-    code = getattr(fn, "__code__", None)
-    if is_out_of_reach(path) or getattr(code, "co_filename", "").startswith(_PROMPTS):
-        raise ValidationError(
-            f'executor="process": a process imports the {role} from its file, and cannot do so '
-            f"with {shown(fn)}: it was typed at a prompt or in a notebook, given with python -c, "
-            "or is in a __main__.py. Put it into a module and import it from there"
-        )
-    return path
+        return [(name, path_for_process(fn)) for name, fn in handler.items()]
+    return path_for_process(handler)
 
 
 class ProcessBatchExecutor(ProcessExecutor, ThreadBatchExecutor):

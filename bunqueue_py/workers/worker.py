@@ -117,7 +117,7 @@ class Worker(WorkerEmitter):
     - `batch`: the handler takes a list of jobs and returns a list of results. An exception in that
       list fails only its own job.
     - `retry_on`: only errors of these classes are retried. `no_retry_on`: errors of these classes
-      are not retried.
+      are not retried. Both also take functions that get the exception and return true or false.
     - `recycle`: when a worker process is replaced by a new one.
     - `max_hung`: a handler that still runs a second after its job's `timeout` gives its slot to a
       new thread, up to this many at a time. By default, a hung handler keeps its slot.

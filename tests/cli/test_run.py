@@ -10,7 +10,8 @@ from pathlib import Path
 
 import pytest
 
-from bunqueue_py import QueueManager
+from bunqueue_py import QueueManager, Worker
+from bunqueue_py.cli.announcement import Announcement
 from tests.engines.shared.keepers import service, write_app
 from tests.support import ROOT
 from tests.support.commands import COMMAND
@@ -194,3 +195,12 @@ def test_declared_options_combine_with_the_flags_and_each_queue_keeps_its_close_
         signal_every_process(worker.pid)
         worker.await_log("of 'gpu'> gave up waiting")
         assert worker.process.poll() is None
+
+
+def test_the_start_names_the_functions_among_the_retry_rules() -> None:
+    lines: list[str] = []
+    with QueueManager() as manager:
+        worker = Worker("q", print, manager=manager, no_retry_on=[KeyError, callable])
+        Announcement([worker], lines.append).begin()
+        with worker:
+            until(lambda: any("no_retry_on=(KeyError, callable)" in x for x in lines), "the line")

@@ -80,6 +80,11 @@ def with_names_in_variables(event: JobEvent, job: Job, state: str, states: list[
         queue.dlq.retry_all(reason=entry.reason)
 
 
+def is_missing(error: OSError) -> bool:
+    return error.errno == 2
+
+
+Worker(queue, print, retry_on=lambda error: error.code > 499, no_retry_on=[KeyError, is_missing])
 job = queue.add("send", priority=5, delay=timedelta(1), backoff=Backoff.fixed(1))
 queue.add_bulk([("send", 1), JobSpec("crawl", 2)])
 if job.state == "completed" or job.state is JobState.FAILED:

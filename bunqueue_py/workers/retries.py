@@ -1,0 +1,110 @@
+"""Decides from `retry_on` and `no_retry_on` whether an error is retried.
+
+A function among the rules must see the real exception, and the parent of a worker process may have
+only a substitute. So the process applies such rules itself, and sends its verdict with the error.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable, Iterable, Sequence
+from inspect import iscoroutine
+from typing import Any
+
+from bunqueue_py._util.log_calls import log
+from bunqueue_py.errors import (
+    DelayJob,
+    JobInterrupted,
+    RateLimited,
+    UnrecoverableError,
+    WaitForChildren,
+)
+from bunqueue_py.model.failure import class_path, is_instance_of, leaves_of, members_of
+from bunqueue_py.model.handler_options import Errors, RetryRules, name_of_function
+from bunqueue_py.model.import_path import import_object, path_for_process
+from bunqueue_py.model.steps import Suspension
+
+_log = logging.getLogger("bunqueue_py.worker")
+
+_NO_FAILURES = (DelayJob, JobInterrupted, RateLimited, Suspension, WaitForChildren)
+
+
+def is_retryable(rules: RetryRules, error: BaseException, *, may_ask: bool = True) -> bool:
+    """`may_ask`: whether the functions are called. One that gives no answer allows the retry."""
+    # `members_of` lists each class once, but a function tells errors of one class apart.
+    members = leaves_of(error) if may_ask and rules.has_functions else members_of(error)
+
+    def matches(errors: Errors, part: BaseException, no_answer: bool) -> bool:
+        # A rule may name the class of an exception group, or the class of one of its members.
+        if _has_class(part, errors) or _has_class(error, errors):
+            return True
+        if not may_ask or issubclass(type(part), _NO_FAILURES):
+            return no_answer and bool(errors.functions)
+        if members and part is error:
+            return False  # The functions have been asked about the members.
+        return any(_answer(fn, part, no_answer) for fn in errors.functions)
+
+    def allows(part: BaseException) -> bool:
+        if issubclass(type(part), UnrecoverableError):
+            return False
+        if rules.no_retry_on is not None and matches(rules.no_retry_on, part, no_answer=False):
+            return False
+        return rules.retry_on is None or matches(rules.retry_on, part, no_answer=True)
+
+    verdicts = set(map(allows, members))
+    return verdicts.pop() if len(verdicts) == 1 else allows(error)
+
+
+def _has_class(error: BaseException, errors: Errors) -> bool:
+    if is_instance_of(error, errors.classes):
+        return True
+    return any(class_path(cls) in errors.class_paths for cls in type(error).__mro__)
+
+
+def _answer(fn: Callable[[Any], object], error: BaseException, no_answer: bool) -> bool:
+    try:
+        answer = fn(error)
+        if iscoroutine(answer):
+            answer.close()
+            raise TypeError("the function returned a coroutine, but must return true or false")
+        return bool(answer)
+    except BaseException:  # The application's function may raise anything.
+        log(
+            _log,
+            logging.ERROR,
+            "the function %s of retry_on or no_retry_on failed for a %s, so it allows a retry",
+            name_of_function(fn),
+            type(error).__name__,
+            exc_info=True,
+        )
+        return no_answer
+
+
+# -- worker processes ------------------------------------------------------------------------------
+
+PackedRules = Sequence["tuple[list[str], list[str]] | None"]
+"""For `retry_on` and for `no_retry_on`: the paths of the classes, and those of the functions."""
+
+
+def pack_rules(rules: RetryRules) -> PackedRules | None:
+    """Returns `None` if the parent can apply the rules itself. Raises `ValidationError` for a
+    function that a process cannot import."""
+    if not rules.has_functions:
+        return None
+    return [
+        errors and (list(map(class_path, errors.classes)), _paths(errors.functions, option))
+        for option, errors in rules._asdict().items()
+    ]
+
+
+def _paths(functions: Iterable[Callable[[Any], object]], option: str) -> list[str]:
+    return [path_for_process(fn, f"function of {option}") for fn in functions]
+
+
+def unpack_rules(packed: PackedRules) -> RetryRules:
+    """Imports the functions. Classes are compared by name, since they need not be importable."""
+    retry_on, no_retry_on = (
+        paths and Errors((), tuple(map(import_object, paths[1])), tuple(paths[0]))
+        for paths in packed
+    )
+    return RetryRules(retry_on, no_retry_on)
