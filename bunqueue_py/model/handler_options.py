@@ -26,7 +26,7 @@ _NOT_PLAIN = (iscoroutinefunction, isgeneratorfunction, isasyncgenfunction)
 
 Hook = Callable[[Any], Iterator[None]] | Callable[[Any], AsyncIterator[None]]
 _ErrorTest = type[BaseException] | Callable[[Any], bool]
-ErrorClasses = _ErrorTest | Sequence[_ErrorTest]
+RetryRule = _ErrorTest | Sequence[_ErrorTest]
 
 
 class CommonWorkerOptions(TypedDict, total=False):
@@ -39,8 +39,8 @@ class CommonWorkerOptions(TypedDict, total=False):
     prefetch: int | Literal["auto"]
     rate_limit: RateLimit | None
     group_concurrency: int | None
-    retry_on: ErrorClasses | None
-    no_retry_on: ErrorClasses | None
+    retry_on: RetryRule | None
+    no_retry_on: RetryRule | None
     recycle: Recycle | None
     close_timeout: Duration | None
     around: Sequence[Hook]

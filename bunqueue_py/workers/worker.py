@@ -24,8 +24,8 @@ from bunqueue_py.job import Job
 from bunqueue_py.model.fail_fast import fail_fast
 from bunqueue_py.model.handler_options import (
     MAX_CONCURRENCY,
-    ErrorClasses,
     Hook,
+    RetryRule,
     checked_executor,
     checked_hooks,
     checked_max_hung,
@@ -174,8 +174,8 @@ class Worker(WorkerEmitter):
         rate_limit: RateLimit | None = None,
         group_concurrency: int | None = None,
         batch: BatchOptions | None = None,
-        retry_on: ErrorClasses | None = None,
-        no_retry_on: ErrorClasses | None = None,
+        retry_on: RetryRule | None = None,
+        no_retry_on: RetryRule | None = None,
         recycle: Recycle | None = None,
         close_timeout: Duration | None = 30,
         around: Sequence[Hook] = (),
