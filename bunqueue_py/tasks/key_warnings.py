@@ -91,7 +91,7 @@ class KeyWarnings:
         elif task._declares(option, spec.options[option]) and _have_other_data(spec, holder):
             text = (
                 "a call of %r has added no job, although its arguments differ from those of the "
-                "unfinished job: the key %r in the decorator is the same for all calls, and is no "
+                "earlier job: the key %r in the decorator is the same for all calls, and is no "
                 "template. To compute the key from the arguments, declare unique_by"
             )
             self._warn(task, text, task.name, key)

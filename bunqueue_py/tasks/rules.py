@@ -62,9 +62,12 @@ class Selector:
             return "".join(value)  # A subclass may have its own `__str__`.
         if isinstance(value, (int, UUID, PurePath)) or type(value) is date:
             return str(value)
+        advice = "give it a function, such as lambda order: order.id"
+        if self._compute is not None:
+            advice = "let its function return one of these, or a tuple of them"
         raise TypeError(
             f"{self._option} takes text, integers, dates, UUIDs, paths, enums and None, not a "
-            f"{type(value).__name__}: give it a function, such as lambda order: order.id"
+            f"{type(value).__name__}: {advice}"
         )
 
 

@@ -204,6 +204,8 @@ class TestGroupBy:
 def test_a_value_without_a_stable_text_is_refused(tasks, value):
     with pytest.raises(TypeError, match="give it a function"):
         tasks.task(unique_by="customer")(work).delay(value)
+    with pytest.raises(TypeError, match="let its function return one of these"):
+        tasks.task(name="computed", unique_by=lambda customer: customer)(work).delay(value)
 
 
 @pytest.mark.not_on("file shared postgres", reason="no engine is involved")
