@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import re
+from collections import defaultdict
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from dataclasses import replace
 from itertools import islice
 from typing import Any, TypeVar
@@ -15,12 +17,14 @@ from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.client.flow_report import MAX_NAMED, counts_of, dependents_of, progress_text
 from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.errors import JobNotFoundError, ValidationError
-from bunqueue_py.model.failure import CANCELLED_REASONS
+from bunqueue_py.model.failure import CANCELLED_REASONS, Failure, is_follow_up
 from bunqueue_py.model.figures import QueueOverview, TaskOverview
 from bunqueue_py.model.minutes import HOUR_MS
 from bunqueue_py.model.search import SearchTerms
 from bunqueue_py.model.state_words import STATES_BY_WORD
 from bunqueue_py.model.steps import WAITS
+from bunqueue_py.tasks.registry import PERIODIC_PREFIX
+from bunqueue_py.types import DlqCause, FailureReason
 from bunqueue_py.web.actions import (
     ACTIONS,
     Query,
@@ -202,9 +206,11 @@ def tasks_page(request: PageRequest) -> Values:
     order = request.query.get("sort", "share")
     if order not in TASK_ORDERS:
         raise ValidationError(f"sort must be among {', '.join(TASK_ORDERS)}, not {shown(order)}")
-    tasks = request.manager.task_overview(request.query.get("queue"))
+    tasks = _with_running_time(request, request.manager.task_overview(request.query.get("queue")))
     totals = {field: sum(map(_amount(field), tasks)) for field in ("waiting", "run_total", "dead")}
-    rows, pager = request.paged(_sorted_tasks(tasks, order, totals))
+    text = request.query.get("text", "").strip().casefold()
+    found = [task for task in tasks if text in f"{task.name or ''}\n{task.queue}".casefold()]
+    rows, pager = request.paged(_sorted_tasks(found, order, totals))
     return {
         "rows": rows,
         "pager": pager,
@@ -217,6 +223,19 @@ def tasks_page(request: PageRequest) -> Values:
         "is_partial": any(task.partial for task in tasks),
         "is_cheap": sum(_tab_counts(request.chosen_queues()).values()) <= MAX_JOBS_FOR_POLLING,
     }
+
+
+def _with_running_time(request: PageRequest, tasks: list[TaskOverview]) -> list[TaskOverview]:
+    """Adds the time of running jobs to `run_total`, so that a task that hangs stands out."""
+    if not any(task.running for task in tasks):
+        return tasks
+    manager = request.manager
+    running = manager.find_jobs(request.query.get("queue"), "active", limit=LOOK_AT).jobs
+    now = manager.now
+    seconds: dict[tuple[str, str | None], float] = defaultdict(float)
+    for job in running:
+        seconds[job.queue, job.name] += max(0, (now - (job.started_at or now)).total_seconds())
+    return [replace(t, run_total=t.run_total + seconds[t.queue, t.name]) for t in tasks]
 
 
 def _amount(field: str) -> Callable[[TaskOverview], float]:
@@ -300,6 +319,7 @@ def job_page(request: PageRequest) -> Values:
 def dead_letters_page(request: PageRequest) -> Values:
     dead_letters = chosen_dead_letters(request.manager, request.query, request.hider)
     rows, pager = request.paged(dead_letters.causes(request.query.get("queue")))
+    blocked = {cause.newest_id for cause in rows if _lacks_a_dependency(request, cause)}
     if request.hider.has_keys:
         newest = request.find_many(cause.newest_id for cause in rows)
         for index, cause in enumerate(rows):
@@ -308,9 +328,22 @@ def dead_letters_page(request: PageRequest) -> Values:
     return {
         "rows": rows,
         "pager": pager,
+        "blocked": blocked,
         "terms": exact_terms(request.query),
         "tried": request.find(request.query.get("tried")),
     }
+
+
+def _lacks_a_dependency(request: PageRequest, cause: DlqCause) -> bool:
+    """Whether a retry of the newest of these dead letters would be refused."""
+    if cause.cause != FailureReason.DEPENDENCY_FAILED:
+        return False
+    was_removed = not is_follow_up(Failure(FailureReason.DEPENDENCY_FAILED, cause.error))
+    if was_removed or request.running_manager is None:
+        return True
+    with suppress(JobNotFoundError):
+        return bool(request.manager.failed_children(cause.newest_id))
+    return False
 
 
 def confirm_page(request: PageRequest) -> Values:
@@ -425,7 +458,8 @@ def _flow_values(request: PageRequest, last_id: str) -> Values:
 def schedules_page(request: PageRequest) -> Values:
     page, pager = request.paged(request.manager.scheduler_list(with_data=False))
     histories = request.manager._engine.schedule_histories([(s.queue, s.id) for s in page])
-    return {"rows": list(zip(page, (h or [] for h in histories), strict=True)), "pager": pager}
+    rows = list(zip(page, (history or [] for history in histories), strict=True))
+    return {"rows": rows, "pager": pager, "declared_prefix": PERIODIC_PREFIX}
 
 
 def workers_page(request: PageRequest) -> Values:

@@ -37,6 +37,7 @@ _NAMES = {state: name for name in STATES_BY_WORD for state in STATES_BY_WORD[nam
     "suspended": "waits in a step",
 }
 
+MAX_UNBROKEN = 32
 CHART_HEIGHT = 100
 MIN_FAILED_HEIGHT = 3
 """The minimum height of a bar of failures, so that one among thousands of jobs is visible."""
@@ -69,6 +70,12 @@ def state_name(state: str) -> str:
 def relative_time(timestamp: datetime, now: datetime) -> str:
     seconds = (now - timestamp).total_seconds()
     return f"{time_span(seconds)} ago" if seconds >= 0 else f"in {time_span(-seconds)}"
+
+
+def wrapping(name: str) -> str:
+    """The CSS class that keeps a table from breaking a name in the middle of a word. A very long
+    name may break anywhere, or it would push the other columns off the page."""
+    return "" if len(name) > MAX_UNBROKEN else "unbroken"
 
 
 def percent(fraction: float) -> str:
@@ -170,6 +177,7 @@ _templates.filters.update(
     run_time=run_time,
     total_run_time=total_run_time,
     percent=percent,
+    wrapping=wrapping,
     counted=counted,
     relative=relative_time,
     bar_paths=bar_paths,

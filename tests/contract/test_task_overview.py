@@ -210,3 +210,14 @@ def test_a_bad_name_and_a_closed_manager_are_refused(manager):
     manager.close()
     with pytest.raises(ManagerClosedError):
         manager.task_overview()
+
+
+@pytest.mark.not_on("shared", reason="the owner has the real clock")
+def test_short_jobs_that_cannot_be_prefetched_count_in_full(manager, clock):
+    for _ in range(10):
+        manager.push("q", name="fetch", timeout=30)
+    running = [manager.pull("q") for _ in range(10)]
+    clock.advance(seconds=0.02)
+    for job in running:
+        manager.ack(job)
+    assert manager.task_overview("q")[0].run_total == 0.2

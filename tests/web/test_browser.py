@@ -188,3 +188,31 @@ def test_a_signal_is_sent_from_the_page_of_a_waiting_job(shop):
             page.get_by_role("button", name=label, exact=True).click()
     assert page.get_by_role("status").inner_text() == "The signal was sent."
     assert (manager.get_jobs("orders")[0].steps()[1].value, errors) == (True, [])
+
+
+def test_live_stays_off_on_the_next_page(shop):
+    _, browser, urls = shop
+    page, errors = watched_page(browser)
+    page.goto(urls["queues"])
+    page.uncheck("#live")
+    page.get_by_role("link", name="Workers", exact=True).click()
+    assert not page.is_checked("#live")
+    assert errors == []
+
+
+def test_a_refresh_keeps_the_focus_on_a_checkbox_or_near_a_row_that_is_gone(shop):
+    manager, browser, urls = shop
+    jobs = [manager.push("focus", name=f"job {n}") for n in range(3)]
+    page, errors = watched_page(browser)
+    page.goto(urls["queues"].partition("?")[0] + "?page=jobs&queue=focus")
+    page.get_by_role("link", name="job 1").focus()
+    jobs[1].remove()
+    page.clock.run_for(5_000)
+    page.get_by_role("link", name="job 1").wait_for(state="detached")
+    assert page.evaluate("document.activeElement.matches('main a')")
+    page.focus(f"[name='job-{jobs[0].id}']")
+    manager.push("focus", name="newest")
+    page.clock.run_for(5_000)
+    page.get_by_role("link", name="newest").wait_for()
+    assert page.evaluate("document.activeElement.name") == f"job-{jobs[0].id}"
+    assert errors == []

@@ -2,23 +2,31 @@
 "use strict";
 const root = document.documentElement;
 const pollSwitch = document.getElementById("live");
-const CONTROLS = "a, button, input, select";
+const CONTROLS = "a, button, input, select, summary";
 
 // A page must not change under somebody who types, selects text or jobs, or presses a button.
 function isBusy() {
-  return document.querySelector("main :is(input, select):focus, main :active, main input:checked, form[data-edited]:not(#selection)")
+  return document.querySelector("main :is(input:not([type=checkbox]), select):focus, main :active, main input:checked, form[data-edited]:not(#selection)")
     || !getSelection().isCollapsed;
 }
 
 function targetOf(control) {
-  return control.getAttribute("href") ?? control.getAttribute("formaction") ?? control.textContent;
+  return control.getAttribute("href") ?? control.getAttribute("formaction") ?? (control.name || control.textContent);
+}
+
+// If the focused control is gone, a link before it takes the focus. A button could act on another job.
+function successorOf(focused, before, after) {
+  const alike = (controls) => controls.filter((control) => targetOf(control) === targetOf(focused));
+  const same = alike(after)[alike(before).indexOf(focused)] ?? alike(after).at(-1);
+  return same ?? after.slice(0, before.indexOf(focused) + 1).findLast((control) => control.matches("a"));
 }
 
 function replace(old, fresh) {
   if (old.isEqualNode(fresh)) return;
-  const focused = old.contains(document.activeElement) && targetOf(document.activeElement);
+  const focused = document.activeElement;
+  const [before, after] = [old, fresh].map((part) => [...part.querySelectorAll(CONTROLS)]);
   old.replaceWith(fresh);
-  [...fresh.querySelectorAll(CONTROLS)].find((c) => targetOf(c) === focused)?.focus({ preventScroll: true });
+  if (before.includes(focused)) successorOf(focused, before, after)?.focus({ preventScroll: true });
 }
 
 async function poll() {
@@ -50,7 +58,12 @@ document.addEventListener("click", (event) => {
   const checked = !boxes.every((box) => box.checked);
   for (const box of boxes) box.checked = checked;
 });
-if (pollSwitch) setTimeout(poll, 5000);
+if (pollSwitch) {
+  // The choice lasts for this tab only, so that tomorrow's visit does not begin with a stale page.
+  pollSwitch.checked = sessionStorage.getItem("bunqueue-live") !== "false";
+  pollSwitch.addEventListener("change", () => sessionStorage.setItem("bunqueue-live", pollSwitch.checked));
+  setTimeout(poll, 5000);
+}
 
 document.getElementById("theme").addEventListener("click", () => {
   const isDark = root.dataset.theme ? root.dataset.theme === "dark" : matchMedia("(prefers-color-scheme: dark)").matches;
