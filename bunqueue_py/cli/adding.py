@@ -13,14 +13,16 @@ from bunqueue_py.cli.app import App
 from bunqueue_py.cli.commands import job_fields
 from bunqueue_py.cli.inputs import parse_json, read_text, similar_name, some_of
 from bunqueue_py.cli.location import find_location, known_queues
-from bunqueue_py.cli.output import EXIT_OK, print_json, print_lines, say
+from bunqueue_py.cli.output import EXIT_OK, command_line, print_json, print_lines, say
 from bunqueue_py.cli.task_arguments import build_arguments
+from bunqueue_py.cli.wrong_types import warn_of_wrong_types
 from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.errors import BulkAddError, BunqueueError, ValidationError
 from bunqueue_py.job import Job
 from bunqueue_py.model.failure import describe
 from bunqueue_py.model.options import MAX_BATCH, JobSpec, merged_options
 from bunqueue_py.tasks import Task
+from bunqueue_py.tasks.on_failure import with_failure_tag
 
 
 def add_jobs(args: Namespace) -> int:
@@ -31,10 +33,14 @@ def add_jobs(args: Namespace) -> int:
     location = find_location(args)
     task = _find_task(args, location.app)
     payloads = _read_lines(args, task) if args.lines else {1: _read_one(args, task)}
+    if task is not None:
+        warn_of_wrong_types(task, payloads, names_lines=args.lines)
     specs = {number: _spec_of(args, task, data, number) for number, data in payloads.items()}
     with location.open_for_writing() as manager:
         if task is None:
-            _warn_of_typos(args, known_queues(location, manager))
+            queues = known_queues(location, manager)
+            _refuse_task_as_queue(args, location.app, queues)
+            _warn_of_typos(args, queues)
         jobs = _add(args, manager, specs)
         if task is None:
             _mention_attempts(args, jobs[0], has_app=location.app is not None)
@@ -55,11 +61,14 @@ def _spec_of(args: Namespace, task: Task[..., Any] | None, data: Any, line: int)
     except Exception as error:  # A rule of the task may be a function that raises anything.
         place = f"line {line}: " if args.lines else ""
         raise ValidationError(f"{place}{describe(error)[0]}; nothing was added") from None
-    return JobSpec(args.name, data, **merged_options(declared, _given_options(args)))
+    options = merged_options(declared, _given_options(args))
+    if task is not None and task._on_failure is not None:
+        options = with_failure_tag(options)  # --tag has replaced the task's tags.
+    return JobSpec(args.name, data, **options)
 
 
 def _given_options(args: Namespace) -> dict[str, Any]:
-    names = ("delay", "priority", "attempts", "custom_id")
+    names = ("delay", "priority", "attempts", "custom_id", "tags", "group")
     return {name: getattr(args, name) for name in names if getattr(args, name) is not None}
 
 
@@ -104,6 +113,19 @@ def _print_results(args: Namespace, manager: QueueManager, jobs: list[Job]) -> N
         waited = (manager.now - began).total_seconds()
         with for_display():
             print_json(job.result(None if args.timeout is None else max(0, args.timeout - waited)))
+
+
+def _refuse_task_as_queue(args: Namespace, app: App | None, queues: list[str]) -> None:
+    """Recognizes `add TASK JSON`, which would store a job that no worker ever takes."""
+    is_data = args.name == "-" or args.name.lstrip().startswith("{")
+    if app is None or app.tasks is None or args.queue in queues or not is_data:
+        return
+    for queue, tasks in app.tasks._by_queue.items():
+        if args.queue in tasks:
+            line = command_line(args, "add", queue, args.queue, args.name)
+            has_options = _given_options(args) or args.wait or args.lines
+            advice = "add your other options to" if has_options else "write"
+            raise ValidationError(f"{args.queue!r} is a task, not a queue; {advice}: {line}")
 
 
 def _warn_of_typos(args: Namespace, queues: list[str]) -> None:

@@ -8,6 +8,7 @@ from collections.abc import Callable, Sequence
 from typing import cast
 
 from bunqueue_py._util import logs
+from bunqueue_py._util.durations import to_ms
 from bunqueue_py.cli.location import describe_storage
 from bunqueue_py.cli.schedules import describe_timing
 from bunqueue_py.client.manager import QueueManager
@@ -55,9 +56,25 @@ class Announcement:
             self._print(f"{queue}, {concurrency}: {_listed(names)}")
             if options := _changed_options(worker._options):
                 self._print(f"{queue}, options: {', '.join(options)}")
+            self._print_limits(worker._queue)
             if worker._queue in schedules:
                 self._print(f"{queue}, schedules: {_listed(schedules[worker._queue])}")
         self._say(runs_until_line())
+
+    def _print_limits(self, queue: str) -> None:
+        """Prints the stored limits, which include those that another process has set."""
+        try:
+            status = self._manager.limit_status(queue)
+        except StorageError as error:
+            self._print(f"the limits of {queue!r} cannot be read: {error}", level=logging.WARNING)
+            return
+        limits = []
+        if status.concurrency is not None:
+            limits.append(f"concurrency={status.concurrency}")
+        if (rate := status.rate_limit) is not None:
+            limits.append(f"rate_limit={rate.max} per {to_ms(rate.per, 'per') / 1000:g} s")
+        if limits:
+            self._print(f"queue {queue!r}, limits: {', '.join(limits)}")
 
     def _schedules_by_queue(self) -> dict[str, list[str]]:
         found: dict[str, list[str]] = {}

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from argparse import SUPPRESS, ArgumentParser, Namespace
+from argparse import SUPPRESS, Action, ArgumentError, ArgumentParser, Namespace
 from collections.abc import Callable
-from typing import NoReturn
+from typing import Any, NoReturn
 
 from bunqueue_py._util.display import visible
 from bunqueue_py._util.version import library_version
@@ -23,7 +23,23 @@ def parse(arguments: list[str]) -> Namespace:
         # options are mixed with positional arguments, which only the subparser can handle
         arguments.remove(args.command_name)
         args = args.parser.parse_intermixed_args(arguments, Namespace(**defaults))
+    if (queue := getattr(args, "queue_flag", None)) is not None:
+        if args.queue not in (None, queue):
+            args.parser.error("QUEUE and --queue name different queues; give only one")
+        args.queue = queue
     return args
+
+
+class _Once(Action):
+    """Refuses a second value. Otherwise the last one would win, and a command would change jobs
+    that the first value was meant to exclude."""
+
+    def __call__(
+        self, parser: ArgumentParser, args: Namespace, value: Any, flag: str | None = None
+    ) -> None:
+        if getattr(args, self.dest) not in (None, value):
+            raise ArgumentError(self, "was given twice with different values, but takes only one")
+        setattr(args, self.dest, value)
 
 
 class _Parser(ArgumentParser):
@@ -65,20 +81,38 @@ def _parser() -> ArgumentParser:
         subparser.set_defaults(command_name=name, parser=subparser)
         return subparser.add_argument
 
-    def filters(option: Callable[..., object]) -> None:
-        option("--name", help="only jobs of this name")
-        option("--tag", help="only jobs with this tag")
-        option("--group", help="only jobs of this group")
-        option("--error", metavar="TEXT", help="only jobs with this text in their last error")
-        option("--find", metavar="TEXT", help="only jobs with this text in id, name, error or data")
+    def abbreviations(option: Callable[..., object], dest: str, *flags: str, **how: Any) -> None:
+        """Keeps abbreviations working that a newer flag would make ambiguous."""
+        option(*flags, dest=dest, help=SUPPRESS, **how)
 
-    def selection(option: Callable[..., object]) -> None:
+    def optional_queue(option: Callable[..., object]) -> None:
+        option("queue", nargs="?", metavar="QUEUE", help="default: all queues")
+        option("--queue", **once, dest="queue_flag", metavar="QUEUE", help="the same as QUEUE")
+
+    def filters(option: Callable[..., object]) -> None:
+        text = {**once, "metavar": "TEXT"}
+        option("--name", "--task", **once, help="only jobs of this name or task")
+        option("--tag", **once, help="only jobs with this tag")
+        abbreviations(option, "tag", "--t", "--ta", **once)
+        option("--group", **once, help="only jobs of this group")
+        option("--error", **text, help="only jobs with this text in their last error")
+        option("--find", **text, help="only jobs with this text in id, name, error or data")
+
+    def selection(option: Callable[..., object], *, across_queues: bool) -> None:
         option("jobs", nargs="*", metavar="JOB", help=job_help + "; - reads them from stdin")
-        option("--all", metavar="QUEUE", help="all jobs of this queue that match the filters")
+        option("--all", **one_queue, help="all jobs of this queue that match the filters")
+        if across_queues:
+            option("--all-queues", action="store_true", help="like --all, for every queue")
+            abbreviations(option, "all", "--al", **once)
         filters(option)
-        option("--older-than", **time, help="only jobs that have been in their state this long")
+        option(
+            "--older-than", **once, **time, help="only jobs that have been in their state this long"
+        )
         option("--yes", "-y", action="store_true", help="do not ask for confirmation")
 
+    once = {"action": _Once}
+    one_queue = {**once, "metavar": "QUEUE"}
+    state = {**once, "type": state_name, "metavar": "STATE"}
     time = {"type": seconds, "metavar": "TIME"}
     count = {"type": number, "metavar": "N"}
     job_help = "an id, its last 8 characters, or QUEUE/CUSTOM-ID"
@@ -90,18 +124,18 @@ def _parser() -> ArgumentParser:
     option("--max-failed", **count, help="exit with 1 if there are more than N dead letters")
 
     option = command("tasks", "show counts and run times for each task")
-    option("queue", nargs="?", metavar="QUEUE", help="default: all queues")
+    optional_queue(option)
 
     command("health", "print problems, and exit with 1 if there are any")
     command("workers", "list the running workers")
 
     option = command("events", "print events as they happen")
-    option("queue", nargs="?", metavar="QUEUE", help="default: all queues")
+    optional_queue(option)
     option("--type", action="append", type=str.lower, help="such as failed; may be repeated")
 
     option = command("jobs", "list jobs, newest first")
-    option("queue", nargs="?", metavar="QUEUE", help="default: all queues")
-    option("--state", type=state_name, choices=STATES, metavar="STATE", help="%(choices)s")
+    optional_queue(option)
+    option("--state", **state, choices=STATES, help="%(choices)s")
     filters(option)
     option("--limit", **count, default=20, help="number of jobs to show (default: 20)")
     option("--look-at", **count, default=10_000, help="number of jobs to search (default: 10000)")
@@ -122,11 +156,14 @@ def _parser() -> ArgumentParser:
     option("--priority", type=int, metavar="N", help="jobs with a higher priority run first")
     option("--attempts", **count, help="maximum number of attempts")
     option("--custom-id", metavar="ID", help="add nothing while a job with this id is unfinished")
+    option("--tag", action="append", dest="tags", metavar="TAG", help="a tag; may be repeated")
+    option("--group", **once, help="the job's group")
     option("--wait", action="store_true", help="wait for the job, and print its result instead")
     option("--timeout", **time, help="maximum time to wait")
+    abbreviations(option, "timeout", "--t", **time)
 
     option = command("retry", "run finished jobs or dead letters again")
-    selection(option)
+    selection(option, across_queues=True)
     option("--one", action="store_true", help="retry only the newest job, as a trial")
     option("--skip-cancelled", action="store_true", help="leave out cancelled and discarded jobs")
     option("--fresh", action="store_true", help="forget the jobs' steps, and start over")
@@ -135,20 +172,16 @@ def _parser() -> ArgumentParser:
     option("--spread", **time, help="spread the retries evenly over this duration")
 
     option = command("remove", "delete jobs")
-    selection(option)
+    selection(option, across_queues=False)
     states = [name for name, each in STATES.items() if "active" not in each]
-    option(
-        "--state", type=state_name, choices=states, metavar="STATE", help="with --all: %(choices)s"
-    )
+    option("--state", **state, choices=states, help="with --all: %(choices)s")
 
     option = command("cancel", "fail unfinished jobs, and stop their handlers")
-    selection(option)
+    selection(option, across_queues=True)
     states = [name for name, each in STATES.items() if set(each).issubset(UNFINISHED)]
-    option(
-        "--state", type=state_name, choices=states, metavar="STATE", help="with --all: %(choices)s"
-    )
+    option("--state", **state, choices=states, help="with --all: %(choices)s")
     option("--flow", action="store_true", help="also cancel all jobs that JOB waits for")
-    option("--f", dest="find", help=SUPPRESS)  # --flow must not make this abbreviation ambiguous
+    abbreviations(option, "find", "--f", **once)
     option("--reason", metavar="TEXT", help="is stored in the error of each job")
 
     option = command("signal", "send a signal to a job's steps.wait")
@@ -158,7 +191,7 @@ def _parser() -> ArgumentParser:
 
     option = command("promote", "make delayed jobs ready now")
     option("jobs", nargs="*", metavar="JOB", help=job_help + "; - reads them from stdin")
-    option("--all", metavar="QUEUE", help="all delayed jobs of this queue")
+    option("--all", **one_queue, help="all delayed jobs of this queue")
 
     option = command("pause", "stop starting jobs; running jobs continue")
     option("queues", nargs="+", metavar="QUEUE")

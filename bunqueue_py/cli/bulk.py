@@ -5,6 +5,7 @@ from __future__ import annotations
 
 from argparse import Namespace
 from collections.abc import Callable, Sequence
+from itertools import groupby
 
 from bunqueue_py._util.display import counted
 from bunqueue_py._util.durations import datetime_to_ms, to_ms
@@ -13,6 +14,7 @@ from bunqueue_py.cli.location import find_location
 from bunqueue_py.cli.output import say
 from bunqueue_py.cli.progress import showing_progress
 from bunqueue_py.cli.values import STATES, UNFINISHED
+from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.engines.operations import Queries
 from bunqueue_py.model.links import dependencies_first
 from bunqueue_py.model.search import ALL_JOBS, SearchTerms, job_filter
@@ -25,19 +27,34 @@ MAX_CANCEL_BATCH = 50
 could take longer than a call may wait for its reply."""
 
 
-def select(args: Namespace, terms: SearchTerms) -> list[str]:
-    """Prints how many jobs the options select, and returns their ids, newest first."""
+def selected_queues(args: Namespace, manager: BaseManager) -> list[str]:
+    """The queue of `--all`, which must exist, or every queue for `--all-queues`."""
+    existing = manager.queues()
+    if args.all is None:
+        return existing
+    require_queues([args.all], existing)
+    return [args.all]
+
+
+def select(args: Namespace, terms: SearchTerms) -> dict[str, str]:
+    """Prints how many jobs the options select. Returns the queue of each job by its id, with each
+    queue's newest job first."""
     wanted = job_filter(terms)
     age_ms = to_ms(args.older_than or 0, "--older-than")
+    kind = f"{args.state or 'unfinished'} job"
+    selected: dict[str, str] = {}
     with find_location(args).open_for_reading() as manager:
-        require_queues([args.all], manager.queues())
         until_ms = datetime_to_ms(manager.now, "now") - age_ms if age_ms else None
-        ids = manager._engine.select_ids(args.all, _states(args), wanted, until_ms, MAX_MATCHES)
-    kind = args.state or "unfinished"
-    say(f"found {counted(len(ids), f'{kind} job')} in {args.all}")
-    if len(ids) == MAX_MATCHES:
-        say(f"there may be more: one call selects the newest {MAX_MATCHES:,}")
-    return ids
+        for queue in selected_queues(args, manager):
+            ids = manager._engine.select_ids(queue, _states(args), wanted, until_ms, MAX_MATCHES)
+            selected |= dict.fromkeys(ids, queue)
+            if ids or args.all is not None:
+                say(f"found {counted(len(ids), kind)} in {queue}")
+            if len(ids) == MAX_MATCHES:
+                say(f"there may be more: one call selects the newest {MAX_MATCHES:,}")
+    if args.all is None:
+        say(f"found {counted(len(selected), kind)} in all queues together")
+    return selected
 
 
 def remove(args: Namespace, ids: Sequence[str]) -> tuple[int, int]:
@@ -58,31 +75,37 @@ def remove(args: Namespace, ids: Sequence[str]) -> tuple[int, int]:
     return done, missing
 
 
-def cancel(args: Namespace, ids: Sequence[str], reason: str) -> int:
+def cancel(args: Namespace, queue_by_id: dict[str, str], reason: str) -> int:
     """Returns how many of the jobs were cancelled."""
     states = _states(args)
+
+    def cancel_batch(part: Sequence[str]) -> int:
+        return sum(
+            engine.cancel_jobs(queue, list(ids), states, reason)
+            for queue, ids in groupby(part, queue_by_id.__getitem__)
+        )
+
     with find_location(args).open_for_writing() as manager:
         engine = manager._engine
-        return _in_batches(
-            "cancelled",
-            _in_cancel_order(engine, args.all, ids),
-            min(BATCH, MAX_CANCEL_BATCH),
-            lambda part: engine.cancel_jobs(args.all, part, states, reason),
-        )
+        ordered = _in_cancel_order(engine, set(queue_by_id.values()), list(queue_by_id))
+        return _in_batches("cancelled", ordered, min(BATCH, MAX_CANCEL_BATCH), cancel_batch)
 
 
 def _states(args: Namespace) -> list[JobState]:
     return [JobState(name) for name in STATES.get(args.state, UNFINISHED)]
 
 
-def _in_cancel_order(engine: Queries, queue: str, ids: Sequence[str]) -> list[str]:
+def _in_cancel_order(engine: Queries, queues: set[str], ids: Sequence[str]) -> list[str]:
     """Dependents come first, because the failure of a dependency could start them. Running jobs
     come last, because their workers would start the next jobs. The others come oldest first."""
-    blocked = engine.iter_jobs(queue, [JobState.WAITING_CHILDREN])
+    blocked = (
+        job for queue in queues for job in engine.iter_jobs(queue, [JobState.WAITING_CHILDREN])
+    )
     dependencies = {job.id: (*job.depends_on, *job.children_ids) for job in blocked}
     ranks = {job_id: -i for i, job_id in enumerate(dependencies_first(dependencies), 1)}
-    running = engine.select_ids(queue, [JobState.ACTIVE], ALL_JOBS, None, MAX_MATCHES)
-    ranks |= dict.fromkeys(running, 1)
+    for queue in queues:
+        running = engine.select_ids(queue, [JobState.ACTIVE], ALL_JOBS, None, MAX_MATCHES)
+        ranks |= dict.fromkeys(running, 1)
     oldest_first = reversed(ids)
     return sorted(oldest_first, key=lambda job_id: ranks.get(job_id, 0))
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import json
 from argparse import Namespace
+from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -22,20 +23,18 @@ from bunqueue_py._util.display import (
 from bunqueue_py._util.durations import to_ms
 from bunqueue_py._util.json_tags import for_display
 from bunqueue_py.cli import bulk, flows
-from bunqueue_py.cli.app import load_app
-from bunqueue_py.cli.inputs import look_up, parse_json, read_text, require_queues
+from bunqueue_py.cli.app import App, load_app
+from bunqueue_py.cli.inputs import look_up, parse_json, read_text, require_queues, some_of
 from bunqueue_py.cli.kept_options import KeptOptions
 from bunqueue_py.cli.location import find_location, known_queues
 from bunqueue_py.cli.output import (
     EXIT_NEGATIVE,
     EXIT_OK,
-    Alert,
     command_line,
     confirm,
     local_time,
     print_json,
     print_lines,
-    print_table,
     report,
     say,
 )
@@ -59,44 +58,9 @@ from bunqueue_py.model.steps import WAITS, Step
 from bunqueue_py.model.tracebacks import as_text, has_details
 from bunqueue_py.types import DlqCause
 
-# -- jobs and job ----------------------------------------------------------------------------------
+MAX_CAUSES = 10
 
-
-def show_jobs(args: Namespace) -> int:
-    with find_location(args).open_for_reading() as manager:
-        now = manager.now
-        search = manager.find_jobs(
-            args.queue,
-            STATES.get(args.state),
-            limit=args.limit,
-            look_at=max(args.look_at, args.limit),
-            **_search_terms(args),
-        )
-        if not search.total and args.queue is not None:
-            require_queues([args.queue], manager.queues())
-    if args.json:
-        print_json([job_fields(job) for job in search.jobs])
-    elif search.jobs:
-        _print_jobs(search.jobs, now, with_queue=args.queue is None)
-    if not search.matches:
-        say("no job was found")
-    elif args.limit < search.matches:
-        say(f"{len(search.jobs):,} of {search.matches:,} are shown; --limit shows more")
-    if search.looked_at < search.total:
-        say(
-            f"searched the newest {search.looked_at:,} of {search.total:,}; --look-at searches more"
-        )
-    return EXIT_OK if search.matches else EXIT_NEGATIVE
-
-
-def _print_jobs(jobs: Sequence[Job], now: datetime, *, with_queue: bool) -> None:
-    rows = []
-    for job in jobs:
-        state = Alert(job.state) if job.state == "failed" else str(job.state)
-        error = one_line(job.error or "")
-        rows.append([job.id, *[job.queue] * with_queue, job.name, state, _age(job, now), error])
-    head = ["id", *["queue"] * with_queue, "name", "state", "since", "last error"]
-    print_table(head, rows, ["since"])
+# -- job -------------------------------------------------------------------------------------------
 
 
 def show_job(args: Namespace) -> int:
@@ -218,7 +182,7 @@ def _age(job: Job, now: datetime) -> str:
     return time_span((now - job.entered_at).total_seconds())
 
 
-def _search_terms(args: Namespace) -> SearchTerms:
+def search_terms(args: Namespace) -> SearchTerms:
     return {
         "name": args.name,
         "tag": args.tag,
@@ -236,10 +200,14 @@ def retry_jobs(args: Namespace) -> int:
         raise ValidationError("--include-cancelled needs --flow")
     if args.flow and args.fresh:
         raise ValidationError("give --flow or --fresh, not both")
-    if not _is_for_all(args):
-        if args.flow:
-            return _change_each(args, _named_jobs(args), partial(flows.retry, args), "retried")
-        return _retry_each(args, _named_jobs(args))
+    if _is_for_all(args):
+        return _retry_all(args)
+    if args.flow:
+        return _change_each(args, _named_jobs(args), partial(flows.retry, args), "retried")
+    return _retry_each(args, _named_jobs(args))
+
+
+def _retry_all(args: Namespace) -> int:
     if args.fresh:
         raise ValidationError(
             "--fresh repeats finished steps, so it needs the jobs' ids, not --all"
@@ -255,22 +223,24 @@ def retry_jobs(args: Namespace) -> int:
             f"warning: this retries {counted(cancelled, 'cancelled or discarded job')}; "
             "--skip-cancelled leaves such jobs out"
         )
+    location = find_location(args)
+    _warn_of_single_calls(location.app, causes)
     if args.one:
         newest_id = newest.newest_id
         check = command_line(args, "job", newest_id)
         say(f"retrying the newest job; check its outcome with: {check}")
         return _retry_each(args, [newest_id])
-    location = find_location(args)
+    queues = _queues_of(causes)
     if location.app is not None:
+        kept_options = KeptOptions(args, location.app)
         with location.open_for_reading() as reader:
-            KeptOptions(args, location.app).check_dead_letters(reader, filters)
+            for queue in queues:
+                kept_options.check_dead_letters(reader, queue, filters)
     if not (args.yes or confirm("Retry them?")):
         return EXIT_NEGATIVE
     with location.open_for_writing() as manager:
-        with showing_decrease("retried", _total(causes), partial(manager.dlq_len, args.all)):
-            done = manager.dlq_retry_all(
-                args.all, spread=args.spread or 0, skip_cancelled=args.skip_cancelled, **filters
-            )
+        with showing_decrease("retried", _total(causes), lambda: sum(map(manager.dlq_len, queues))):
+            done = _retry_dead_letters(args, manager, queues, filters)
         remaining = manager.dlq_causes(args.all, **filters)
     if args.skip_cancelled:
         remaining = _without_cancelled(remaining)
@@ -281,6 +251,28 @@ def retry_jobs(args: Namespace) -> int:
             f"to see why: {command_line(args, 'retry', remaining[0].newest_id)}"
         )
     return _report(args, "retried", done)
+
+
+def _warn_of_single_calls(app: App | None, causes: Sequence[DlqCause]) -> None:
+    """Counts the jobs of each task with `at_most_once`, whose function a retry calls again."""
+    by_queue = {} if app is None or app.tasks is None else app.tasks._by_queue
+    counts = Counter[str]()
+    for cause in causes:
+        task = by_queue.get(cause.queue, {}).get(cause.name)
+        if task is not None and task._at_most_once:
+            counts[cause.name] += cause.count
+    for name, count in counts.items():
+        say(
+            f"warning: this retries {counted(count, 'job')} of {name!r}, which has at_most_once "
+            "and may have done its work already; --name selects one task"
+        )
+
+
+def _retry_dead_letters(
+    args: Namespace, manager: BaseManager, queues: Sequence[str], filters: dict[str, Any]
+) -> int:
+    options = {"spread": args.spread or 0, "skip_cancelled": args.skip_cancelled, **filters}
+    return sum(manager.dlq_retry_all(queue, **options) for queue in queues)
 
 
 def _retry_each(args: Namespace, names: Sequence[str]) -> int:
@@ -316,7 +308,7 @@ def remove_jobs(args: Namespace) -> int:
 def cancel_jobs(args: Namespace) -> int:
     reason = args.reason or "from the command line"
     if _is_for_all(args):
-        ids = bulk.select(args, _search_terms(args))
+        ids = bulk.select(args, search_terms(args))
         if not ids or not (args.yes or confirm("Cancel them?")):
             return EXIT_NEGATIVE
         return _report(args, "cancelled", bulk.cancel(args, ids, reason))
@@ -353,10 +345,10 @@ def promote_jobs(args: Namespace) -> int:
 
 
 def _remove_matching(args: Namespace) -> int:
-    ids = bulk.select(args, _search_terms(args))
+    ids = bulk.select(args, search_terms(args))
     if not ids or not (args.yes or confirm("Remove them permanently?")):
         return EXIT_NEGATIVE
-    done, missing = bulk.remove(args, ids)
+    done, missing = bulk.remove(args, list(ids))
     if missing:
         say(f"{counted(missing, 'job')} no longer existed")
     code = _report(args, "removed", done)
@@ -364,7 +356,10 @@ def _remove_matching(args: Namespace) -> int:
 
 
 def _is_for_all(args: Namespace) -> bool:
-    if bool(args.jobs) == (args.all is not None):
+    all_queues = getattr(args, "all_queues", False)
+    if all_queues and (args.jobs or args.all is not None):
+        raise ValidationError("--all-queues takes neither jobs nor --all QUEUE")
+    if not all_queues and bool(args.jobs) == (args.all is not None):
         raise ValidationError("give either jobs or --all QUEUE")
     if not args.jobs and getattr(args, "flow", False):
         raise ValidationError("--flow needs the id of the flow's last job, not --all")
@@ -387,25 +382,33 @@ def _select_dead_letters(
 ) -> tuple[dict[str, Any], list[DlqCause]]:
     """Prints which dead letters the options select. Returns filters that find those and no later
     ones, and their causes."""
-    filters: dict[str, Any] = {**_search_terms(args)}
+    filters: dict[str, Any] = {**search_terms(args)}
     with find_location(args).open_for_reading() as manager:
-        require_queues([args.all], manager.queues())
+        bulk.selected_queues(args, manager)
         age = to_ms(args.older_than or 0, "--older-than")
         until = manager.now - timedelta(milliseconds=age) if age else None
         causes = manager.dlq_causes(args.all, older_than=until, **filters)
     if skip_cancelled:
         causes = _without_cancelled(causes)
     if not causes:
-        raise BunqueueError(f"no dead letter of {args.all} was found")
-    say(f"found {counted(_total(causes), 'dead letter')} in {args.all}")
-    for cause in causes[:10]:
-        say(f"  {cause.count:,} {cause.name}: {one_line(cause.error)}")
+        raise BunqueueError(f"no dead letter of {args.all or 'any queue'} was found")
+    queues = _queues_of(causes)
+    say(f"found {counted(_total(causes), 'dead letter')} in {some_of(queues)}")
+    for cause in causes[:MAX_CAUSES]:
+        place = f" of {cause.queue}" if len(queues) > 1 else ""
+        say(f"  {cause.count:,} {cause.name}{place}: {one_line(cause.error)}")
+    if others := _total(causes[MAX_CAUSES:]):
+        say(f"  {others:,} with other causes")
     newest = max(causes, key=lambda cause: cause.newest)
     return {**filters, "older_than": until or newest.newest}, causes
 
 
 def _without_cancelled(causes: Sequence[DlqCause]) -> list[DlqCause]:
     return [cause for cause in causes if cause.cause not in CANCELLED_REASONS]
+
+
+def _queues_of(causes: Sequence[DlqCause]) -> list[str]:
+    return sorted({cause.queue for cause in causes})
 
 
 def _total(causes: Sequence[DlqCause]) -> int:

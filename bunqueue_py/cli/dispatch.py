@@ -9,6 +9,7 @@ from collections.abc import Callable
 from bunqueue_py.cli import (
     adding,
     commands,
+    job_list,
     monitoring,
     schedules,
     services,
@@ -27,7 +28,7 @@ COMMANDS: dict[str, Callable[[Namespace], int]] = {
     "health": monitoring.show_health,
     "workers": monitoring.show_workers,
     "events": monitoring.follow_events,
-    "jobs": commands.show_jobs,
+    "jobs": job_list.show_jobs,
     "job": commands.show_job,
     "add": adding.add_jobs,
     "retry": commands.retry_jobs,

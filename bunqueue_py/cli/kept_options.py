@@ -48,8 +48,7 @@ class KeptOptions:
         add = command_line(self._args, "add", job.queue, job.name, "-")
         return f"{show} | jq .data | {add}"
 
-    def check_dead_letters(self, manager: BaseManager, filters: dict[str, Any]) -> None:
-        queue = self._args.all
+    def check_dead_letters(self, manager: BaseManager, queue: str, filters: dict[str, Any]) -> None:
         if queue not in self._tasks:
             return
         for offset in range(0, MAX_CHECKED, PAGE_SIZE):

@@ -29,6 +29,7 @@ from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.errors import BunqueueError, SerializationError, StorageError
 from bunqueue_py.model.events import FIELDS, JobEvent
 from bunqueue_py.model.figures import QueueOverview, WorkerInfo
+from bunqueue_py.tasks.registry import PERIODIC_PREFIX
 
 WATCH_SECONDS = 2
 
@@ -70,8 +71,9 @@ def _overdue_schedules(args: Namespace, manager: BaseManager) -> dict[str, list[
         late = 0 if each.next_run_at is None else (now - each.next_run_at).total_seconds()
         texts = overdue.setdefault(each.queue, [])
         if late > args.max_wait:
+            name = each.id.removeprefix(PERIODIC_PREFIX)
             texts.append(
-                f"{each.queue}: schedule {each.id!r} is overdue by {time_span(late)}, more than "
+                f"{each.queue}: schedule {name!r} is overdue by {time_span(late)}, more than "
                 "--max-wait"
             )
     return overdue

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from argparse import Namespace
+from collections.abc import Iterable
 from datetime import datetime
 from typing import Any
 
@@ -34,8 +35,8 @@ def manage_schedules(args: Namespace) -> int:
         return _remove(args)
     with find_location(args).open_for_writing() as manager:
         schedulers = manager.schedulers
-        chosen = manager.scheduler_list(with_data=False)
-        chosen = [_find(name, chosen) for name in args.schedules]
+        stored = manager.scheduler_list(with_data=False)
+        chosen = [_find(name, stored) for name in args.schedules]
         change = {"pause": schedulers.pause, "resume": schedulers.resume}.get(args.action)
         jobs = [(change or schedulers.run_now)(each.queue, each.id) for each in chosen]
     if change is None:
@@ -46,8 +47,8 @@ def manage_schedules(args: Namespace) -> int:
             print_lines(ids)
     else:
         done = f"{args.action}d"
-        names = list(map(_full_name, chosen))
-        report(args, {done: names}, f"{done} {', '.join(names)}")
+        names = ", ".join(_shown_names(chosen, stored))
+        report(args, {done: list(map(_full_name, chosen))}, f"{done} {names}")
     return EXIT_OK
 
 
@@ -60,7 +61,8 @@ def _remove(args: Namespace) -> int:
         stored = manager.scheduler_list(with_data=False)
         found = [_find(name, stored) for name in args.schedules]
         chosen = {_full_name(each): each for each in found}
-        for name, each in chosen.items():
+        names = _shown_names(chosen.values(), stored)
+        for name, each in zip(names, chosen.values(), strict=True):
             if (each.queue, each.id) in declared:
                 pause = command_line(args, "schedules", "pause", name)
                 raise BunqueueError(
@@ -69,13 +71,24 @@ def _remove(args: Namespace) -> int:
                 )
         for each in chosen.values():
             manager.schedulers.remove(each.queue, each.id)
-    report(args, {"removed": list(chosen)}, f"removed {', '.join(chosen)}")
+    report(args, {"removed": list(chosen)}, f"removed {', '.join(names)}")
     say("workers restore a schedule that they still declare: pause such a schedule instead")
     return EXIT_OK
 
 
 def _full_name(scheduler: Scheduler) -> str:
     return f"{scheduler.queue}/{scheduler.id}"
+
+
+def _shown_names(chosen: Iterable[Scheduler], stored: list[Scheduler]) -> list[str]:
+    """Names for people, which `_find` accepts. They omit the prefix of a declared schedule, unless
+    another schedule has the resulting name."""
+    taken = set(map(_full_name, stored))
+    names = []
+    for each in chosen:
+        short = f"{each.queue}/{each.id.removeprefix(PERIODIC_PREFIX)}"
+        names.append(_full_name(each) if short in taken else short)
+    return names
 
 
 def _find(name: str, schedulers: list[Scheduler]) -> Scheduler:
@@ -90,7 +103,7 @@ def _find(name: str, schedulers: list[Scheduler]) -> Scheduler:
     ]
     if len(matches) == 1:
         return matches[0]
-    names = some_of([_full_name(each) for each in matches or schedulers])
+    names = some_of(_shown_names(matches or schedulers, schedulers))
     if matches:
         raise BunqueueError(f"several schedules have the name {name!r}; give one of: {names}")
     raise BunqueueError(f"there is no schedule {name!r}; the schedules are: {names}")
@@ -99,14 +112,16 @@ def _find(name: str, schedulers: list[Scheduler]) -> Scheduler:
 def _list(args: Namespace) -> int:
     location = find_location(args)
     with location.open_for_reading() as manager:
-        schedulers = manager.scheduler_list(with_data=False)
+        stored = manager.scheduler_list(with_data=False)
         now = manager.now
-    schedulers = [_find(name, schedulers) for name in args.schedules] or schedulers
+    schedulers = [_find(name, stored) for name in args.schedules] or stored
     if args.json:
         print_json(list(map(_fields, schedulers)))
     elif schedulers:
         head = ["schedule", "when", "runs", "skipped", "last run", "next run"]
-        print_table(head, [_row(each, now) for each in schedulers], head[2:4])
+        named = zip(_shown_names(schedulers, stored), schedulers, strict=True)
+        rows = [_row(name, each, now) for name, each in named]
+        print_table(head, rows, head[2:4], ["skipped", "runs"])
     if not schedulers:
         say("there is no schedule")
     elif location.why_not_connected is not None:
@@ -125,10 +140,10 @@ def describe_timing(scheduler: Scheduler) -> str:
     return f"every {time_span(scheduler.every)}"
 
 
-def _row(scheduler: Scheduler, now: datetime) -> list[str]:
+def _row(name: str, scheduler: Scheduler, now: datetime) -> list[str]:
     last = scheduler.last_run_at
     return [
-        _full_name(scheduler),
+        name,
         describe_timing(scheduler),
         f"{scheduler.runs:,}",
         f"{scheduler.skipped:,}",

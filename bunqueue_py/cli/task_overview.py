@@ -12,6 +12,7 @@ from bunqueue_py.engines.rules.task_tally import MAX_JOBS
 from bunqueue_py.model.figures import TaskOverview
 
 _HEAD = "task queue waiting oldest running later completed dead p50 p95 total".split()
+_OPTIONAL = ("p50", "completed", "later", "p95", "oldest")
 
 
 def show_tasks(args: Namespace) -> int:
@@ -24,7 +25,7 @@ def show_tasks(args: Namespace) -> int:
         print_json(tasks)
     elif tasks:
         tasks.sort(key=lambda task: (task.queue, -task.waiting, -task.run_total))
-        print_table(_HEAD, [_task_row(task) for task in tasks], _HEAD[2:])
+        print_table(_HEAD, [_task_row(task) for task in tasks], _HEAD[2:], _OPTIONAL)
         _say_what_is_covered(tasks)
     else:
         say("there are no jobs")

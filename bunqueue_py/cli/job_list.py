@@ -1,0 +1,88 @@
+"""The command `jobs`: one line for each job."""
+
+from __future__ import annotations
+
+from argparse import Namespace
+from collections.abc import Sequence
+from datetime import datetime
+
+from bunqueue_py._util.display import time_span
+from bunqueue_py.cli.commands import job_fields, search_terms
+from bunqueue_py.cli.inputs import require_queues
+from bunqueue_py.cli.location import find_location
+from bunqueue_py.cli.output import (
+    EXIT_NEGATIVE,
+    EXIT_OK,
+    Alert,
+    is_screen,
+    print_json,
+    print_table,
+    say,
+)
+from bunqueue_py.cli.values import STATES
+from bunqueue_py.job import Job
+from bunqueue_py.model.failure import one_line
+from bunqueue_py.model.state_words import STATES_BY_WORD
+
+_WORDS: dict[str, str] = {
+    state: word for word, states in STATES_BY_WORD.items() for state in states
+}
+_SHORT_ID = 8
+"""Every command accepts the last characters of an id."""
+
+
+def show_jobs(args: Namespace) -> int:
+    with find_location(args).open_for_reading() as manager:
+        now = manager.now
+        search = manager.find_jobs(
+            args.queue,
+            STATES.get(args.state),
+            limit=args.limit,
+            look_at=max(args.look_at, args.limit),
+            **search_terms(args),
+        )
+        if not search.total and args.queue is not None:
+            require_queues([args.queue], manager.queues())
+    if args.json:
+        print_json([job_fields(job) for job in search.jobs])
+    elif search.jobs:
+        _print_jobs(args, search.jobs, now)
+    if not search.matches:
+        say("no job was found")
+    elif args.limit < search.matches:
+        say(f"{len(search.jobs):,} of {search.matches:,} are shown; --limit shows more")
+    if search.looked_at < search.total:
+        say(
+            f"searched the newest {search.looked_at:,} of {search.total:,}; --look-at searches more"
+        )
+    return EXIT_OK if search.matches else EXIT_NEGATIVE
+
+
+def _print_jobs(args: Namespace, jobs: Sequence[Job], now: datetime) -> None:
+    has_due = any(_WORDS[job.state] == "later" for job in jobs)
+    is_shown = {"queue": args.queue is None, "due": has_due}
+    rows = [_cells(job, now) for job in jobs]
+    head = [title for title in rows[0] if is_shown.get(title, True)]
+    optional = ["since", "queue"] if has_due else ["queue"]
+    if args.state is not None:
+        optional.insert(0, "state")
+    print_table(head, [[row[title] for title in head] for row in rows], ["since"], optional)
+
+
+def _cells(job: Job, now: datetime) -> dict[str, str]:
+    word = _WORDS[job.state]
+    return {
+        "id": job.id[-_SHORT_ID:] if is_screen() else job.id,
+        "queue": job.queue,
+        "name": job.name,
+        "state": Alert(word) if word == "dead" else word,
+        "since": time_span((now - job.entered_at).total_seconds()),
+        "due": _due(job, now),
+        "last error": one_line(job.error or ""),
+    }
+
+
+def _due(job: Job, now: datetime) -> str:
+    if job.state == "delayed":
+        return f"in {time_span((job.run_at - now).total_seconds())}"
+    return "after other jobs" if job.state == "waiting-children" else "-"
