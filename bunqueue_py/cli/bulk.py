@@ -13,16 +13,12 @@ from bunqueue_py.cli.location import find_location
 from bunqueue_py.cli.output import say
 from bunqueue_py.cli.progress import showing_progress
 from bunqueue_py.cli.values import STATES, UNFINISHED
-from bunqueue_py.engines.operations import Queries
-from bunqueue_py.model.links import dependencies_first
-from bunqueue_py.model.search import ALL_JOBS, SearchTerms, job_filter
+from bunqueue_py.client.cancel_order import MAX_CANCEL_BATCH, in_cancel_order
+from bunqueue_py.model.search import SearchTerms, job_filter
 from bunqueue_py.types import JobState
 
 MAX_MATCHES = 1_000_000
 BATCH = 500
-MAX_CANCEL_BATCH = 50
-"""Cancelling a job can copy its data for an `on_failure` call. With long data, a whole `BATCH`
-could take longer than a call may wait for its reply."""
 
 
 def select(args: Namespace, terms: SearchTerms) -> list[str]:
@@ -65,7 +61,7 @@ def cancel(args: Namespace, ids: Sequence[str], reason: str) -> int:
         engine = manager._engine
         return _in_batches(
             "cancelled",
-            _in_cancel_order(engine, args.all, ids),
+            in_cancel_order(engine, [args.all], ids),
             min(BATCH, MAX_CANCEL_BATCH),
             lambda part: engine.cancel_jobs(args.all, part, states, reason),
         )
@@ -73,18 +69,6 @@ def cancel(args: Namespace, ids: Sequence[str], reason: str) -> int:
 
 def _states(args: Namespace) -> list[JobState]:
     return [JobState(name) for name in STATES.get(args.state, UNFINISHED)]
-
-
-def _in_cancel_order(engine: Queries, queue: str, ids: Sequence[str]) -> list[str]:
-    """Dependents come first, because the failure of a dependency could start them. Running jobs
-    come last, because their workers would start the next jobs. The others come oldest first."""
-    blocked = engine.iter_jobs(queue, [JobState.WAITING_CHILDREN])
-    dependencies = {job.id: (*job.depends_on, *job.children_ids) for job in blocked}
-    ranks = {job_id: -i for i, job_id in enumerate(dependencies_first(dependencies), 1)}
-    running = engine.select_ids(queue, [JobState.ACTIVE], ALL_JOBS, None, MAX_MATCHES)
-    ranks |= dict.fromkeys(running, 1)
-    oldest_first = reversed(ids)
-    return sorted(oldest_first, key=lambda job_id: ranks.get(job_id, 0))
 
 
 def _in_batches(

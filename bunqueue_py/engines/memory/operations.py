@@ -12,6 +12,7 @@ from bunqueue_py.engines.memory.ops import (
     change,
     control,
     dead_letters,
+    delayed_search,
     expiry,
     flows,
     locking,
@@ -77,6 +78,7 @@ class MemoryOperations(Operations, OutboxOperations):
     get_jobs = if_open(query.get_jobs)
     iter_jobs = if_open(query.iter_jobs)
     find_jobs = with_state(search.find_jobs)
+    find_delayed = with_state(delayed_search.find_delayed)
     matching_ids = if_open(selection.matching_ids)
     select_ids = if_open(selection.select_ids)
     dependents_above = if_open(search.dependents_above)

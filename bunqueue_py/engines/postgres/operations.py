@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar, cast
 from bunqueue_py.engines.operations import Operations
 from bunqueue_py.engines.postgres import (
     change,
+    delayed_search,
     metrics,
     query,
     reasons,
@@ -87,6 +88,7 @@ class PostgresOperations(Operations):
     get_jobs = if_open(query.get_jobs)
     iter_jobs = if_open(query.iter_jobs)
     find_jobs = if_open(query.find_jobs)
+    find_delayed = if_open(delayed_search.find_delayed)
     matching_ids = if_open(query.matching_ids)
     select_ids = if_open(query.select_ids)
     recent_flows = if_open(query.recent_flows)
