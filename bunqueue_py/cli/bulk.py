@@ -15,16 +15,12 @@ from bunqueue_py.cli.output import say
 from bunqueue_py.cli.progress import showing_progress
 from bunqueue_py.cli.values import STATES, UNFINISHED
 from bunqueue_py.client.base_manager import BaseManager
-from bunqueue_py.engines.operations import Queries
-from bunqueue_py.model.links import dependencies_first
-from bunqueue_py.model.search import ALL_JOBS, SearchTerms, job_filter
+from bunqueue_py.client.cancel_order import MAX_CANCEL_BATCH, in_cancel_order
+from bunqueue_py.model.search import SearchTerms, job_filter
 from bunqueue_py.types import JobState
 
 MAX_MATCHES = 1_000_000
 BATCH = 500
-MAX_CANCEL_BATCH = 50
-"""Cancelling a job can copy its data for an `on_failure` call. With long data, a whole `BATCH`
-could take longer than a call may wait for its reply."""
 
 
 def selected_queues(args: Namespace, manager: BaseManager) -> list[str]:
@@ -87,27 +83,12 @@ def cancel(args: Namespace, queue_by_id: dict[str, str], reason: str) -> int:
 
     with find_location(args).open_for_writing() as manager:
         engine = manager._engine
-        ordered = _in_cancel_order(engine, set(queue_by_id.values()), list(queue_by_id))
+        ordered = in_cancel_order(engine, sorted(set(queue_by_id.values())), list(queue_by_id))
         return _in_batches("cancelled", ordered, min(BATCH, MAX_CANCEL_BATCH), cancel_batch)
 
 
 def _states(args: Namespace) -> list[JobState]:
     return [JobState(name) for name in STATES.get(args.state, UNFINISHED)]
-
-
-def _in_cancel_order(engine: Queries, queues: set[str], ids: Sequence[str]) -> list[str]:
-    """Dependents come first, because the failure of a dependency could start them. Running jobs
-    come last, because their workers would start the next jobs. The others come oldest first."""
-    blocked = (
-        job for queue in queues for job in engine.iter_jobs(queue, [JobState.WAITING_CHILDREN])
-    )
-    dependencies = {job.id: (*job.depends_on, *job.children_ids) for job in blocked}
-    ranks = {job_id: -i for i, job_id in enumerate(dependencies_first(dependencies), 1)}
-    for queue in queues:
-        running = engine.select_ids(queue, [JobState.ACTIVE], ALL_JOBS, None, MAX_MATCHES)
-        ranks |= dict.fromkeys(running, 1)
-    oldest_first = reversed(ids)
-    return sorted(oldest_first, key=lambda job_id: ranks.get(job_id, 0))
 
 
 def _in_batches(
