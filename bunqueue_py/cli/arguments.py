@@ -136,6 +136,7 @@ def _parser() -> ArgumentParser:
     option = command("jobs", "list jobs, newest first")
     optional_queue(option)
     option("--state", **state, choices=STATES, help="%(choices)s")
+    option("--retrying", action="store_true", help="only jobs that wait for their next attempt")
     filters(option)
     option("--limit", **count, default=20, help="number of jobs to show (default: 20)")
     option("--look-at", **count, default=10_000, help="number of jobs to search (default: 10000)")

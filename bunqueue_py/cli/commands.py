@@ -272,7 +272,13 @@ def _retry_dead_letters(
     args: Namespace, manager: BaseManager, queues: Sequence[str], filters: dict[str, Any]
 ) -> int:
     options = {"spread": args.spread or 0, "skip_cancelled": args.skip_cancelled, **filters}
-    return sum(manager.dlq_retry_all(queue, **options) for queue in queues)
+    total = 0
+    while True:
+        done = sum(manager.dlq_retry_all(queue, **options) for queue in queues)
+        total += done
+        # A job is refused while its dependency in another queue is still dead, so go round again.
+        if not done or len(queues) == 1:
+            return total
 
 
 def _retry_each(args: Namespace, names: Sequence[str]) -> int:

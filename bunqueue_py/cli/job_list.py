@@ -5,6 +5,7 @@ from __future__ import annotations
 from argparse import Namespace
 from collections.abc import Sequence
 from datetime import datetime
+from typing import Any
 
 from bunqueue_py._util.display import time_span
 from bunqueue_py.cli.commands import job_fields, search_terms
@@ -20,7 +21,11 @@ from bunqueue_py.cli.output import (
     say,
 )
 from bunqueue_py.cli.values import STATES
+from bunqueue_py.client.arguments import MAX_PAGE
+from bunqueue_py.client.later_jobs import find_later
+from bunqueue_py.errors import ValidationError
 from bunqueue_py.job import Job
+from bunqueue_py.model.checks import checked_int
 from bunqueue_py.model.failure import one_line
 from bunqueue_py.model.state_words import STATES_BY_WORD
 
@@ -32,15 +37,21 @@ _SHORT_ID = 8
 
 
 def show_jobs(args: Namespace) -> int:
+    if args.retrying and args.state is not None:
+        raise ValidationError("give --retrying or --state, not both")
+    # Scripts rely on the newest job coming first in the JSON of --state later.
+    is_by_due_time = args.retrying or (args.state == "later" and not args.json)
+    options: dict[str, Any] = {
+        "limit": checked_int(args.limit, "--limit", 0, MAX_PAGE),
+        "look_at": checked_int(max(args.look_at, args.limit), "--look-at", 1, MAX_PAGE),
+        **search_terms(args),
+    }
     with find_location(args).open_for_reading() as manager:
         now = manager.now
-        search = manager.find_jobs(
-            args.queue,
-            STATES.get(args.state),
-            limit=args.limit,
-            look_at=max(args.look_at, args.limit),
-            **search_terms(args),
-        )
+        if is_by_due_time:
+            search = find_later(manager, args.queue, retrying=args.retrying, **options)
+        else:
+            search = manager.find_jobs(args.queue, STATES.get(args.state), **options)
         if not search.total and args.queue is not None:
             require_queues([args.queue], manager.queues())
     if args.json:
@@ -52,15 +63,20 @@ def show_jobs(args: Namespace) -> int:
     elif args.limit < search.matches:
         say(f"{len(search.jobs):,} of {search.matches:,} are shown; --limit shows more")
     if search.looked_at < search.total:
-        say(
-            f"searched the newest {search.looked_at:,} of {search.total:,}; --look-at searches more"
-        )
+        part = f"{search.looked_at:,}" if is_by_due_time else f"the newest {search.looked_at:,}"
+        say(f"searched {part} of {search.total:,}; --look-at searches more")
     return EXIT_OK if search.matches else EXIT_NEGATIVE
 
 
 def _print_jobs(args: Namespace, jobs: Sequence[Job], now: datetime) -> None:
     has_due = any(_WORDS[job.state] == "later" for job in jobs)
-    is_shown = {"queue": args.queue is None, "due": has_due}
+    is_shown = {
+        "queue": args.queue is None,
+        "state": not args.retrying,
+        "since": not args.retrying,
+        "attempt": args.retrying,
+        "due": has_due,
+    }
     rows = [_cells(job, now) for job in jobs]
     head = [title for title in rows[0] if is_shown.get(title, True)]
     optional = ["since", "queue"] if has_due else ["queue"]
@@ -77,6 +93,7 @@ def _cells(job: Job, now: datetime) -> dict[str, str]:
         "name": job.name,
         "state": Alert(word) if word == "dead" else word,
         "since": time_span((now - job.entered_at).total_seconds()),
+        "attempt": f"{job.attempt} of {job.max_attempts}",
         "due": _due(job, now),
         "last error": one_line(job.error or ""),
     }

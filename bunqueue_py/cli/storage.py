@@ -52,7 +52,7 @@ def restore_backup(args: Namespace) -> int:
     def agrees(verified: Report) -> bool:
         jobs = counted(verified.jobs.total if verified.jobs else 0, "job")
         say(f"verified {backup}: {jobs}, schema version {verified.schema_version}")
-        say("jobs that are unfinished in the backup run again, even those with at_most_once")
+        say("jobs that ran after this backup can run again, even those with at_most_once")
         if os.path.exists(path):
             return args.yes or confirm(f"Replace {path} with this backup?")
         say(f"{path} does not exist, so the restore creates a new file")

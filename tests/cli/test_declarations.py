@@ -39,7 +39,7 @@ def test_only_undeclared_schedules_are_removed(run, owner):
     code, _, err = run("schedules", "remove", "report-us", "report-eu")
     assert (code, "would restore" in err, len(owner.schedulers.list())) == (1, True, 2)
     assert run("schedules", "remove", "report-us")[0] == 0
-    assert run("schedules", "pause", "report")[2] == "paused q/code:report-eu\n"
+    assert run("schedules", "pause", "report")[2] == "paused q/report-eu\n"
 
 
 @pytest.mark.parametrize("flag", [None, "--yes", "--one"])

@@ -89,7 +89,7 @@ def test_a_terminal_gets_colour_and_lines_that_fit(dead_letter, monkeypatch):
     for arguments, columns in [(["status"], 40), (["jobs", "q"], 40), (["jobs", "q"], 100)]:
         _, shown = on_terminal(*arguments, columns=columns)
         assert "\x1b" not in shown
-        assert re.search("dead|[0-9a-f-]{36}", shown)
+        assert re.search("dead", shown)
         assert max(map(len, shown.replace("請求書", "......").splitlines())) <= columns
 
 

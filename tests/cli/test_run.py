@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from bunqueue_py import QueueManager, Worker
+from bunqueue_py import QueueManager, RateLimit, Tasks, Worker
 from bunqueue_py.cli.announcement import Announcement
 from tests.engines.shared.keepers import service, write_app
 from tests.support import ROOT
@@ -195,6 +195,22 @@ def test_declared_options_combine_with_the_flags_and_each_queue_keeps_its_close_
         signal_every_process(worker.pid)
         worker.await_log("of 'gpu'> gave up waiting")
         assert worker.process.poll() is None
+
+
+def test_the_start_names_the_declared_limits() -> None:
+    lines: list[str] = []
+    with QueueManager() as manager:
+        tasks = Tasks(manager)
+
+        @tasks.task(name="send")
+        def send() -> None: ...
+
+        tasks.limits("default", rate_limit=RateLimit(120, per=60), concurrency=5)
+        workers = tasks.workers()
+        Announcement(list(workers), lines.append).begin()
+        with workers:
+            until(lambda: any("runs until" in line for line in lines), "the last line")
+    assert "'default', limits: concurrency=5, rate_limit=120 per 60 s" in "".join(lines)
 
 
 def test_the_start_names_the_functions_among_the_retry_rules() -> None:

@@ -248,6 +248,19 @@ def test_the_overview_has_limits_and_names_only_groups_that_hold_jobs_back(h: Ha
     )
 
 
+def test_the_overview_gives_one_reason_for_a_queue_that_is_only_limited(h: Harness) -> None:
+    queue = h.queue("q")
+    h.worker(queue, nothing)
+    for name in "abcde":
+        queue.groups[name].cool_down(60)
+        queue.add("n", group=name)
+    (overview,) = h.manager.overview()
+    assert overview.why_waiting == "the groups 'a', 'b', 'c' and others have reached their limits"
+    queue.limits.cool_down(0.437)
+    (overview,) = h.manager.overview()
+    assert overview.why_waiting == "the queue is limited and starts nothing for 0.4 s"
+
+
 def test_the_timeout_of_a_wait_for_a_blocked_job_names_its_dependencies(h: Harness) -> None:
     job = dependent(h, h.queue("q"))
     with pytest.raises(WaitTimeoutError) as caught:

@@ -1,0 +1,109 @@
+"""Command lines that would change other jobs, or store other data, than their author meant."""
+
+import json
+import shlex
+import sys
+from functools import partial
+from types import ModuleType
+
+import pytest
+
+from bunqueue_py import Queue, QueueManager, Tasks
+from tests.support.commands import run_command
+
+
+@pytest.fixture
+def owner(path):
+    with QueueManager(path, share=True) as manager:
+        yield manager
+
+
+@pytest.fixture
+def run(path, owner, capsys, monkeypatch):
+    module = ModuleType("slips")
+    module.tasks = tasks = Tasks(path, queue="q")
+
+    @tasks.task(name="order", on_failure=lambda job: None)
+    def order(quantity: int = 1, prices: "list[float] | None" = None, note=""): ...
+
+    @tasks.task(name="refund", at_most_once=True)
+    def refund(): ...
+
+    monkeypatch.setitem(sys.modules, "slips", module)
+    monkeypatch.setenv("BUNQUEUE_APP", "slips:tasks")
+    return partial(run_command, capsys, monkeypatch)
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "cancel --all q --yes --tag a --tag b",
+        "cancel --all q --yes --tag a --ta b",
+        "cancel --all q --yes --find a --f b",
+        "cancel --all q --yes --name a --task b",
+        "cancel --all other --all q --yes",
+        "retry --all q --yes --group a --group b",
+        "retry --all q --yes --error a --error b",
+        "remove --all q --yes --state dead --state waiting",
+        "remove --all q --yes --state waiting --older-than 1h --older-than 0",
+        "promote --all other --all q",
+        "jobs --queue a --queue b",
+    ],
+)
+def test_a_filter_with_two_values_is_a_usage_error(run, owner, line):
+    job = Queue("q", owner).add("b", tags=["b"])
+    code, _, err = run(*line.split())
+    assert (code, "given twice" in err, job.refresh().state) == (2, True, "waiting")
+
+
+def test_a_filter_may_repeat_its_value(run, owner):
+    Queue("q", owner).add("b", tags=["b"])
+    assert run(*"cancel --al q --yes --tag b --tag b".split())[0] == 0
+
+
+@pytest.mark.parametrize("flags", ["--all q --yes", "--all-queues --yes", "--all q"])
+def test_retry_counts_the_jobs_that_must_run_at_most_once(run, owner, flags):
+    for name in ("refund", "refund", "mail"):
+        Queue("q", owner).add(name).cancel()
+    err = run("retry", *flags.split())[2]
+    assert err.count("at_most_once") == 1
+    assert "2 jobs of 'refund', which has at_most_once" in err
+
+
+def test_a_trial_warns_only_of_the_job_that_it_retries(run, owner):
+    for name in ("refund", "refund", "mail"):
+        Queue("q", owner).add(name).cancel()
+    assert "1 job of 'refund'" in run(*"retry --all q --one --name refund".split())[2]
+    assert "at_most_once" not in run(*"retry --all q --one --name mail".split())[2]
+
+
+def test_add_without_the_queue_shows_the_right_line(run, owner):
+    code, _, err = run("add", "order", '{"quantity": 2}')
+    assert (code, run("add", "order", "-")[0], owner.queues()) == (2, 2, [])
+    job = owner.get_job(run(*shlex.split(err.split("write: ")[1])[1:])[1].strip())
+    assert (job.queue, job.name, job.data) == ("q", "order", {"quantity": 2})
+    Queue("order", owner).add("first")
+    assert run("add", "order", "{}")[0] == 0
+
+
+def test_values_of_the_wrong_type_are_stored_with_one_warning_for_each_parameter(run, owner):
+    lines = [
+        {"quantity": 3, "prices": [1, 2.5], "note": 7},
+        {"quantity": "3", "prices": None},
+        {"quantity": "4", "prices": ["1"]},
+    ]
+    stdin = "\n".join(map(json.dumps, lines)).encode()
+    code, out, err = run("add", "q", "order", "--lines", stdin=stdin)
+    assert (code, [owner.get_job(job_id).data for job_id in out.split()]) == (0, lines)
+    first, second = err.splitlines()
+    assert first == 'warning: line 2: quantity expects int, but is stored as typed: "3"'
+    assert second.startswith("warning: line 3: prices expects")
+    assert "warning: quantity expects int" in run("add", "q", "order", '{"quantity": 1.5}')[2]
+
+
+def test_add_sets_tags_and_a_group_and_keeps_the_failure_call(run, owner):
+    job_id = run(*"add q order --tag a --tag b --group acme".split())[1].strip()
+    assert "group   acme\ntags    a, b\n" in run("job", job_id)[1]
+    owner.get_job(job_id).cancel()
+    assert owner.find_jobs("q", name="order.on_failure").matches == 1
+    assert "--timeout needs --wait" in run(*"add q order --t 5".split())[2]
