@@ -4,12 +4,13 @@ an exit code."""
 from __future__ import annotations
 
 import json
+import sys
 from argparse import Namespace
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import datetime, timedelta
-from functools import partial
+from functools import cache, partial
 from typing import Any
 
 from bunqueue_py._util.display import (
@@ -32,6 +33,7 @@ from bunqueue_py.cli.output import (
     Alert,
     command_line,
     confirm,
+    is_terminal,
     local_time,
     print_json,
     print_lines,
@@ -42,6 +44,7 @@ from bunqueue_py.cli.output import (
 from bunqueue_py.cli.progress import showing_decrease, showing_progress
 from bunqueue_py.cli.values import STATES
 from bunqueue_py.client.base_manager import BaseManager
+from bunqueue_py.client.hung_jobs import RETRY_WARNING, HungJob, hung_jobs
 from bunqueue_py.errors import (
     BunqueueError,
     DuplicateJobError,
@@ -106,15 +109,17 @@ def show_job(args: Namespace) -> int:
         now = manager.now
         log = job.logs().entries
         why = job.why_waiting()
+        hung = [each.description for each in hung_jobs(manager, job.id)]
         steps = list(map(_step_fields, job.steps()))
         relatives = flows.Relatives(manager, job)
         values = _data_and_result(job)
     if args.json:
         more = {"attempts": job.failed_attempts, "stacktrace": job.stacktrace, "log": log}
         fields = {**job_fields(job), **more, **values, "why_waiting": why, "steps": steps}
-        print_json(fields | relatives.fields())
+        print_json(fields | relatives.fields() | {"hung": hung})
         return EXIT_OK
     lines = [f"{job.name} of {job.queue}: {_summary(job, now)}"]
+    lines += [f"hung    {text}" for text in hung]
     if why is not None:
         lines.append(f"why     {why}")
     if job.group is not None:
@@ -286,13 +291,25 @@ def retry_jobs(args: Namespace) -> int:
 def _retry_each(args: Namespace, names: Sequence[str]) -> int:
     kept_options = KeptOptions(args, load_app(args))
 
+    hung_in = cache(hung_jobs)  # one request, however many jobs are named
+
     def retry(job: Job) -> bool:
+        if job.finished_at is not None:
+            hung = [each for each in hung_in(job._manager) if each.run.job_id == job.id]
+            if hung and not _agrees_to_retry(args, hung[0]):
+                return False
         is_retried = job.retry(fresh=args.fresh)
         if is_retried:
             kept_options.check(job)
         return is_retried
 
     return _change_each(args, names, retry, "retried")
+
+
+def _agrees_to_retry(args: Namespace, hung: HungJob) -> bool:
+    """Without a terminal this only warns, because scripts retry jobs by id without `--yes`."""
+    say(f"warning: {hung} {RETRY_WARNING}")
+    return args.yes or not is_terminal(sys.stdin) or confirm("Retry it anyway?")
 
 
 def remove_jobs(args: Namespace) -> int:

@@ -26,6 +26,7 @@ from bunqueue_py.cli.output import (
     say,
 )
 from bunqueue_py.client.base_manager import BaseManager
+from bunqueue_py.client.hung_jobs import hung_jobs, other_problems
 from bunqueue_py.errors import BunqueueError, SerializationError, StorageError
 from bunqueue_py.model.events import FIELDS, JobEvent
 from bunqueue_py.model.figures import QueueOverview, WorkerInfo
@@ -167,17 +168,11 @@ def _find_problems(location: Location) -> list[str]:
     with manager:
         # raises where `health()` would return a report with one more problem
         workers = manager.workers.list()
-        problems = list(manager.health().problems)
-    if isinstance(location, DatabaseLocation):
-        # there, `health()` knows only the handlers of its own process
-        problems += [
-            f"worker {worker.name!r} has {counted(worker.overdue, 'handler')} hung past the end of "
-            "the run"
-            for worker in workers
-            if worker.overdue and not worker.stale
-        ]
-        if all(worker.stale for worker in workers):
-            problems.append("no worker is running")
+        report = manager.health()
+        hung = hung_jobs(manager)
+    problems = [*other_problems(report, hung), *map(str, hung)]
+    if isinstance(location, DatabaseLocation) and all(worker.stale for worker in workers):
+        problems.append("no worker is running")
     return problems
 
 

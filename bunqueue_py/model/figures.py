@@ -370,8 +370,8 @@ class OverdueHandler:
     """A handler that still runs although its run has ended, after a timeout or because it lost its
     lock.
 
-    The manager no longer counts the run, but the handler occupies its worker until it returns.
-    `timeout`: in seconds, `None` if it had none.
+    The manager no longer counts the run, but the handler occupies its slot until it returns, unless
+    `max_hung` has replaced the slot. `timeout`: in seconds, `None` if it had none.
     """
 
     job_id: str
@@ -379,6 +379,18 @@ class OverdueHandler:
     worker: str
     started_at: datetime | None
     timeout: float | None
+
+
+class HungRun(NamedTuple):
+    """An `OverdueHandler` of any process. `is_replaced`: whether `max_hung` has given its slot to
+    other jobs; `None` if the owner of a shared file is too old to know."""
+
+    job_id: str
+    queue: str
+    worker_id: str
+    worker: str
+    started_ms: int | None
+    is_replaced: bool | None
 
 
 @dataclass(frozen=True)

@@ -28,6 +28,7 @@ from bunqueue_py.errors import (
 )
 from bunqueue_py.web.actions import act
 from bunqueue_py.web.hiding import Hider
+from bunqueue_py.web.hung_retry import question_before
 from bunqueue_py.web.pages import PAGES, PageRequest
 from bunqueue_py.web.render import HEADERS, ICON, link, render
 
@@ -179,6 +180,8 @@ class Dashboard:
             if request.method == "POST":
                 if not may_change:
                     return _plain(403, "You have read-only access.")
+                if question := question_before(manager, query):
+                    return Reply(303, {"location": link(question)})
                 back = _parse_query(query.get("back", "").removeprefix("?"))
                 return Reply(303, {"location": link(act(manager, query, self._hider, back))})
             page = query.get("page", "queues")

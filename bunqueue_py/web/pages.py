@@ -13,6 +13,7 @@ from bunqueue_py._util.durations import datetime_to_ms
 from bunqueue_py._util.reprs import shown
 from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.client.flow_report import MAX_NAMED, counts_of, dependents_of, progress_text
+from bunqueue_py.client.hung_jobs import RETRY_WARNING, hung_jobs
 from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.errors import JobNotFoundError, ValidationError
 from bunqueue_py.model.failure import CANCELLED_REASONS
@@ -29,8 +30,10 @@ from bunqueue_py.web.actions import (
     number_in,
     signal_of,
 )
+from bunqueue_py.web.alerts import find_alerts
 from bunqueue_py.web.flow_tree import failed_and_running, tree_rows
 from bunqueue_py.web.hiding import MAX_BYTES_IN_LIST, MAX_BYTES_ON_JOB_PAGE, Hider, RedactedJob
+from bunqueue_py.web.hung_retry import RERUNS
 from bunqueue_py.web.render import link, state_name
 
 T = TypeVar("T")
@@ -47,8 +50,7 @@ MAX_JOBS_FOR_POLLING = 20_000
 """The Tasks page reads every job, so it does not refresh itself if there are more."""
 MAX_FLOW_FOR_POLLING = 2_000
 """The same for the jobs of a flow, whose page may need a round trip for each."""
-LONG_WAIT = 300
-"""Seconds of waiting after which a queue is shown as being behind."""
+ALERT_ROWS = 10
 
 PERIODS = {"day": (24, 1), "two-weeks": (14 * 24, 6)}
 """The longer periods of the chart: how many hours they have, and how many make one bar."""
@@ -143,6 +145,10 @@ def queues_page(request: PageRequest) -> Values:
     rows, pager = request.paged(queues, QUEUE_ROWS)
     completed = _sum_minutes(queue.completed_by_minute for queue in queues)
     failed = _sum_minutes(queue.failed_by_minute for queue in queues)
+    manager = request.running_manager
+    health = None if manager is None else manager.health()
+    alerts = find_alerts(request.manager, queues, health, request.hider)
+    ages = [queue.oldest_ready_age or 0 for queue in queues if queue.ready and not queue.paused]
     return {
         "rows": rows,
         "pager": pager,
@@ -152,33 +158,12 @@ def queues_page(request: PageRequest) -> Values:
         "completed": completed,
         "failed": failed,
         "history": _history(request) or (completed, failed, 1),
-        "failing": _failing(queues)[:3],
-        "paused": [queue for queue in queues if queue.paused][:3],
-        **_backlog(queues),
-        **_health(request.running_manager),
+        "alerts": alerts if request.query.get("alerts") == "all" else alerts[:ALERT_ROWS],
+        "alert_count": len(alerts),
+        "oldest": max(ages, default=None),
+        "in_postgres": manager is not None and manager.backend.uses_network,
+        "storage": None if health is None else health.storage,
     }
-
-
-def _failing(queues: list[QueueOverview]) -> list[QueueOverview]:
-    failing = [queue for queue in queues if queue.counts.failed and any(queue.failed_by_minute)]
-    return sorted(failing, key=lambda queue: -sum(queue.failed_by_minute))
-
-
-def _backlog(queues: list[QueueOverview]) -> Values:
-    def age(queue: QueueOverview) -> float:
-        return queue.oldest_ready_age or 0
-
-    waiting = sorted((q for q in queues if q.ready and not q.paused), key=age, reverse=True)
-    behind = [q for q in waiting if age(q) > LONG_WAIT or q.concurrency == 0 or q.overdue]
-    return {"oldest": waiting[0].oldest_ready_age if waiting else None, "behind": behind[:3]}
-
-
-def _health(manager: QueueManager | None) -> Values:
-    if manager is None:
-        return {"in_postgres": None, "storage": None, "problems": ()}
-    health = manager.health()
-    in_postgres = manager.backend.uses_network
-    return {"in_postgres": in_postgres, "storage": health.storage, "problems": health.problems[:3]}
 
 
 def _sum_minutes(hours: Iterable[tuple[int, ...]]) -> list[int]:
@@ -287,6 +272,9 @@ def job_page(request: PageRequest) -> Values:
     return {
         "job": job,
         "reason": reason,
+        "hung": hung_jobs(request.manager, job.id),
+        "question": RERUNS.get(request.query.get("ask", "")),
+        "retry_warning": RETRY_WARNING,
         "steps": steps,
         "earlier_steps": earlier,
         "waits": WAITS,
@@ -434,7 +422,7 @@ def workers_page(request: PageRequest) -> Values:
     )
     jobs = request.find_many(i for worker in page for i in worker.job_ids[:JOBS_PER_WORKER])
     rows = [(worker, [jobs[i] for i in worker.job_ids if i in jobs]) for worker in page]
-    return {"rows": rows, "pager": pager}
+    return {"rows": rows, "pager": pager, "hung": hung_jobs(request.manager)}
 
 
 PAGES: dict[str, Callable[[PageRequest], Values]] = {

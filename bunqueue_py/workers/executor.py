@@ -147,6 +147,8 @@ class ExecutorStatus:
         self.lost = False
         #: why the worker cannot run jobs, for `health()`
         self.problem: str | None = None
+        #: the runs whose hung handlers have given up their slots
+        self.replaced_tokens: frozenset[str | None] = frozenset()
         #: the worker's own rate limit
         self.window: RateWindow | None = None
 
@@ -703,6 +705,7 @@ class Executor:
             return None
         now = self._engine.clock.timeline_ms()
         due = self.hung.check(self, now)
+        self.status.replaced_tokens = self.hung.replaced_tokens
         if self.hung.is_watching and self._engine.runs_threads:
             # Nothing announces that a hung handler has returned.
             return _earliest(due, now + HUNG_AFTER_MS)

@@ -53,6 +53,8 @@ class HungHandlers:
         self._hung_from_ms: dict[str | None, int] = {}
         #: the tokens of the hung handlers that have given up their slots
         self._replaced: set[str | None] = set()
+        #: the same for all jobs of those handlers, since a batch has several
+        self.replaced_tokens: frozenset[str | None] = frozenset()
         #: whether all slots hung at the last check
         self.is_stuck = False
 
@@ -73,6 +75,12 @@ class HungHandlers:
             if has_room and job.token not in self._replaced and runners.free_slot_of(runner):
                 self._replaced.add(job.token)
                 self._log_replacement(job)
+        self.replaced_tokens = frozenset(
+            job.token
+            for jobs in running.values()
+            if jobs[0].token in self._replaced
+            for job in jobs
+        )
         was_stuck = self.is_stuck
         self.is_stuck = is_blocked or len(hung) >= self._options.concurrency + max_hung
         if self.is_stuck and not was_stuck:

@@ -203,6 +203,7 @@ class MemoryOperations(Operations, OutboxOperations):
     manager_stats = with_state(stats.manager_stats)
     read_metrics = with_state(stats.read_metrics)
     worker_infos = if_open(health.worker_infos)
+    hung_runs = if_open(health.hung_runs)
 
     # outbox
     register_outbox = with_state(outbox.register_outbox)

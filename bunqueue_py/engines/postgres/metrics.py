@@ -18,6 +18,7 @@ from bunqueue_py.errors import StorageError
 from bunqueue_py.model.figures import (
     MAX_PAUSED_GROUPS,
     HealthReport,
+    HungRun,
     ManagerStats,
     MinuteCount,
     QueueOverview,
@@ -136,6 +137,16 @@ def overview(engine: PostgresEngine) -> list[QueueOverview]:
 
 def worker_infos(engine: PostgresEngine) -> list[WorkerInfo]:
     return _infos_from(engine.session.workers())
+
+
+def hung_runs(engine: PostgresEngine) -> list[HungRun]:
+    """Leaves out stale workers, whose processes have probably died."""
+    return [
+        HungRun(job_id, worker["queue"], worker["id"], worker["name"], started_ms, is_replaced)
+        for worker in engine.session.workers()
+        if not worker["stale"]
+        for job_id, started_ms, is_replaced in worker.get("hung", ())
+    ]
 
 
 def _infos_from(workers: list[WorkerRow]) -> list[WorkerInfo]:

@@ -214,3 +214,4 @@ class PostgresOperations(Operations):
     manager_stats = if_open(metrics.manager_stats)
     read_metrics = if_open(metrics.read_metrics)
     worker_infos = if_open(metrics.worker_infos)
+    hung_runs = if_open(metrics.hung_runs)

@@ -79,3 +79,5 @@ class WorkerRow(TypedDict):
     problem: NotRequired[str | None]
     busy_since_ms: NotRequired[int | None]
     overdue: NotRequired[int]
+    #: for each overdue handler: its job, when it started, and whether its slot was replaced
+    hung: NotRequired[list[tuple[str, int | None, bool]]]

@@ -140,6 +140,7 @@ def _worker_status(engine: PostgresEngine, entry: WorkerEntry, now: int) -> dict
         entry.lost_ms = None
     elif entry.lost_ms is None:
         entry.lost_ms = now
+    overdue = overdue_of(entry, now, lambda run: run.token in engine.runs)
     return {
         **{name: getattr(entry, name) for name in ("id", "queue", "host", "pid", "started_ms")},
         **{name: getattr(status, name) for name in _STATUS},
@@ -147,7 +148,8 @@ def _worker_status(engine: PostgresEngine, entry: WorkerEntry, now: int) -> dict
         "opens_ms": status.opens_ms(now),
         "job_ids": [run.job_id for run in status.running() if run.token in engine.runs],
         "busy_since_ms": entry.busy_since_ms(),
-        "overdue": len(overdue_of(entry, now, lambda run: run.token in engine.runs)),
+        "overdue": len(overdue),
+        "hung": [(run.job_id, run.started_ms, run.is_replaced) for run in overdue],
     }
 
 

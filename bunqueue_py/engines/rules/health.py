@@ -12,6 +12,7 @@ from bunqueue_py.engines.runtime.context import Context
 from bunqueue_py.engines.runtime.worker_registry import RunningHandler, WorkerEntry
 from bunqueue_py.model.figures import (
     HealthReport,
+    HungRun,
     OverdueHandler,
     StorageStatus,
     TaskHealth,
@@ -27,6 +28,16 @@ class OverdueRun(NamedTuple):
     entry: WorkerEntry
     started_ms: int | None
     timeout_ms: int | None
+    is_replaced: bool
+
+    def as_hung_run(self) -> HungRun:
+        entry = self.entry
+        name = entry.status.name
+        return HungRun(self.job_id, entry.queue, entry.id, name, self.started_ms, self.is_replaced)
+
+
+def overdue_problem(job_id: str, worker: str) -> str:
+    return f"the handler of job {job_id} still runs in worker {worker!r} although its run has ended"
 
 
 def overdue_runs(
@@ -40,8 +51,9 @@ def overdue_of(
     entry: WorkerEntry, now: int, lasts: Callable[[RunningHandler], bool]
 ) -> list[OverdueRun]:
     """`overdue_runs` for one worker."""
+    replaced = entry.status.replaced_tokens
     return [
-        OverdueRun(run.job_id, entry, run.started_ms, run.timeout_ms)
+        OverdueRun(run.job_id, entry, run.started_ms, run.timeout_ms, run.token in replaced)
         for run in entry.status.running()
         if not lasts(run)
         # a handler that is just about to report its end has not run for that long
@@ -88,11 +100,7 @@ def report_from(
         for info in workers
         if info.stale
     ]
-    problems += [
-        f"the handler of job {one.job_id} still runs in worker {one.worker!r} although its run "
-        "has ended"
-        for one in late
-    ]
+    problems += [overdue_problem(one.job_id, one.worker) for one in late]
     problems += late_listeners(context.events.buffers(), context.config.listener_backlog_alarm)
     # the checks may have found the same problem
     problems += [text for text in known if text not in problems]
@@ -346,10 +354,7 @@ class Checks(ABC):
         for job_id, run in overdue.items():
             since = self._since.setdefault(("handler_overdue", job_id), now)
             if now - since >= after:
-                text = (
-                    f"the handler of job {job_id} still runs in worker {run.entry.status.name!r} "
-                    "although its run has ended"
-                )
+                text = overdue_problem(job_id, run.entry.status.name)
                 self._begin("handler_overdue", job_id, text)
         self._end_all_but("handler_overdue", overdue)
         return soon if overdue else None

@@ -70,6 +70,10 @@ class WorkerStatus(Protocol):
     def problem(self) -> str | None:
         """Why it cannot run jobs, for `health()`."""
 
+    @property
+    def replaced_tokens(self) -> frozenset[str | None]:
+        """The runs whose hung handlers have given up their slots."""
+
     def running(self) -> Sequence[RunningHandler]:
         """The handlers that have not returned."""
 

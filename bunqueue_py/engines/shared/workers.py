@@ -30,6 +30,8 @@ class _AttachedWorker:
     status: WorkerStatus
     beat_task: MaintenanceTask
     last_report: WorkerReport | None = None
+    #: the value of `status.replaced_tokens` that the owner was last sent
+    reported_replaced: frozenset[str | None] = frozenset()
 
     def new_report(self, now: int) -> WorkerReport:
         status = self.status
@@ -53,6 +55,7 @@ class _AttachedWorker:
 
     def request(self, now: int) -> Request[None]:
         report = self.new_report(now)
+        self.reported_replaced = frozenset()  # a new owner knows of none
         return Request(PeerWorkers.attach, self.id, self.queue, self.status.name, report)
 
 
@@ -89,6 +92,7 @@ class Workers:
             renewed, due = beat()
             if renewed:
                 self.report_workers()
+            self._report_replaced(attached)
             return PassResult(renewed, due)
 
         task = MaintenanceTask(f"beat of {status.name}", beat_and_report, registry=self._tasks)
@@ -130,6 +134,12 @@ class Workers:
             if attached.status is status:
                 request = Request(PeerWorkers.set_worker_problem, attached.number, problem)
                 self._calls.best_effort(request)
+
+    def _report_replaced(self, attached: _AttachedWorker) -> None:
+        tokens = attached.status.replaced_tokens
+        if tokens != attached.reported_replaced:
+            attached.reported_replaced = tokens
+            self._calls.best_effort(Request(PeerWorkers.set_replaced_runs, attached.number, tokens))
 
     def due_reports(self) -> list[WorkerReport]:
         """Returns a report for each worker whose status has changed or that holds jobs. If a worker

@@ -1,0 +1,74 @@
+"""What the dashboard and the commands say about functions that still run after their runs ended."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from bunqueue_py._util.display import counted, time_span
+from bunqueue_py._util.durations import datetime_to_ms
+from bunqueue_py.client.base_manager import BaseManager
+from bunqueue_py.client.manager import QueueManager
+from bunqueue_py.engines.rules.health import overdue_problem
+from bunqueue_py.model.figures import HealthReport, HungRun
+
+RETRY_WARNING = "A retry may run beside the old call, and repeat its effects."
+
+_SLOT_TEXTS = {
+    True: " Its slot was replaced, so other jobs can run.",
+    False: " It occupies its slot until it returns.",
+    None: "",
+}
+
+
+class HungJob(NamedTuple):
+    """`name`: the job's name, or `None` if the job was removed. `seconds`: for how long the
+    function has been running, if that is known."""
+
+    run: HungRun
+    name: str | None
+    seconds: float | None
+
+    @property
+    def description(self) -> str:
+        started = "" if self.seconds is None else f", where it began {time_span(self.seconds)} ago"
+        return (
+            f"Its attempt has ended, but the function still runs in worker {self.run.worker!r}"
+            f"{started}.{_SLOT_TEXTS[self.run.is_replaced]}"
+        )
+
+    def __str__(self) -> str:
+        task = "a removed job" if self.name is None else self.name
+        return f"{task} of {self.run.queue} hangs (job {self.run.job_id}). {self.description}"
+
+
+def hung_jobs(manager: BaseManager, job_id: str | None = None) -> list[HungJob]:
+    """The hung runs of one job or of all jobs, oldest first. A read-only view knows of none."""
+    if not isinstance(manager, QueueManager):
+        return []
+    runs = [run for run in manager.backend.hung_runs() if job_id in (None, run.job_id)]
+    if not runs:
+        return []
+    names = {job.id: job.name for job in manager._engine.get_many([run.job_id for run in runs])}
+    now_ms = datetime_to_ms(manager.now, "now")
+    return [
+        HungJob(
+            run,
+            names.get(run.job_id),
+            None if run.started_ms is None else (now_ms - run.started_ms) / 1000,
+        )
+        for run in sorted(runs, key=lambda run: run.started_ms or 0)
+    ]
+
+
+def other_problems(report: HealthReport, hung: list[HungJob]) -> list[str]:
+    """The problems in the report that `hung` does not describe better."""
+    covered = {overdue_problem(job.run.job_id, job.run.worker) for job in hung}
+    problems = [problem for problem in report.problems if problem not in covered]
+    # On PostgreSQL, a worker of an older release reports only the number of its hung handlers.
+    described = {job.run.worker_id for job in hung}
+    return problems + [
+        f"worker {worker.name!r} has {counted(worker.overdue, 'handler')} hung past the end of "
+        "the run"
+        for worker in report.workers
+        if worker.overdue and not worker.stale and worker.id not in described
+    ]

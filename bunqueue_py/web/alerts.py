@@ -1,0 +1,138 @@
+"""The lines of "Needs attention", worst first."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from bunqueue_py._util.display import counted, time_span
+from bunqueue_py.client.base_manager import BaseManager
+from bunqueue_py.client.hung_jobs import HungJob, hung_jobs, other_problems
+from bunqueue_py.client.readonly import ReadonlyManager
+from bunqueue_py.model.figures import HealthReport, QueueOverview
+from bunqueue_py.storage.sqlite.ownership import read_owner
+from bunqueue_py.web.hiding import Hider
+from bunqueue_py.web.render import link, relative_time
+
+LONG_WAIT = 300
+"""Seconds of waiting after which a queue is shown as being behind."""
+
+
+class Alert(NamedTuple):
+    """One line: `headline` in bold, then `detail`, and a link to `address` that reads `label`.
+    `paused_queue`: the queue that the line offers to resume."""
+
+    headline: str
+    detail: str = ""
+    label: str = ""
+    address: str = ""
+    is_urgent: bool = True
+    paused_queue: str | None = None
+
+
+def find_alerts(
+    manager: BaseManager, queues: Sequence[QueueOverview], health: HealthReport | None, hider: Hider
+) -> list[Alert]:
+    """`health` is `None` for a read-only view."""
+    hung = hung_jobs(manager)
+    waiting = sorted((q for q in queues if q.ready and not q.paused), key=_wait, reverse=True)
+    return [
+        *_file_not_open(manager, queues),
+        *map(Alert, [] if health is None else other_problems(health, hung)),
+        *_without_workers(waiting),
+        *_hanging(hung),
+        *_failing(queues),
+        *_behind(waiting),
+        *_paused(manager, queues),
+    ]
+
+
+def _wait(queue: QueueOverview) -> float:
+    return queue.oldest_ready_age or 0
+
+
+def _waiting_jobs(queue: QueueOverview) -> str:
+    return link(page="jobs", queue=queue.name, state="waiting")
+
+
+def _file_not_open(manager: BaseManager, queues: Sequence[QueueOverview]) -> Iterator[Alert]:
+    if not isinstance(manager, ReadonlyManager):
+        return
+    if read_owner(f"{manager._engine.reader.path}.lock").may_live:
+        return
+    waiting = counted(sum(queue.ready for queue in queues), "waiting job")
+    yield Alert(
+        "No process has the file open",
+        f", so no job runs. It has {waiting}.",
+        "See the jobs",
+        link(page="jobs", state="waiting"),
+    )
+
+
+def _without_workers(waiting: Sequence[QueueOverview]) -> Iterator[Alert]:
+    for queue in waiting:
+        if queue.concurrency == 0:
+            yield Alert(
+                f"{queue.name} has {counted(queue.ready, 'waiting job')} and no worker",
+                f". The oldest has waited {time_span(_wait(queue))}.",
+                "See the jobs",
+                _waiting_jobs(queue),
+            )
+
+
+def _hanging(hung: Sequence[HungJob]) -> Iterator[Alert]:
+    by_task: dict[tuple[str, str | None], list[HungJob]] = defaultdict(list)
+    for job in hung:
+        by_task[job.run.queue, job.name].append(job)
+    for (queue, name), (oldest, *others) in by_task.items():
+        headline = f"{'A removed job' if name is None else name} of {queue} hangs"
+        detail = f". {oldest.description}"
+        if others:
+            headline += f" in {len(others) + 1:,} calls"
+            detail = f". The oldest: {oldest.description}"
+        if others or name is None:
+            yield Alert(headline, detail, "See the workers", link(page="workers"))
+        else:
+            yield Alert(headline, detail, "See the job", link(page="job", id=oldest.run.job_id))
+
+
+def _failing(queues: Sequence[QueueOverview]) -> Iterator[Alert]:
+    for queue in sorted(queues, key=lambda queue: -sum(queue.failed_by_minute)):
+        failed = sum(queue.failed_by_minute)
+        if failed and queue.counts.failed:
+            yield Alert(
+                f"{counted(failed, 'job')} of {queue.name} failed permanently",
+                " in the last hour.",
+                "See the failures",
+                link(page="dead-letters", queue=queue.name),
+            )
+
+
+def _behind(waiting: Sequence[QueueOverview]) -> Iterator[Alert]:
+    for queue in waiting:
+        is_blocked = queue.overdue and queue.why_waiting
+        if queue.concurrency != 0 and (_wait(queue) > LONG_WAIT or is_blocked):
+            reason = f": {queue.why_waiting}" if queue.why_waiting else ""
+            yield Alert(
+                f"{queue.name} has {counted(queue.ready, 'waiting job')}",
+                f", the oldest for {time_span(_wait(queue))}{reason}.",
+                "See the jobs",
+                _waiting_jobs(queue),
+                is_urgent=False,
+            )
+
+
+def _paused(manager: BaseManager, queues: Sequence[QueueOverview]) -> Iterator[Alert]:
+    for queue in sorted(queues, key=lambda queue: -queue.ready):
+        if queue.paused:
+            since = queue.paused_since
+            when = "" if since is None else f" {relative_time(since, manager.now)}"
+            yield Alert(
+                f"{queue.name} was paused",
+                f"{when}; {queue.ready:,} waiting.",
+                "See the jobs",
+                _waiting_jobs(queue),
+                is_urgent=False,
+                paused_queue=queue.name,
+            )

@@ -1,0 +1,20 @@
+"""Asks before a button starts a job again whose function still runs."""
+
+from __future__ import annotations
+
+from bunqueue_py.client.base_manager import BaseManager
+from bunqueue_py.client.hung_jobs import hung_jobs
+from bunqueue_py.web.actions import Query
+
+RERUNS = {"retry": "Retry", "run-again": "Run again", "promote": "Run now"}
+"""The actions that start one job again, with the labels of their buttons."""
+
+
+def question_before(manager: BaseManager, action: Query) -> Query | None:
+    """The query of the page that asks, or `None` if the action may run. Checking when the button is
+    pressed also covers a page that was rendered before the function hung."""
+    if action.get("do") not in RERUNS or "id" not in action or "anyway" in action:
+        return None
+    if not hung_jobs(manager, action["id"]):
+        return None
+    return {"page": "job", "id": action["id"], "ask": action["do"]}
