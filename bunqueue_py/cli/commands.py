@@ -291,13 +291,12 @@ def retry_jobs(args: Namespace) -> int:
 def _retry_each(args: Namespace, names: Sequence[str]) -> int:
     kept_options = KeptOptions(args, load_app(args))
 
-    hung_in = cache(hung_jobs)  # one request, however many jobs are named
+    hung_in: Callable[[Any], list[HungJob]] = cache(hung_jobs)  # one request for all named jobs
 
     def retry(job: Job) -> bool:
-        if job.finished_at is not None:
-            hung = [each for each in hung_in(job._manager) if each.run.job_id == job.id]
-            if hung and not _agrees_to_retry(args, hung[0]):
-                return False
+        hung = [each for each in hung_in(job._manager) if each.run.job_id == job.id]
+        if hung and job.finished_at is not None and not _agrees_to_retry(args, hung[0]):
+            return False
         is_retried = job.retry(fresh=args.fresh)
         if is_retried:
             kept_options.check(job)

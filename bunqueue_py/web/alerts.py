@@ -10,13 +10,24 @@ from bunqueue_py._util.display import counted, time_span
 from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.client.hung_jobs import HungJob, hung_jobs, other_problems
 from bunqueue_py.client.readonly import ReadonlyManager
+from bunqueue_py.job import Job
+from bunqueue_py.model.failure import one_line
 from bunqueue_py.model.figures import HealthReport, QueueOverview
+from bunqueue_py.model.search import ALL_JOBS
 from bunqueue_py.storage.sqlite.ownership import read_owner
-from bunqueue_py.web.hiding import Hider
+from bunqueue_py.web.hiding import Hider, RedactedJob
 from bunqueue_py.web.render import link, relative_time
 
 LONG_WAIT = 300
 """Seconds of waiting after which a queue is shown as being behind."""
+MAX_RETRYING = 1_000
+"""How many retrying jobs are read: those that are due first."""
+REPEATED_FAILURES = 3
+"""A task is reported if one of its retrying jobs has failed this often."""
+MANY_RETRYING = 5
+"""A task is also reported if it has this many retrying jobs, unless its queue is so busy that they
+are less than `USUAL_SHARE` of the jobs that it completes in a minute."""
+USUAL_SHARE = 0.1
 
 
 class Alert(NamedTuple):
@@ -43,7 +54,8 @@ def find_alerts(
         *_without_workers(waiting),
         *_hanging(hung),
         *_failing(queues),
-        *_behind(waiting),
+        *_retrying(manager, queues, hider),
+        *_behind(waiting, hung),
         *_paused(manager, queues),
     ]
 
@@ -109,9 +121,43 @@ def _failing(queues: Sequence[QueueOverview]) -> Iterator[Alert]:
             )
 
 
-def _behind(waiting: Sequence[QueueOverview]) -> Iterator[Alert]:
+def _retrying(
+    manager: BaseManager, queues: Sequence[QueueOverview], hider: Hider
+) -> Iterator[Alert]:
+    if not any(queue.counts.delayed for queue in queues):
+        return
+    jobs, _, looked_at, total = manager._engine.find_delayed(
+        None, True, ALL_JOBS, 0, MAX_RETRYING, MAX_RETRYING
+    )
+    by_task: dict[tuple[str, str], list[Job]] = defaultdict(list)
+    for job in jobs:
+        by_task[job.queue, job.name].append(job)
+    # The current minute has only begun, so the previous one counts too.
+    per_minute = {queue.name: max(queue.completed_by_minute[-2:]) for queue in queues}
+    at_least = "at least " if looked_at < total else ""
+    for (queue, name), its_jobs in sorted(by_task.items(), key=lambda item: -len(item[1])):
+        many = max(MANY_RETRYING, USUAL_SHARE * per_minute.get(queue, 0))
+        if len(its_jobs) >= many or any(j.attempts_made >= REPEATED_FAILURES for j in its_jobs):
+            latest = RedactedJob(max(its_jobs, key=lambda job: job.entered_at), hider)
+            yield Alert(
+                f"{name} of {queue} is retrying {at_least}{counted(len(its_jobs), 'job')}",
+                f". Last error: {one_line(latest.error)}",
+                "See the jobs",
+                link(page="jobs", state="retrying", queue=queue, name=name),
+            )
+    if len(jobs) == MAX_RETRYING and looked_at < total:
+        yield Alert(
+            f"{total:,} jobs are retrying",
+            f". Only the {looked_at:,} that are due first were counted by task.",
+            "See the jobs",
+            link(page="jobs", state="retrying"),
+        )
+
+
+def _behind(waiting: Sequence[QueueOverview], hung: Sequence[HungJob]) -> Iterator[Alert]:
+    with_lost_slots = {job.run.queue for job in hung if not job.run.is_replaced}
     for queue in waiting:
-        is_blocked = queue.overdue and queue.why_waiting
+        is_blocked = queue.name in with_lost_slots and queue.why_waiting
         if queue.concurrency != 0 and (_wait(queue) > LONG_WAIT or is_blocked):
             reason = f": {queue.why_waiting}" if queue.why_waiting else ""
             yield Alert(

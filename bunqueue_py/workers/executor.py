@@ -147,8 +147,8 @@ class ExecutorStatus:
         self.lost = False
         #: why the worker cannot run jobs, for `health()`
         self.problem: str | None = None
-        #: the runs whose hung handlers have given up their slots
-        self.replaced_tokens: frozenset[str | None] = frozenset()
+        #: see `HungHandlers.runs`
+        self.hung: dict[str | None, bool] = {}
         #: the worker's own rate limit
         self.window: RateWindow | None = None
 
@@ -705,7 +705,7 @@ class Executor:
             return None
         now = self._engine.clock.timeline_ms()
         due = self.hung.check(self, now)
-        self.status.replaced_tokens = self.hung.replaced_tokens
+        self.status.hung = self.hung.runs
         if self.hung.is_watching and self._engine.runs_threads:
             # Nothing announces that a hung handler has returned.
             return _earliest(due, now + HUNG_AFTER_MS)

@@ -53,8 +53,8 @@ class HungHandlers:
         self._hung_from_ms: dict[str | None, int] = {}
         #: the tokens of the hung handlers that have given up their slots
         self._replaced: set[str | None] = set()
-        #: the same for all jobs of those handlers, since a batch has several
-        self.replaced_tokens: frozenset[str | None] = frozenset()
+        #: by the token of each job whose handler hangs, whether it has given up its slot
+        self.runs: dict[str | None, bool] = {}
         #: whether all slots hung at the last check
         self.is_stuck = False
 
@@ -75,12 +75,11 @@ class HungHandlers:
             if has_room and job.token not in self._replaced and runners.free_slot_of(runner):
                 self._replaced.add(job.token)
                 self._log_replacement(job)
-        self.replaced_tokens = frozenset(
-            job.token
-            for jobs in running.values()
-            if jobs[0].token in self._replaced
-            for job in jobs
-        )
+        self.runs = {
+            job.token: first.token in self._replaced
+            for runner, first in hung.items()
+            for job in running[runner]
+        }
         was_stuck = self.is_stuck
         self.is_stuck = is_blocked or len(hung) >= self._options.concurrency + max_hung
         if self.is_stuck and not was_stuck:

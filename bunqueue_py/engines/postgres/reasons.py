@@ -59,7 +59,8 @@ def workers_by_queue(engine: PostgresEngine) -> dict[str, list[explain.WorkerLoa
         if not w["stale"]:
             reported = w["name"], w["concurrency"], w["busy"], w["paused"], w["opens_ms"]
             # workers of an older release do not report these
-            hung = w.get("overdue", 0), w.get("busy_since_ms")
+            replaced = sum(is_replaced for _, _, is_replaced in w.get("hung", ()))
+            hung = w.get("overdue", 0), w.get("busy_since_ms"), replaced
             loads[w["queue"]].append(explain.WorkerLoad(*reported, loops.get(w["id"]), *hung))
     return loads
 

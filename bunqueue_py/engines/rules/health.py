@@ -51,14 +51,19 @@ def overdue_of(
     entry: WorkerEntry, now: int, lasts: Callable[[RunningHandler], bool]
 ) -> list[OverdueRun]:
     """`overdue_runs` for one worker."""
-    replaced = entry.status.replaced_tokens
-    return [
-        OverdueRun(run.job_id, entry, run.started_ms, run.timeout_ms, run.token in replaced)
-        for run in entry.status.running()
-        if not lasts(run)
+    hung = entry.status.hung
+
+    def is_overdue(run: RunningHandler) -> bool:
+        # Once a retry has completed the job, or it was removed, only the worker still knows.
+        if run.token in hung:
+            return True
         # a handler that is just about to report its end has not run for that long
-        and now - (run.started_ms or entry.started_ms)
-        >= (run.lease_ms if run.timeout_ms is None else run.timeout_ms)
+        limit_ms = run.lease_ms if run.timeout_ms is None else run.timeout_ms
+        return not lasts(run) and now - (run.started_ms or entry.started_ms) >= limit_ms
+
+    return [
+        OverdueRun(run.job_id, entry, run.started_ms, run.timeout_ms, hung.get(run.token, False))
+        for run in filter(is_overdue, entry.status.running())
     ]
 
 

@@ -71,8 +71,8 @@ class WorkerStatus(Protocol):
         """Why it cannot run jobs, for `health()`."""
 
     @property
-    def replaced_tokens(self) -> frozenset[str | None]:
-        """The runs whose hung handlers have given up their slots."""
+    def hung(self) -> dict[str | None, bool]:
+        """By the token of each run that hangs after its timeout, whether its slot was replaced."""
 
     def running(self) -> Sequence[RunningHandler]:
         """The handlers that have not returned."""
@@ -101,8 +101,10 @@ class WorkerEntry:
         return min(now, self.status.last_seen_ms) if self.status.active else now
 
     def busy_since_ms(self) -> int | None:
-        """When its longest-running handler started."""
-        return min(filter(None, (run.started_ms for run in self.status.running())), default=None)
+        """When its longest-running handler started, among those that occupy a slot."""
+        hung = self.status.hung
+        starts = (run.started_ms for run in self.status.running() if not hung.get(run.token))
+        return min(filter(None, starts), default=None)
 
 
 class WorkerRegistry:

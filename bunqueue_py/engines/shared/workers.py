@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import socket
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from bunqueue_py.engines.base import EngineThreads
 from bunqueue_py.engines.interface import (
@@ -30,8 +30,8 @@ class _AttachedWorker:
     status: WorkerStatus
     beat_task: MaintenanceTask
     last_report: WorkerReport | None = None
-    #: the value of `status.replaced_tokens` that the owner was last sent
-    reported_replaced: frozenset[str | None] = frozenset()
+    #: the value of `status.hung` that the owner was last sent
+    reported_hung: dict[str | None, bool] = field(default_factory=dict)
 
     def new_report(self, now: int) -> WorkerReport:
         status = self.status
@@ -55,7 +55,7 @@ class _AttachedWorker:
 
     def request(self, now: int) -> Request[None]:
         report = self.new_report(now)
-        self.reported_replaced = frozenset()  # a new owner knows of none
+        self.reported_hung = {}  # a new owner knows of none
         return Request(PeerWorkers.attach, self.id, self.queue, self.status.name, report)
 
 
@@ -92,7 +92,7 @@ class Workers:
             renewed, due = beat()
             if renewed:
                 self.report_workers()
-            self._report_replaced(attached)
+            self._report_hung(attached)
             return PassResult(renewed, due)
 
         task = MaintenanceTask(f"beat of {status.name}", beat_and_report, registry=self._tasks)
@@ -135,11 +135,11 @@ class Workers:
                 request = Request(PeerWorkers.set_worker_problem, attached.number, problem)
                 self._calls.best_effort(request)
 
-    def _report_replaced(self, attached: _AttachedWorker) -> None:
-        tokens = attached.status.replaced_tokens
-        if tokens != attached.reported_replaced:
-            attached.reported_replaced = tokens
-            self._calls.best_effort(Request(PeerWorkers.set_replaced_runs, attached.number, tokens))
+    def _report_hung(self, attached: _AttachedWorker) -> None:
+        hung = attached.status.hung
+        if hung != attached.reported_hung:
+            attached.reported_hung = hung
+            self._calls.best_effort(Request(PeerWorkers.set_hung_runs, attached.number, hung))
 
     def due_reports(self) -> list[WorkerReport]:
         """Returns a report for each worker whose status has changed or that holds jobs. If a worker

@@ -130,6 +130,7 @@ def run_lasts(state: State, run: RunningHandler) -> bool:
 def load_of(state: State, entry: WorkerEntry) -> explain.WorkerLoad:
     now = state.now()
     status = entry.status
+    overdue = overdue_of(entry, now, partial(run_lasts, state))
     return explain.WorkerLoad(
         status.name,
         status.concurrency,
@@ -138,8 +139,9 @@ def load_of(state: State, entry: WorkerEntry) -> explain.WorkerLoad:
         status.paused,
         status.opens_ms(now),
         status.loop,
-        len(overdue_of(entry, now, partial(run_lasts, state))),
+        len(overdue),
         entry.busy_since_ms(),
+        sum(run.is_replaced for run in overdue),
     )
 
 
