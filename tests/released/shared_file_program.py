@@ -78,6 +78,12 @@ class Commands:
     def work(self):
         self.workers.start()
 
+    def start_hung_job(self):
+        queue = bq.Queue("media", self.manager)
+        self.hung_worker = bq.Worker(queue, lambda job: may_succeed.wait(TIMEOUT))
+        self.hung_worker.start()
+        return queue.add("preview", timeout=0.05, attempts=1).id
+
     def let_jobs_succeed(self):
         may_succeed.set()
 

@@ -17,6 +17,7 @@ import pytest
 import bunqueue_py
 from bunqueue_py import JobState
 from bunqueue_py.model.search import job_filter
+from tests.support.dashboard import client
 from tests.support.old_releases import SHARING_RELEASES, export_release
 from tests.support.waiting import until
 
@@ -251,3 +252,12 @@ def test_an_older_owner_refuses_a_tag_or_a_group(start, released_package, tmp_pa
                     call(**{term: "ada"})
         assert len(list(queue.iter_jobs())) == len(select(name="send")) == 2
         assert dlq.purge(name="send", tag=None) == 2
+
+
+def test_the_dashboard_names_a_hung_task_under_an_older_owner(start, released_package, tmp_path):
+    job_id = start(released_package).call("start_hung_job")
+    with bunqueue_py.QueueManager(tmp_path / "jobs.db", share="join") as manager:
+        web = client(manager)
+        until(lambda: "preview of media hangs" in web.get().text, "the alert")
+        page = web.get(f"?page=job&id={job_id}").text
+    assert ("still runs" in page, "ts slot" in page) == (True, False)
