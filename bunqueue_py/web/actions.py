@@ -10,11 +10,13 @@ from bunqueue_py._util.durations import ms_to_datetime
 from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.client.flow_report import retry_flow
 from bunqueue_py.errors import JobStateError, ValidationError
-from bunqueue_py.job import Job
 from bunqueue_py.model.checks import checked_name
+from bunqueue_py.model.failure import CANCELLED_REASONS
 from bunqueue_py.model.search import SearchTerms
-from bunqueue_py.web.dead_letters import DeadLetters, change_each
+from bunqueue_py.web.bulk import ON_MATCHING, ON_SELECTED
+from bunqueue_py.web.dead_letters import DeadLetters
 from bunqueue_py.web.hiding import Hider
+from bunqueue_py.web.job_list import JobList
 
 Query = Mapping[str, str]
 
@@ -43,11 +45,15 @@ def chosen_dead_letters(manager: BaseManager, query: Query, hider: Hider) -> Dea
     return DeadLetters(manager, hider, exact_terms(query), until)
 
 
+def skips_cancelled(query: Query) -> bool:
+    return bool(number_in(query, "skip_cancelled", 1))
+
+
 def _retry_dead_letters(manager: BaseManager, query: Query, hider: Hider) -> int:
     return chosen_dead_letters(manager, query, hider).retry(
         query["queue"],
         spread=number_in(query, "spread", 7 * 86_400),
-        skip_cancelled=bool(number_in(query, "skip_cancelled", 1)),
+        skip_cancelled=skips_cancelled(query),
     )
 
 
@@ -55,8 +61,21 @@ def _purge_dead_letters(manager: BaseManager, query: Query, hider: Hider) -> int
     return chosen_dead_letters(manager, query, hider).purge(query["queue"])
 
 
-def _change_selected(manager: BaseManager, query: Query, change: Callable[[Job], object]) -> int:
-    return change_each(manager._engine.get_many(query["ids"].split()), change)
+def _change_selected(manager: BaseManager, query: Query, hider: Hider) -> int:
+    action = ON_SELECTED[query["do"]]
+    return action.run(manager, manager._engine.get_many(query["ids"].split()), action.states)
+
+
+def _change_matching(manager: BaseManager, query: Query, hider: Hider) -> int:
+    """`until` and `last` are the time of the confirmation and the highest id that it counted. The
+    time alone would include a job that was added later in the same millisecond."""
+    action = ON_MATCHING[query["do"]]
+    job_list = JobList(manager, query, hider)
+    until = ms_to_datetime(number_in(query, "until", 1 << 44))
+    jobs = [job for job in action.matching_jobs(job_list, until) if job.id <= query["last"]]
+    if skips_cancelled(query):
+        jobs = [job for job in jobs if job.failed_reason not in CANCELLED_REASONS]
+    return action.run(manager, jobs, action.states_in(job_list))
 
 
 def signal_of(query: Query) -> tuple[str, Any]:
@@ -99,6 +118,7 @@ class Action(NamedTuple):
 _QUEUE = ("queue",)
 _ID = ("id",)
 _BOTH = ("queue", "id")
+_BOUNDS = ("until", "last")
 
 ACTIONS = {
     "pause": Action(_QUEUE, lambda m, q, _: m.pause(q["queue"]), "Paused. Running jobs continue."),
@@ -116,14 +136,8 @@ ACTIONS = {
     ),
     "signal": Action(_ID, lambda m, q, _: _send_signal(m, q), "The signal was sent."),
     "remove": Action(_ID, lambda m, q, _: m.remove(q["id"]), "Removed {}."),
-    "retry-selected": Action(
-        ("ids",),
-        lambda m, q, _: _change_selected(m, q, lambda job: m.dlq_retry(job.queue, job)),
-        "Retried {}.",
-    ),
-    "remove-selected": Action(
-        ("ids",), lambda m, q, _: _change_selected(m, q, m.remove), "Removed {}."
-    ),
+    **{do: Action(("ids",), _change_selected, each.done) for do, each in ON_SELECTED.items()},
+    **{do: Action(_BOUNDS, _change_matching, each.done) for do, each in ON_MATCHING.items()},
     "retry-all": Action(_QUEUE, _retry_dead_letters, "Retried {}."),
     "purge": Action(_QUEUE, _purge_dead_letters, "Removed {}."),
     "run-now": Action(

@@ -20,8 +20,10 @@ from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.errors import BunqueueError, JobNotFoundError, SerializationError, ValidationError
 from bunqueue_py.job import Job
 from bunqueue_py.model.failure import bounded
-from bunqueue_py.model.rows import DATA, RESULT_SIZE
-from bunqueue_py.model.search import SEARCHED_BYTES, SearchTerms
+from bunqueue_py.model.failure_calls import ON_FAILURE_TAG
+from bunqueue_py.model.job import JobRecord, named_queue
+from bunqueue_py.model.rows import DATA, RESULT_SIZE, record_from
+from bunqueue_py.model.search import SEARCHED_BYTES, SearchTerms, is_retrying
 from bunqueue_py.model.steps import Step, StepRow, step_view, value_of
 from bunqueue_py.types import Attempt, LogEntry, TimelineEntry
 
@@ -136,6 +138,17 @@ class _Payload(NamedTuple):
     problem: str | None = None
 
 
+def record_of(job: Job) -> JobRecord:
+    """The job as a record without data, for the filters in `model`."""
+    return record_from(job._row, named_queue(job.queue), b"")
+
+
+def awaited_signal(job: Job) -> str | None:
+    extras = job._extras
+    awaits = extras and extras.step_state and extras.step_state.awaits
+    return awaits[1] if awaits and awaits[0] == "signal" and job.state == "delayed" else None
+
+
 class RedactedJob:
     """A job for templates. It decodes data and a result of up to `max_bytes` each."""
 
@@ -185,9 +198,11 @@ class RedactedJob:
 
     @property
     def awaited_signal(self) -> str | None:
-        extras = self._job._extras
-        awaits = extras and extras.step_state and extras.step_state.awaits
-        return awaits[1] if awaits and awaits[0] == "signal" and self.state == "delayed" else None
+        return awaited_signal(self._job)
+
+    @property
+    def is_retrying(self) -> bool:
+        return self.state == "delayed" and is_retrying(record_of(self._job))
 
     @cached_property
     def _payloads(self) -> list[_Payload]:
@@ -291,6 +306,20 @@ class RedactedJob:
         return self.clean("\n".join(self._job.stacktrace))[-MAX_CHARACTERS:]
 
     @property
+    def _own_tags(self) -> list[str]:
+        return [tag for tag in self._job.tags if tag != ON_FAILURE_TAG]
+
+    @property
+    def visible_tags(self) -> list[str]:
+        """The tags of which nothing is hidden. Only these work as filters."""
+        return [tag for tag in self._own_tags if self.clean(tag) == tag]
+
+    @property
+    def visible_group(self) -> str | None:
+        group = self._job.group
+        return group if self.clean(group) == group else None
+
+    @property
     def labels(self) -> dict[str, str]:
         """The job's other text fields, by title."""
         job = self._job
@@ -298,7 +327,7 @@ class RedactedJob:
             "Custom id": job.custom_id,
             "Key": job.deduplication_key,
             "Group": job.group,
-            "Tags": ", ".join(job.tags),
+            "Tags": ", ".join(self._own_tags),
             "Says": job.progress_message,
         }
         return {title: self.clean(text)[:1_000] for title, text in texts.items() if text}

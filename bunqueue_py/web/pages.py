@@ -18,8 +18,6 @@ from bunqueue_py.errors import JobNotFoundError, ValidationError
 from bunqueue_py.model.failure import CANCELLED_REASONS
 from bunqueue_py.model.figures import QueueOverview, TaskOverview
 from bunqueue_py.model.minutes import HOUR_MS
-from bunqueue_py.model.search import SearchTerms
-from bunqueue_py.model.state_words import STATES_BY_WORD
 from bunqueue_py.model.steps import WAITS
 from bunqueue_py.web.actions import (
     ACTIONS,
@@ -29,20 +27,17 @@ from bunqueue_py.web.actions import (
     number_in,
     signal_of,
 )
+from bunqueue_py.web.bulk import ON_MATCHING, ON_SELECTED
 from bunqueue_py.web.flow_tree import failed_and_running, tree_rows
 from bunqueue_py.web.hiding import MAX_BYTES_IN_LIST, MAX_BYTES_ON_JOB_PAGE, Hider, RedactedJob
-from bunqueue_py.web.render import link, state_name
+from bunqueue_py.web.jobs_page import ROWS, confirm_matching, confirm_selected, jobs_page
+from bunqueue_py.web.render import link, state_name, without_stray_spaces
 
 T = TypeVar("T")
 Values = dict[str, Any]
 
-ROWS = 50
 JOBS_PER_WORKER = 10
 QUEUE_ROWS = FLOW_ROWS = 200
-LOOK_AT = 10_000
-LOOK_AT_BY_LABEL = 200_000
-"""A search by name, tag or group reaches all jobs behind an exact count of the Tasks page, whose
-columns have up to two states."""
 MAX_JOBS_FOR_POLLING = 20_000
 """The Tasks page reads every job, so it does not refresh itself if there are more."""
 MAX_FLOW_FOR_POLLING = 2_000
@@ -67,6 +62,7 @@ class PageRequest:
     """One request for a page."""
 
     def __init__(self, manager: BaseManager, query: Query, hider: Hider, may_change: bool) -> None:
+        query = without_stray_spaces(query)
         self.manager = manager
         self.query = query
         self.hider = hider
@@ -96,6 +92,10 @@ class PageRequest:
     def chosen_queues(self) -> list[QueueOverview]:
         """The queue that the query names, or all queues."""
         return [queue for queue in self.queues if self.query.get("queue", queue.name) == queue.name]
+
+    def counts(self) -> dict[str, int]:
+        """The number of jobs of the chosen queues, by the name of their state."""
+        return _tab_counts(self.chosen_queues())
 
     def paged(
         self, items: Iterable[T], size: int = ROWS, *, skipped: int = 0
@@ -237,46 +237,6 @@ def _sorted_tasks(
     return sorted(by_name, key=largest_share if order == "share" else _amount(order), reverse=True)
 
 
-def jobs_page(request: PageRequest) -> Values:
-    query = request.query
-    tab = query.get("state")
-    text = query.get("text", "").strip() or None
-    error = query.get("error")
-    tab = None if tab is None else state_name(tab)  # older links have `active` and `failed`
-    if tab is not None and tab not in STATES_BY_WORD:
-        raise ValidationError(f"state must be among {', '.join(STATES_BY_WORD)}, not {shown(tab)}")
-    terms: SearchTerms = {**exact_terms(query), "error": error, "text": text}
-    is_by_label = not text and any(name in query for name in ("name", "tag", "group"))
-    # a job that matches only in a hidden value is dropped below, so any match may be on the page
-    may_drop = request.hider.affects(terms)
-    skipped = 0 if may_drop else request.offset
-    result = request.manager.find_jobs(
-        query.get("queue"),
-        STATES_BY_WORD.get(tab or ""),
-        offset=skipped,
-        limit=min(request.offset + LOOK_AT, LOOK_AT_BY_LABEL) if may_drop else ROWS + 1,
-        look_at=LOOK_AT_BY_LABEL if is_by_label else LOOK_AT,
-        **terms,
-    )
-    by_id = request.find(text)
-    if by_id:
-        rows, pager = request.paged([by_id] if by_id.shows_tag_and_group(terms) else [])
-    else:
-        jobs = (RedactedJob(job, request.hider) for job in result.jobs)
-        rows, pager = request.paged((job for job in jobs if job.matches(terms)), skipped=skipped)
-    return {
-        "rows": rows,
-        "pager": pager,
-        "tabs": _tab_counts(request.chosen_queues()),
-        "chosen_tab": tab,
-        # The engine's count would reveal matches in hidden values.
-        "matches": None if may_drop or by_id else result.matches,
-        "is_search": any(terms.values()),
-        "looked_at": result.looked_at,
-        "total": result.total,
-    }
-
-
 def job_page(request: PageRequest) -> Values:
     job = request.job()
     reason = job.why_waiting if state_name(job.state) in ("waiting", "later") else ""
@@ -322,21 +282,10 @@ def confirm_page(request: PageRequest) -> Values:
         return {"jobs": [request.job()], "back": back, "count": 1}
     if query.get("do") in ("retry-flow", "cancel-flow"):
         return {**_flow_to_confirm(request), "back": back}
-    if query.get("do") in ("retry-selected", "remove-selected"):
-        ids = [name.removeprefix("job-") for name in query if name.startswith("job-")]
-        jobs = [
-            job
-            for job in request.find_many(ids[:ROWS]).values()
-            if (job.state == "failed" if query["do"] == "retry-selected" else job.state != "active")
-        ]
-        cancelled = sum(job.failed_reason in CANCELLED_REASONS for job in jobs)
-        return {
-            "jobs": jobs,
-            "back": back,
-            "count": len(jobs),
-            "cancelled": cancelled,
-            "skipped": len(ids) - len(jobs),
-        }
+    if query.get("do") in ON_SELECTED:
+        return {**confirm_selected(request), "back": back}
+    if query.get("do") in ON_MATCHING:
+        return {**confirm_matching(request), "back": back}
     if query.get("do") not in ("retry-all", "purge") or "queue" not in query:
         raise ValidationError("the address does not name a valid action")
     dead_letters = chosen_dead_letters(request.manager, query, request.hider)

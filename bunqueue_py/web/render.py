@@ -14,6 +14,7 @@ from urllib.parse import urlencode
 
 from bunqueue_py._util.display import counted, run_time, time_span, total_run_time, visible_lines
 from bunqueue_py.model.state_words import STATES_BY_WORD
+from bunqueue_py.tasks.registry import PERIODIC_PREFIX
 from bunqueue_py.types import JobCounts, TimelineEntry
 
 try:
@@ -37,6 +38,8 @@ _NAMES = {state: name for name in STATES_BY_WORD for state in STATES_BY_WORD[nam
     "suspended": "waits in a step",
 }
 
+_TYPED_FILTERS = ("queue", "name", "tag", "group", "error", "text")
+
 CHART_HEIGHT = 100
 MIN_FAILED_HEIGHT = 3
 """The minimum height of a bar of failures, so that one among thousands of jobs is visible."""
@@ -58,7 +61,17 @@ HEADERS = {
 def link(query: Mapping[str, Any] | None = None, /, **changes: Any) -> str:
     """An address with only a query, which works wherever the dashboard is mounted."""
     values = {k: v for k, v in {**(query or {}), **changes}.items() if v is not None}
+    if without_stray_spaces(values) != values:
+        values["exact"] = 1  # A name, tag or group may really begin or end with a space.
     return "?" + urlencode(values, errors="surrogatepass")
+
+
+def without_stray_spaces(query: Mapping[str, Any]) -> Mapping[str, Any]:
+    """The query of a list without spaces around its filters, which pasted text often has."""
+    if query.get("page") not in ("jobs", "dead-letters") or "exact" in query:
+        return query
+    stripped = {k: v.strip() if k in _TYPED_FILTERS else v for k, v in query.items()}
+    return {k: v for k, v in stripped.items() if v != ""}
 
 
 def state_name(state: str) -> str:
@@ -174,6 +187,7 @@ _templates.filters.update(
     relative=relative_time,
     bar_paths=bar_paths,
     state_name=state_name,
+    schedule_name=lambda schedule_id: schedule_id.removeprefix(PERIODIC_PREFIX),
 )
 _templates.globals.update(
     link=link,

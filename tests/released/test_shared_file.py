@@ -16,7 +16,9 @@ import pytest
 
 import bunqueue_py
 from bunqueue_py import JobState
+from bunqueue_py.client.later_jobs import find_later
 from bunqueue_py.model.search import job_filter
+from tests.support.dashboard import client, press
 from tests.support.old_releases import SHARING_RELEASES, export_release
 from tests.support.waiting import until
 
@@ -251,3 +253,18 @@ def test_an_older_owner_refuses_a_tag_or_a_group(start, released_package, tmp_pa
                     call(**{term: "ada"})
         assert len(list(queue.iter_jobs())) == len(select(name="send")) == 2
         assert dlq.purge(name="send", tag=None) == 2
+
+
+def test_retrying_jobs_are_listed_and_cancelled_under_an_older_owner(
+    start, released_package, tmp_path
+):
+    start(released_package).call("owner")
+    with bunqueue_py.QueueManager(tmp_path / "jobs.db", share="join") as manager:
+        job = manager.push("mail", name="send", backoff=bunqueue_py.Backoff.fixed(600))
+        manager.fail(manager.pull("mail"), "no")
+        reminder = manager.push("mail", delay=60)
+        assert find_later(manager, None).jobs == [reminder, job]
+        address = "?page=jobs&state=retrying"
+        page = press(client(manager), address, "Cancel all", "Cancel permanently")
+        assert "Cancelled 1 job." in page
+        assert (job.refresh().state, reminder.refresh().state) == ("failed", "delayed")

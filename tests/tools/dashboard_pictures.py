@@ -78,6 +78,8 @@ def fill_shop(h: Harness) -> dict[str, str]:
         "steps": f"?page=job&id={order.id}",
         "two-weeks": "?period=two-weeks",
         "selection": f"?page=confirm&do=remove-selected&job-{payout.id}=on",
+        "later": "?page=jobs&state=later",
+        "matching": "?page=confirm&do=cancel-matching&queue=imports",
         "confirm": "?page=confirm&do=retry-all&queue=payouts",
     }
 

@@ -1,0 +1,135 @@
+"""Run now, Retry, Cancel and Remove for many jobs: for the selected ones (`do=cancel-selected`), or
+for all that match the filters of the Jobs page (`do=cancel-matching`)."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
+from datetime import datetime
+from itertools import islice
+from typing import NamedTuple
+
+from bunqueue_py.client.base_manager import BaseManager
+from bunqueue_py.client.cancel_order import MAX_CANCEL_BATCH, in_cancel_order
+from bunqueue_py.engines.operations import Operations
+from bunqueue_py.engines.values import ALL_STATES
+from bunqueue_py.errors import JobNotFoundError, JobStateError
+from bunqueue_py.job import Job
+from bunqueue_py.model.links import dependencies_first
+from bunqueue_py.types import JobState
+from bunqueue_py.web.hiding import awaited_signal
+from bunqueue_py.web.job_list import JobList
+
+MAX_JOBS = 100_000
+"""The most jobs in one action, so that its request ends before a browser or proxy gives up."""
+BATCH = 500
+
+States = Sequence[JobState]
+
+
+def _batches(ids: Sequence[str], size: int) -> Iterator[Sequence[str]]:
+    return (ids[start : start + size] for start in range(0, len(ids), size))
+
+
+def _promote(engine: Operations, jobs: list[Job], states: States) -> int:
+    promoted = 0
+    for job in sorted(jobs, key=lambda job: (job.run_at, job.id)):
+        with suppress(JobNotFoundError, JobStateError):
+            promoted += engine.promote(job.id, None)
+    return promoted
+
+
+def _retry(engine: Operations, jobs: list[Job], states: States) -> int:
+    # A job is refused until its dependencies have been retried.
+    needs = {job.id: (*job.depends_on, *job.children_ids) for job in reversed(jobs)}
+    return sum(map(engine.retry_jobs, _batches(list(dependencies_first(needs)), BATCH)))
+
+
+def _cancel(engine: Operations, jobs: list[Job], states: States) -> int:
+    ids = in_cancel_order(engine, sorted({job.queue for job in jobs}), [job.id for job in jobs])
+    return sum(
+        engine.cancel_jobs(None, batch, states, "in the dashboard")
+        for batch in _batches(ids, MAX_CANCEL_BATCH)
+    )
+
+
+def _remove(engine: Operations, jobs: list[Job], states: States) -> int:
+    by_queue = defaultdict(list)
+    for job in jobs:
+        by_queue[job.queue].append(job.id)
+    return sum(
+        engine.remove_jobs(queue, batch, states)
+        for queue, ids in by_queue.items()
+        for batch in _batches(ids, BATCH)
+    )
+
+
+class BulkAction(NamedTuple):
+    """`states`: those of the jobs that it applies to, which `rule` says in words. `change` gets the
+    jobs newest first, skips those that have left the given states, and returns how many it changed.
+    """
+
+    name: str
+    label: str
+    states: tuple[JobState, ...]
+    rule: str
+    change: Callable[[Operations, list[Job], States], int]
+    done: str
+
+    def applies_to(self, job: Job) -> bool:
+        return job.state in self.states and not (self is PROMOTE and awaited_signal(job))
+
+    def states_in(self, job_list: JobList) -> list[JobState]:
+        return [state for state in job_list.states if state in self.states]
+
+    def matching_jobs(self, job_list: JobList, until: datetime) -> list[Job]:
+        """Up to `MAX_JOBS` jobs of the list, without their data, which may not fit in memory."""
+        jobs = filter(self.applies_to, job_list.select(self.states_in(job_list), until))
+        return [job.detach(with_data=False) for job in islice(jobs, MAX_JOBS)]
+
+    def run(self, manager: BaseManager, jobs: Iterable[Job], states: States) -> int:
+        newest_first = sorted(jobs, key=lambda job: job.id, reverse=True)  # Ids begin with a time.
+        return self.change(manager.backend, newest_first, states)
+
+
+def _all_but(*states: JobState) -> tuple[JobState, ...]:
+    return tuple(state for state in ALL_STATES if state not in states)
+
+
+PROMOTE = BulkAction(
+    name="promote",
+    label="Run now",
+    states=(JobState.DELAYED,),
+    rule="only jobs that wait for a time can run now",
+    change=_promote,
+    done="Made {} ready.",
+)
+RETRY = BulkAction(
+    name="retry",
+    label="Retry",
+    states=(JobState.FAILED,),
+    rule="only dead letters can be retried",
+    change=_retry,
+    done="Retried {}.",
+)
+CANCEL = BulkAction(
+    name="cancel",
+    label="Cancel",
+    states=_all_but(JobState.COMPLETED, JobState.FAILED),
+    rule="only unfinished jobs can be cancelled",
+    change=_cancel,
+    done="Cancelled {}.",
+)
+REMOVE = BulkAction(
+    name="remove",
+    label="Remove",
+    states=_all_but(JobState.ACTIVE),
+    rule="only jobs that exist and are not running can be removed",
+    change=_remove,
+    done="Removed {}.",
+)
+
+BULK_ACTIONS = (PROMOTE, RETRY, CANCEL, REMOVE)
+ON_SELECTED = {f"{action.name}-selected": action for action in BULK_ACTIONS}
+ON_MATCHING = {f"{action.name}-matching": action for action in BULK_ACTIONS}

@@ -1,0 +1,107 @@
+"""The jobs that the filters of the Jobs page choose."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from datetime import datetime
+
+from bunqueue_py._util.durations import datetime_to_ms
+from bunqueue_py._util.reprs import shown
+from bunqueue_py.client.arguments import MAX_PAGE
+from bunqueue_py.client.base_manager import BaseManager
+from bunqueue_py.client.later_jobs import find_later
+from bunqueue_py.engines.values import ALL_STATES
+from bunqueue_py.errors import ValidationError
+from bunqueue_py.job import Job, SearchResult
+from bunqueue_py.model.search import SearchTerms, is_selected, job_filter
+from bunqueue_py.model.state_words import STATES_BY_WORD
+from bunqueue_py.types import JobState
+from bunqueue_py.web.hiding import Hider, RedactedJob, record_of
+from bunqueue_py.web.render import state_name
+
+FILTERS = ("queue", "state", "name", "tag", "group", "cause", "error", "text")
+TABS = {**STATES_BY_WORD, "retrying": ("delayed",)}
+JOBS_PER_READ = 200
+
+
+class JobList:
+    """The jobs that match the filters in a query."""
+
+    def __init__(self, manager: BaseManager, query: Mapping[str, str], hider: Hider) -> None:
+        self._manager = manager
+        self._hider = hider
+        self.filters = {name: query[name] for name in FILTERS if name in query}
+        self.queue = query.get("queue")
+        self.tab = _checked_tab(query.get("state"))
+        self.states = ALL_STATES if self.tab is None else tuple(map(JobState, TABS[self.tab]))
+        self.terms = SearchTerms(
+            name=query.get("name"),
+            tag=query.get("tag"),
+            group=query.get("group"),
+            cause=query.get("cause"),
+            error=query.get("error"),
+            text=query.get("text"),
+        )
+
+    @property
+    def is_by_due_time(self) -> bool:
+        return self.tab in ("later", "retrying")
+
+    def find(self, offset: int, limit: int, look_at: int) -> SearchResult:
+        """A page of the list. It may have jobs that match only in a hidden value."""
+        if self.is_by_due_time:
+            return find_later(
+                self._manager,
+                self.queue,
+                retrying=self.tab == "retrying",
+                offset=offset,
+                limit=limit,
+                look_at=look_at,
+                **self.terms,
+            )
+        return self._manager.find_jobs(
+            self.queue, self.states, offset=offset, limit=limit, look_at=look_at, **self.terms
+        )
+
+    def select(self, states: Sequence[JobState], until: datetime) -> Iterator[Job]:
+        """All jobs of the list that are in one of the states, and were in the list at `until`.
+        Like the command, it leaves out unfinished failure calls unless the filters name them."""
+        if not states:
+            return
+        wanted = job_filter(self.terms)
+        for job in self._candidates(states, until):
+            if job.state not in states:
+                continue
+            if self.tab == "retrying" and not _was_retrying(job, until):
+                continue
+            if not is_selected(record_of(job), wanted._replace(text=None)):
+                continue
+            if RedactedJob(job, self._hider).matches(self.terms):
+                yield job
+
+    def _candidates(self, states: Sequence[JobState], until: datetime) -> Iterator[Job]:
+        if self.tab == "retrying":
+            yield from self.find(0, MAX_PAGE, MAX_PAGE).jobs
+            return
+        engine = self._manager._engine
+        wanted = job_filter(self.terms)
+        until_ms = datetime_to_ms(until, "until")
+        for queue in self._manager.queues():
+            if self.queue in (None, queue):
+                ids = engine.select_ids(queue, states, wanted, until_ms, MAX_PAGE)
+                for start in range(0, len(ids), JOBS_PER_READ):
+                    yield from engine.get_many(ids[start : start + JOBS_PER_READ])
+
+
+def _checked_tab(word: str | None) -> str | None:
+    if word is None or word in TABS:
+        return word
+    tab = state_name(word)  # older links have `active` and `failed`
+    if tab not in TABS:
+        raise ValidationError(f"state must be among {', '.join(TABS)}, not {shown(word)}")
+    return tab
+
+
+def _was_retrying(job: Job, until: datetime) -> bool:
+    """A job with a short back-off may fail again during a confirmation. It is still meant."""
+    return any(run.failed_at <= until for run in job.failed_attempts[-job.attempts_made :])

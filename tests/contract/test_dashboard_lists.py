@@ -1,0 +1,176 @@
+"""The lists of the Jobs page, and its actions on many jobs."""
+
+import html
+import re
+
+import pytest
+
+from bunqueue_py import Backoff, JobSpec, steps
+from bunqueue_py.model.failure_calls import ON_FAILURE_TAG
+from bunqueue_py.web import bulk, jobs_page
+from tests.support.dashboard import NASTY, OWN, addresses, client, crawl, fail, press
+
+RETRYING = "?page=jobs&state=retrying"
+
+
+def fail_once(manager, queue="q", name="sync", wait=600, data=None, **options):
+    job = manager.push(queue, data, name=name, attempts=9, backoff=Backoff.fixed(wait), **options)
+    manager.fail(manager.pull(queue), "401 Unauthorized")
+    return job
+
+
+def listed(web, address):
+    return re.findall(r'<a class="name"[^>]*><bdi>(.*?)</bdi>', web.get(address).text)
+
+
+def confirmation(web, address, label):
+    return web.get(addresses(web.get(address).text, "href", label)[0]).text
+
+
+def confirm(web, page):
+    (button,) = addresses(page, "formaction")
+    return web.get(web.post(button, headers=OWN).location).text
+
+
+def test_retrying_jobs_have_their_own_list_and_later_is_ordered_by_due_time(manager):
+    manager.push("q", name="soon", delay=60)
+    fail_once(manager)
+    manager.push("q", name="tomorrow", delay=86_400)
+    web = client(manager)
+    assert listed(web, "?page=jobs&state=later") == ["soon", "sync", "tomorrow"]
+    assert listed(web, RETRYING) == ["sync"]
+    page = web.get(RETRYING).text
+    for text in ("Retrying <small>1<", "2 of 9", "401 Unauthorized", '">in '):
+        assert text in page
+
+
+def test_a_job_that_waits_in_a_step_after_a_failure_is_not_retrying(h):
+    h.worker("q", lambda job: [1 / (job.attempt - 1), steps.wait("approval", 600)])
+    job = h.queue("q").add("order", backoff=Backoff.fixed(1))
+    h.advance(seconds=5)
+    web = client(h.manager)
+    assert (job.refresh().attempts_made, listed(web, RETRYING)) == (1, [])
+    assert "promote" not in web.get("?page=jobs&state=later").text
+
+
+def test_a_list_offers_only_the_actions_that_apply_to_its_jobs(manager):
+    fail_once(manager)
+    fail(manager, "no")
+    manager.push("r")
+    manager.pull("r")
+    web = client(manager)
+    for tab, actions in {
+        "retrying": ["promote", "cancel", "remove"],
+        "dead": ["retry", "remove"],
+        "running": ["cancel"],
+    }.items():
+        page = web.get(f"?page=jobs&state={tab}").text
+        assert re.findall(r"(\w+)-selected", page) == re.findall(r"(\w+)-matching", page) == actions
+    assert "-matching" not in client(manager, "look").get(RETRYING).text
+
+
+def test_selected_jobs_run_now_or_are_cancelled(manager):
+    first, second = fail_once(manager), fail_once(manager)
+    dead = fail(manager, "no")
+    web = client(manager)
+    page = web.get(f"?page=confirm&do=promote-selected&job-{first.id}=on&job-{dead.id}=on").text
+    assert "Run 1 job now?" in page
+    assert "Made 1 job ready." in confirm(web, page)
+    page = web.get(f"?page=confirm&do=cancel-selected&job-{second.id}=on").text
+    assert "Cancelled 1 job." in confirm(web, page)
+    assert (first.refresh().state, second.refresh().failed_reason) == ("waiting", "cancelled")
+
+
+@pytest.mark.parametrize("tab", ["later", "retrying"])
+@pytest.mark.parametrize(
+    ("label", "state"),
+    [("Run all now", "waiting"), ("Cancel all", "failed"), ("Remove all", "unknown")],
+)
+def test_an_action_changes_only_the_confirmed_matches(manager, monkeypatch, tab, label, state):
+    monkeypatch.setattr(bulk, "BATCH", 1)
+    monkeypatch.setattr(bulk, "MAX_CANCEL_BATCH", 2)
+    meant = [fail_once(manager, queue) for queue in "aab"]
+    other = fail_once(manager, name="other")
+    web = client(manager)
+    page = confirmation(web, f"?page=jobs&state={tab}&name=sync", label)
+    assert re.search(r"<h1>\w+ 3 jobs", page)
+    newer = fail_once(manager)
+    (button,) = addresses(page, "formaction")
+    assert client(manager, "look").post(button, headers=OWN).status_code == 403
+    assert " 3 jobs" in confirm(web, page)
+    assert [manager.get_state(job.id) for job in meant] == [state] * 3
+    assert other.refresh().state == newer.refresh().state == "delayed"
+
+
+def test_a_job_that_fails_again_during_the_confirmation_is_meant_but_a_first_failure_is_not(h):
+    healthy = h.manager.push("r", backoff=Backoff.fixed(600))
+    again = fail_once(h.manager, wait=5)
+    reminder = h.manager.push("q", delay=600)
+    web = client(h.manager)
+    page = confirmation(web, RETRYING, "Cancel all")
+    h.advance(seconds=6)
+    for queue in "qr":
+        h.manager.fail(h.manager.pull(queue), "no")
+    assert "Cancelled 1 job." in confirm(web, page)
+    states = [job.refresh().state for job in (again, healthy, reminder)]
+    assert states == ["failed", "delayed", "delayed"]
+
+
+def test_dependent_jobs_are_cancelled_and_retried_across_queues(manager):
+    first = manager.push("b")
+    second = manager.push("a", depends_on=[first])
+    web = client(manager)
+    assert "Cancelled 2 jobs." in press(web, "?page=jobs", "Cancel all", "Cancel permanently")
+    assert second.refresh().failed_reason == "cancelled"
+    fail(manager, "no")
+    assert "Retried 1 job." in press(web, "?page=jobs", "Retry all", "Skip cancelled jobs", "Retry")
+    assert "Retried 2 jobs." in press(web, "?page=jobs", "Retry all", "Retry")
+
+
+def test_a_confirmation_says_if_there_are_more_jobs_than_one_action_takes(h, monkeypatch):
+    monkeypatch.setattr(bulk, "MAX_JOBS", 2)
+    h.manager.push_batch("q", [("job", n) for n in range(3)])
+    web = client(h.manager)
+    page = confirmation(web, "?page=jobs", "Remove all")
+    assert "There may be more" in page
+    assert "Removed 2 jobs." in confirm(web, page)
+
+
+@pytest.mark.parametrize("tab", ["later", "retrying"])
+@pytest.mark.parametrize("term", ["text", "tag", "group"])
+def test_hidden_values_are_no_links_and_match_no_action(h, tab, term):
+    job = fail_once(h.manager, data={"iban": "SECRET"}, tags=["SECRET"], group="SECRET")
+    web = client(h.manager, hide={"iban"})
+    assert "SECRET" not in web.get(f"?page=jobs&state={tab}").text
+    query = f"do=cancel-matching&state={tab}&{term}=SECRET"
+    assert "Cancel 0 jobs?" in web.get(f"?page=confirm&{query}").text
+    assert web.post(f"?{query}&until={1 << 43}&last=z", headers=OWN).status_code == 303
+    assert job.refresh().state == "delayed"
+
+
+def test_filters_ignore_spaces_but_links_keep_those_of_a_tag(h):
+    fail(h.manager, "no", name="plain", tags=["vip"], group="acme")
+    fail(h.manager, "no", name="spaced", tags=[" vip"])
+    web = client(h.manager)
+    assert listed(web, "?page=jobs&name=+plain+&tag=+vip&group=acme+&error=+") == ["plain"]
+    assert "plain" in web.get("?page=dead-letters&name=plain+").text
+    page = web.get("?page=jobs").text
+    links = map(html.unescape, re.findall(r'href="([^"]*(?:tag|group)=[^"]*)"', page))
+    assert [listed(web, link) for link in links] == [["spaced"], ["plain"], ["plain"]]
+
+
+@pytest.mark.parametrize("max_jobs", [0, 100])
+def test_the_name_filter_suggests_the_names_of_other_lists(h, monkeypatch, max_jobs):
+    monkeypatch.setattr(jobs_page, "MAX_JOBS_FOR_ALL_NAMES", max_jobs)
+    h.manager.push_batch("q", [JobSpec("mail"), JobSpec(NASTY, delay=5)])
+    page = client(h.manager).get("?page=jobs&state=dead").text
+    assert ('<option value="mail">' in page, "<x-evil" in page) == (True, False)
+
+
+def test_the_marks_of_failure_calls_and_declared_schedules_do_not_show(h):
+    job = JobSpec("reconcile", tags=["books", ON_FAILURE_TAG])
+    h.manager.schedulers.upsert("q", "code:reconcile", every=60, job=job)
+    h.advance(seconds=61)
+    everything = crawl(client(h.manager, "look"))
+    assert "<bdi>books</bdi>" in everything
+    assert re.findall(r"code:.{9}|bunqueue:on_failure", everything) == []
