@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 from heapq import nsmallest
-from itertools import chain
+from itertools import chain, count
 from operator import itemgetter
 
 from bunqueue_py.engines.memory.ops.locking import check_open, check_status
@@ -48,10 +48,13 @@ def find_delayed(
                     parts.append(_retrying(list(index.members.values()), index_now, shift))
                 else:
                     parts.append(_with_records(index, index.next_keys(index_now, needed), shift))
-    candidates = list(chain.from_iterable(parts))
+    # A list of all candidates would start a full garbage collection, which stops every thread.
+    counter = count()
+    candidates = (keyed for keyed, _ in zip(chain.from_iterable(parts), counter, strict=False))
+    soonest = nsmallest(max(needed, 1), candidates, key=itemgetter(0))[:needed]
     if retrying:
-        total = len(candidates)
-    records = (record for _, record in nsmallest(needed, candidates, key=itemgetter(0)))
+        total = next(counter)
+    records = (record for _, record in soonest)
     matches = list(matching(state, records, wanted))
     page = snapshots(state, matches[offset : offset + limit])
     looked_at = min(total, look_at)
