@@ -15,15 +15,13 @@ from bunqueue_py._util.durations import datetime_to_ms
 from bunqueue_py._util.reprs import shown
 from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.client.flow_report import MAX_NAMED, counts_of, dependents_of, progress_text
+from bunqueue_py.client.hung_jobs import RETRY_WARNING, hung_jobs
 from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.errors import JobNotFoundError, ValidationError
 from bunqueue_py.model.failure import CANCELLED_REASONS, Failure, is_follow_up
 from bunqueue_py.model.figures import QueueOverview, TaskOverview
 from bunqueue_py.model.minutes import HOUR_MS
-from bunqueue_py.model.search import SearchTerms
-from bunqueue_py.model.state_words import STATES_BY_WORD
 from bunqueue_py.model.steps import WAITS
-from bunqueue_py.tasks.registry import PERIODIC_PREFIX
 from bunqueue_py.types import DlqCause, FailureReason
 from bunqueue_py.web.actions import (
     ACTIONS,
@@ -33,26 +31,24 @@ from bunqueue_py.web.actions import (
     number_in,
     signal_of,
 )
+from bunqueue_py.web.alerts import find_alerts
+from bunqueue_py.web.bulk import ON_MATCHING, ON_SELECTED
 from bunqueue_py.web.flow_tree import failed_and_running, tree_rows
 from bunqueue_py.web.hiding import MAX_BYTES_IN_LIST, MAX_BYTES_ON_JOB_PAGE, Hider, RedactedJob
-from bunqueue_py.web.render import link, state_name
+from bunqueue_py.web.hung_retry import RERUNS
+from bunqueue_py.web.jobs_page import ROWS, confirm_matching, confirm_selected, jobs_page
+from bunqueue_py.web.render import link, state_name, without_stray_spaces
 
 T = TypeVar("T")
 Values = dict[str, Any]
 
-ROWS = 50
 JOBS_PER_WORKER = 10
 QUEUE_ROWS = FLOW_ROWS = 200
-LOOK_AT = 10_000
-LOOK_AT_BY_LABEL = 200_000
-"""A search by name, tag or group reaches all jobs behind an exact count of the Tasks page, whose
-columns have up to two states."""
 MAX_JOBS_FOR_POLLING = 20_000
 """The Tasks page reads every job, so it does not refresh itself if there are more."""
 MAX_FLOW_FOR_POLLING = 2_000
 """The same for the jobs of a flow, whose page may need a round trip for each."""
-LONG_WAIT = 300
-"""Seconds of waiting after which a queue is shown as being behind."""
+ALERT_ROWS = 10
 
 PERIODS = {"day": (24, 1), "two-weeks": (14 * 24, 6)}
 """The longer periods of the chart: how many hours they have, and how many make one bar."""
@@ -71,6 +67,7 @@ class PageRequest:
     """One request for a page."""
 
     def __init__(self, manager: BaseManager, query: Query, hider: Hider, may_change: bool) -> None:
+        query = without_stray_spaces(query)
         self.manager = manager
         self.query = query
         self.hider = hider
@@ -100,6 +97,10 @@ class PageRequest:
     def chosen_queues(self) -> list[QueueOverview]:
         """The queue that the query names, or all queues."""
         return [queue for queue in self.queues if self.query.get("queue", queue.name) == queue.name]
+
+    def counts(self) -> dict[str, int]:
+        """The number of jobs of the chosen queues, by the name of their state."""
+        return _tab_counts(self.chosen_queues())
 
     def paged(
         self, items: Iterable[T], size: int = ROWS, *, skipped: int = 0
@@ -147,6 +148,10 @@ def queues_page(request: PageRequest) -> Values:
     rows, pager = request.paged(queues, QUEUE_ROWS)
     completed = _sum_minutes(queue.completed_by_minute for queue in queues)
     failed = _sum_minutes(queue.failed_by_minute for queue in queues)
+    manager = request.running_manager
+    health = None if manager is None else manager.health()
+    alerts = find_alerts(request.manager, queues, health, request.hider)
+    ages = [queue.oldest_ready_age or 0 for queue in queues if queue.ready and not queue.paused]
     return {
         "rows": rows,
         "pager": pager,
@@ -156,33 +161,12 @@ def queues_page(request: PageRequest) -> Values:
         "completed": completed,
         "failed": failed,
         "history": _history(request) or (completed, failed, 1),
-        "failing": _failing(queues)[:3],
-        "paused": [queue for queue in queues if queue.paused][:3],
-        **_backlog(queues),
-        **_health(request.running_manager),
+        "alerts": alerts if request.query.get("alerts") == "all" else alerts[:ALERT_ROWS],
+        "alert_count": len(alerts),
+        "oldest": max(ages, default=None),
+        "in_postgres": manager is not None and manager.backend.uses_network,
+        "storage": None if health is None else health.storage,
     }
-
-
-def _failing(queues: list[QueueOverview]) -> list[QueueOverview]:
-    failing = [queue for queue in queues if queue.counts.failed and any(queue.failed_by_minute)]
-    return sorted(failing, key=lambda queue: -sum(queue.failed_by_minute))
-
-
-def _backlog(queues: list[QueueOverview]) -> Values:
-    def age(queue: QueueOverview) -> float:
-        return queue.oldest_ready_age or 0
-
-    waiting = sorted((q for q in queues if q.ready and not q.paused), key=age, reverse=True)
-    behind = [q for q in waiting if age(q) > LONG_WAIT or q.concurrency == 0 or q.overdue]
-    return {"oldest": waiting[0].oldest_ready_age if waiting else None, "behind": behind[:3]}
-
-
-def _health(manager: QueueManager | None) -> Values:
-    if manager is None:
-        return {"in_postgres": None, "storage": None, "problems": ()}
-    health = manager.health()
-    in_postgres = manager.backend.uses_network
-    return {"in_postgres": in_postgres, "storage": health.storage, "problems": health.problems[:3]}
 
 
 def _sum_minutes(hours: Iterable[tuple[int, ...]]) -> list[int]:
@@ -256,46 +240,6 @@ def _sorted_tasks(
     return sorted(by_name, key=largest_share if order == "share" else _amount(order), reverse=True)
 
 
-def jobs_page(request: PageRequest) -> Values:
-    query = request.query
-    tab = query.get("state")
-    text = query.get("text", "").strip() or None
-    error = query.get("error")
-    tab = None if tab is None else state_name(tab)  # older links have `active` and `failed`
-    if tab is not None and tab not in STATES_BY_WORD:
-        raise ValidationError(f"state must be among {', '.join(STATES_BY_WORD)}, not {shown(tab)}")
-    terms: SearchTerms = {**exact_terms(query), "error": error, "text": text}
-    is_by_label = not text and any(name in query for name in ("name", "tag", "group"))
-    # a job that matches only in a hidden value is dropped below, so any match may be on the page
-    may_drop = request.hider.affects(terms)
-    skipped = 0 if may_drop else request.offset
-    result = request.manager.find_jobs(
-        query.get("queue"),
-        STATES_BY_WORD.get(tab or ""),
-        offset=skipped,
-        limit=min(request.offset + LOOK_AT, LOOK_AT_BY_LABEL) if may_drop else ROWS + 1,
-        look_at=LOOK_AT_BY_LABEL if is_by_label else LOOK_AT,
-        **terms,
-    )
-    by_id = request.find(text)
-    if by_id:
-        rows, pager = request.paged([by_id] if by_id.shows_tag_and_group(terms) else [])
-    else:
-        jobs = (RedactedJob(job, request.hider) for job in result.jobs)
-        rows, pager = request.paged((job for job in jobs if job.matches(terms)), skipped=skipped)
-    return {
-        "rows": rows,
-        "pager": pager,
-        "tabs": _tab_counts(request.chosen_queues()),
-        "chosen_tab": tab,
-        # The engine's count would reveal matches in hidden values.
-        "matches": None if may_drop or by_id else result.matches,
-        "is_search": any(terms.values()),
-        "looked_at": result.looked_at,
-        "total": result.total,
-    }
-
-
 def job_page(request: PageRequest) -> Values:
     job = request.job()
     reason = job.why_waiting if state_name(job.state) in ("waiting", "later") else ""
@@ -306,6 +250,9 @@ def job_page(request: PageRequest) -> Values:
     return {
         "job": job,
         "reason": reason,
+        "hung": hung_jobs(request.manager, job.id),
+        "question": RERUNS.get(request.query.get("ask", "")),
+        "retry_warning": RETRY_WARNING,
         "steps": steps,
         "earlier_steps": earlier,
         "waits": WAITS,
@@ -355,21 +302,10 @@ def confirm_page(request: PageRequest) -> Values:
         return {"jobs": [request.job()], "back": back, "count": 1}
     if query.get("do") in ("retry-flow", "cancel-flow"):
         return {**_flow_to_confirm(request), "back": back}
-    if query.get("do") in ("retry-selected", "remove-selected"):
-        ids = [name.removeprefix("job-") for name in query if name.startswith("job-")]
-        jobs = [
-            job
-            for job in request.find_many(ids[:ROWS]).values()
-            if (job.state == "failed" if query["do"] == "retry-selected" else job.state != "active")
-        ]
-        cancelled = sum(job.failed_reason in CANCELLED_REASONS for job in jobs)
-        return {
-            "jobs": jobs,
-            "back": back,
-            "count": len(jobs),
-            "cancelled": cancelled,
-            "skipped": len(ids) - len(jobs),
-        }
+    if query.get("do") in ON_SELECTED:
+        return {**confirm_selected(request), "back": back}
+    if query.get("do") in ON_MATCHING:
+        return {**confirm_matching(request), "back": back}
     if query.get("do") not in ("retry-all", "purge") or "queue" not in query:
         raise ValidationError("the address does not name a valid action")
     dead_letters = chosen_dead_letters(request.manager, query, request.hider)
@@ -459,7 +395,7 @@ def schedules_page(request: PageRequest) -> Values:
     page, pager = request.paged(request.manager.scheduler_list(with_data=False))
     histories = request.manager._engine.schedule_histories([(s.queue, s.id) for s in page])
     rows = list(zip(page, (history or [] for history in histories), strict=True))
-    return {"rows": rows, "pager": pager, "declared_prefix": PERIODIC_PREFIX}
+    return {"rows": rows, "pager": pager}
 
 
 def workers_page(request: PageRequest) -> Values:
@@ -468,7 +404,7 @@ def workers_page(request: PageRequest) -> Values:
     )
     jobs = request.find_many(i for worker in page for i in worker.job_ids[:JOBS_PER_WORKER])
     rows = [(worker, [jobs[i] for i in worker.job_ids if i in jobs]) for worker in page]
-    return {"rows": rows, "pager": pager}
+    return {"rows": rows, "pager": pager, "hung": hung_jobs(request.manager)}
 
 
 PAGES: dict[str, Callable[[PageRequest], Values]] = {

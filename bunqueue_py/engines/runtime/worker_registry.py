@@ -70,6 +70,10 @@ class WorkerStatus(Protocol):
     def problem(self) -> str | None:
         """Why it cannot run jobs, for `health()`."""
 
+    @property
+    def hung(self) -> dict[str | None, bool]:
+        """By the token of each run that hangs after its timeout, whether its slot was replaced."""
+
     def running(self) -> Sequence[RunningHandler]:
         """The handlers that have not returned."""
 
@@ -97,8 +101,10 @@ class WorkerEntry:
         return min(now, self.status.last_seen_ms) if self.status.active else now
 
     def busy_since_ms(self) -> int | None:
-        """When its longest-running handler started."""
-        return min(filter(None, (run.started_ms for run in self.status.running())), default=None)
+        """When its longest-running handler started, among those that occupy a slot."""
+        hung = self.status.hung
+        starts = (run.started_ms for run in self.status.running() if not hung.get(run.token))
+        return min(filter(None, starts), default=None)
 
 
 class WorkerRegistry:

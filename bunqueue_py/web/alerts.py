@@ -1,0 +1,184 @@
+"""The lines of "Needs attention", worst first."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from bunqueue_py._util.display import counted, time_span
+from bunqueue_py.client.base_manager import BaseManager
+from bunqueue_py.client.hung_jobs import HungJob, hung_jobs, other_problems
+from bunqueue_py.client.readonly import ReadonlyManager
+from bunqueue_py.job import Job
+from bunqueue_py.model.failure import one_line
+from bunqueue_py.model.figures import HealthReport, QueueOverview
+from bunqueue_py.model.search import ALL_JOBS
+from bunqueue_py.storage.sqlite.ownership import read_owner
+from bunqueue_py.web.hiding import Hider, RedactedJob
+from bunqueue_py.web.render import link, relative_time
+
+LONG_WAIT = 300
+"""Seconds of waiting after which a queue is shown as being behind."""
+MAX_RETRYING = 1_000
+"""How many retrying jobs are read: those that are due first."""
+REPEATED_FAILURES = 3
+"""A task is reported if one of its retrying jobs has failed this often."""
+MANY_RETRYING = 5
+"""A task is also reported if it has this many retrying jobs, unless its queue is so busy that they
+are less than `USUAL_SHARE` of the jobs that it completes in a minute."""
+USUAL_SHARE = 0.1
+
+
+class Alert(NamedTuple):
+    """One line: `headline` in bold, then `detail`, and a link to `address` that reads `label`.
+    `paused_queue`: the queue that the line offers to resume."""
+
+    headline: str
+    detail: str = ""
+    label: str = ""
+    address: str = ""
+    is_urgent: bool = True
+    paused_queue: str | None = None
+
+
+def find_alerts(
+    manager: BaseManager, queues: Sequence[QueueOverview], health: HealthReport | None, hider: Hider
+) -> list[Alert]:
+    """`health` is `None` for a read-only view."""
+    hung = hung_jobs(manager)
+    waiting = sorted((q for q in queues if q.ready and not q.paused), key=_wait, reverse=True)
+    return [
+        *_file_not_open(manager, queues),
+        *map(Alert, [] if health is None else other_problems(health, hung)),
+        *_without_workers(waiting),
+        *_hanging(hung),
+        *_failing(queues),
+        *_retrying(manager, queues, hider),
+        *_behind(waiting, hung),
+        *_paused(manager, queues),
+    ]
+
+
+def _wait(queue: QueueOverview) -> float:
+    return queue.oldest_ready_age or 0
+
+
+def _waiting_jobs(queue: QueueOverview) -> str:
+    return link(page="jobs", queue=queue.name, state="waiting")
+
+
+def _file_not_open(manager: BaseManager, queues: Sequence[QueueOverview]) -> Iterator[Alert]:
+    if not isinstance(manager, ReadonlyManager):
+        return
+    if read_owner(f"{manager._engine.reader.path}.lock").may_live:
+        return
+    waiting = counted(sum(queue.ready for queue in queues), "waiting job")
+    yield Alert(
+        "No process has the file open",
+        f", so no job runs. It has {waiting}.",
+        "See the jobs",
+        link(page="jobs", state="waiting"),
+    )
+
+
+def _without_workers(waiting: Sequence[QueueOverview]) -> Iterator[Alert]:
+    for queue in waiting:
+        if queue.concurrency == 0:
+            yield Alert(
+                f"{queue.name} has {counted(queue.ready, 'waiting job')} and no worker",
+                f". The oldest has waited {time_span(_wait(queue))}.",
+                "See the jobs",
+                _waiting_jobs(queue),
+            )
+
+
+def _hanging(hung: Sequence[HungJob]) -> Iterator[Alert]:
+    by_task: dict[tuple[str, str | None], list[HungJob]] = defaultdict(list)
+    for job in hung:
+        by_task[job.run.queue, job.name].append(job)
+    for (queue, name), (oldest, *others) in by_task.items():
+        headline = f"{'A removed job' if name is None else name} of {queue} hangs"
+        detail = f". {oldest.description}"
+        if others:
+            headline += f" in {len(others) + 1:,} calls"
+            detail = f". The oldest: {oldest.description}"
+        if others or name is None:
+            yield Alert(headline, detail, "See the workers", link(page="workers"))
+        else:
+            yield Alert(headline, detail, "See the job", link(page="job", id=oldest.run.job_id))
+
+
+def _failing(queues: Sequence[QueueOverview]) -> Iterator[Alert]:
+    for queue in sorted(queues, key=lambda queue: -sum(queue.failed_by_minute)):
+        failed = sum(queue.failed_by_minute)
+        if failed and queue.counts.failed:
+            yield Alert(
+                f"{counted(failed, 'job')} of {queue.name} failed permanently",
+                " in the last hour.",
+                "See the failures",
+                link(page="dead-letters", queue=queue.name),
+            )
+
+
+def _retrying(
+    manager: BaseManager, queues: Sequence[QueueOverview], hider: Hider
+) -> Iterator[Alert]:
+    if not any(queue.counts.delayed for queue in queues):
+        return
+    jobs, _, looked_at, total = manager._engine.find_delayed(
+        None, True, ALL_JOBS, 0, MAX_RETRYING, MAX_RETRYING
+    )
+    by_task: dict[tuple[str, str], list[Job]] = defaultdict(list)
+    for job in jobs:
+        by_task[job.queue, job.name].append(job)
+    # The current minute has only begun, so the previous one counts too.
+    per_minute = {queue.name: max(queue.completed_by_minute[-2:]) for queue in queues}
+    at_least = "at least " if looked_at < total else ""
+    for (queue, name), its_jobs in sorted(by_task.items(), key=lambda item: -len(item[1])):
+        many = max(MANY_RETRYING, USUAL_SHARE * per_minute.get(queue, 0))
+        if len(its_jobs) >= many or any(j.attempts_made >= REPEATED_FAILURES for j in its_jobs):
+            latest = RedactedJob(max(its_jobs, key=lambda job: job.entered_at), hider)
+            yield Alert(
+                f"{name} of {queue} is retrying {at_least}{counted(len(its_jobs), 'job')}",
+                f". Last error: {one_line(latest.error)}",
+                "See the jobs",
+                link(page="jobs", state="retrying", queue=queue, name=name),
+            )
+    if len(jobs) == MAX_RETRYING and looked_at < total:
+        yield Alert(
+            f"{total:,} jobs are retrying",
+            f". Only the {looked_at:,} that are due first were counted by task.",
+            "See the jobs",
+            link(page="jobs", state="retrying"),
+        )
+
+
+def _behind(waiting: Sequence[QueueOverview], hung: Sequence[HungJob]) -> Iterator[Alert]:
+    with_lost_slots = {job.run.queue for job in hung if not job.run.is_replaced}
+    for queue in waiting:
+        is_blocked = queue.name in with_lost_slots and queue.why_waiting
+        if queue.concurrency != 0 and (_wait(queue) > LONG_WAIT or is_blocked):
+            reason = f": {queue.why_waiting}" if queue.why_waiting else ""
+            yield Alert(
+                f"{queue.name} has {counted(queue.ready, 'waiting job')}",
+                f", the oldest for {time_span(_wait(queue))}{reason}.",
+                "See the jobs",
+                _waiting_jobs(queue),
+                is_urgent=False,
+            )
+
+
+def _paused(manager: BaseManager, queues: Sequence[QueueOverview]) -> Iterator[Alert]:
+    for queue in sorted(queues, key=lambda queue: -queue.ready):
+        if queue.paused:
+            since = queue.paused_since
+            when = "" if since is None else f" {relative_time(since, manager.now)}"
+            yield Alert(
+                f"{queue.name} was paused",
+                f"{when}; {queue.ready:,} waiting.",
+                "See the jobs",
+                _waiting_jobs(queue),
+                is_urgent=False,
+                paused_queue=queue.name,
+            )
