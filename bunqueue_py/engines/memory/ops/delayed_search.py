@@ -4,8 +4,8 @@ lists, because running Python code for each of a million jobs would make adds wa
 from __future__ import annotations
 
 from collections.abc import Iterator
-from heapq import nsmallest
-from itertools import chain
+from heapq import merge, nsmallest
+from itertools import chain, islice
 from operator import itemgetter
 
 from bunqueue_py.engines.memory.ops.locking import check_open, check_status
@@ -48,15 +48,29 @@ def find_delayed(
                     parts.append(_retrying(list(index.members.values()), index_now, shift))
                 else:
                     parts.append(_with_records(index, index.next_keys(index_now, needed), shift))
-    candidates = list(chain.from_iterable(parts))
     if retrying:
-        total = len(candidates)
-    records = (record for _, record in nsmallest(needed, candidates, key=itemgetter(0)))
+        soonest, total = _soonest_and_count(chain.from_iterable(parts), needed)
+        parts = [iter(soonest)]
+    # A list of many pairs would start a garbage collection, which stops all threads.
+    records = (record for _, record in islice(merge(*parts, key=itemgetter(0)), needed))
     matches = list(matching(state, records, wanted))
     page = snapshots(state, matches[offset : offset + limit])
     looked_at = min(total, look_at)
     jobs = [job for job in page if job._state is JobState.DELAYED]
     return jobs, looked_at if wanted == ALL_JOBS else len(matches), looked_at, total
+
+
+def _soonest_and_count(pairs: Iterator[_Keyed], limit: int) -> tuple[list[_Keyed], int]:
+    count = 0
+
+    def counted() -> Iterator[_Keyed]:
+        nonlocal count
+        for pair in pairs:
+            count += 1
+            yield pair
+
+    # With a limit of 0, `nsmallest` would not read the pairs.
+    return nsmallest(max(limit, 1), counted(), key=itemgetter(0)), count
 
 
 def _retrying(records: list[JobRecord], now: int, shift: int) -> Iterator[_Keyed]:
