@@ -36,7 +36,7 @@ from bunqueue_py.web.bulk import ON_MATCHING, ON_SELECTED
 from bunqueue_py.web.flow_tree import failed_and_running, tree_rows
 from bunqueue_py.web.hiding import MAX_BYTES_IN_LIST, MAX_BYTES_ON_JOB_PAGE, Hider, RedactedJob
 from bunqueue_py.web.hung_retry import RERUNS
-from bunqueue_py.web.jobs_page import ROWS, confirm_matching, confirm_selected, jobs_page
+from bunqueue_py.web.jobs_page import LOOK_AT, ROWS, confirm_matching, confirm_selected, jobs_page
 from bunqueue_py.web.render import link, state_name, without_stray_spaces
 
 T = TypeVar("T")
