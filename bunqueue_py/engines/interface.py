@@ -154,6 +154,9 @@ class Engine(Operations):
     """The one thread that makes the calls of async workers, in order, if any call may have to wait
     for the owner of a shared file."""
 
+    ack_calls: ThreadPool | None = None
+    """The threads that send the acks of async workers over a network, in any order."""
+
     @abstractmethod
     async def off_loop(self, fn: Callable[[], _T]) -> _T:
         """Calls `fn` on another thread and returns its result."""

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeVar, cast
 
 from bunqueue_py.engines.operations import Operations
 from bunqueue_py.engines.postgres import (
+    acks,
     change,
     delayed_search,
     metrics,
@@ -124,8 +125,8 @@ class PostgresOperations(Operations):
 
     # running
     pull = if_open(wait.pull)
-    ack = if_open(runs.ack)
-    ack_batch = if_open(runs.ack_batch)
+    ack = if_open(acks.ack)
+    ack_batch = if_open(acks.ack_batch)
     fail = if_open(runs.fail)
     wait_for_children = sql_change(Operations.wait_for_children, "wait_for_children", CHILDLESS)
     release = sql_change(Operations.release, "release")

@@ -57,6 +57,25 @@ def test_a_call_retried_by_a_worker_shows_in_health_and_is_logged_once(
     assert sum(record.getMessage().startswith(text) for record in caplog.records) == 1
 
 
+def test_an_ack_with_a_claim_begins_and_ends_a_fault(manager, refuse):
+    manager.push_batch("q", [JobSpec("job", timeout=60)] * 2)
+    job = manager.pull("q")
+
+    def ack_and_claim():
+        item = job.id, job.token, None
+        return manager.backend.ack_and_claim([item], "q", 1, 30_000, "w", start_all=True)
+
+    mend = refuse("job", "new.state = 'active'")
+    for call in (ack_and_claim, lambda: manager.pull("q")):
+        with pytest.raises(StorageError):
+            call()
+    assert has_problem(manager, "jobs cannot be finished")
+    assert has_problem(manager, "jobs cannot be delivered")
+    mend()
+    ack_and_claim()
+    assert manager.health().ok
+
+
 def test_a_refused_add_is_a_fault_until_an_add_succeeds_or_a_minute_passes(storage, refuse):
     clock = VirtualClock()
     with QueueManager(storage, clock=clock, background=False) as manager:

@@ -177,9 +177,9 @@ def test_a_quick_job_is_acked_while_jobs_claimed_with_it_still_run(machine, pref
 
 def test_short_jobs_awaiting_their_ack_keep_their_locks_and_slots(machine, monkeypatch):
     manager, ran, answered = machine(real=True), [], threading.Event()
-    queue, runs = Queue("q", manager), manager.backend.runs
+    queue, db = Queue("q", manager), manager.backend.db
     renewed = []
-    ack, repeatable = runs.ack, manager.backend.db.repeatable
+    send, repeatable = db._send_at_once, db.repeatable
 
     def note_renewals(function, *values):
         if function == "renew_runs":
@@ -190,7 +190,7 @@ def test_short_jobs_awaiting_their_ack_keep_their_locks_and_slots(machine, monke
         queue, lambda job: ran.append(job.id), concurrency=8, prefetch=1, heartbeat_interval=0.05
     ):
         queue.add("first").result(TIMEOUT)  # by now all threads are idle
-        monkeypatch.setattr(runs, "ack", lambda items: answered.wait(TIMEOUT) and ack(items))
+        monkeypatch.setattr(db, "_send_at_once", lambda *a: answered.wait(TIMEOUT) and send(*a))
         monkeypatch.setattr(manager.backend.db, "repeatable", note_renewals)
         queue.add_bulk([("n", n) for n in range(50)])
         try:

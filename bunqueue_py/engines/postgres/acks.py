@@ -1,0 +1,218 @@
+"""`Acks`: completes jobs, in calls that threads share and that may also claim the next jobs."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Iterator, Sequence
+from functools import partial
+from itertools import islice
+from typing import TYPE_CHECKING, Any
+
+from cachetools import LRUCache
+
+from bunqueue_py.engines.postgres.call_sharing import SharedCall
+from bunqueue_py.engines.postgres.database import Locked
+from bunqueue_py.engines.postgres.push import MAX_CALL_BYTES, Unit, Units
+from bunqueue_py.engines.postgres.query import get_job
+from bunqueue_py.engines.postgres.rows import record_of
+from bunqueue_py.engines.rules.errors import not_issued_error
+from bunqueue_py.engines.rules.repeats import next_run
+from bunqueue_py.engines.values import APPLIED, NOT_ISSUED
+from bunqueue_py.errors import StorageError
+from bunqueue_py.job import Job
+from bunqueue_py.types import Outcome
+
+if TYPE_CHECKING:
+    from bunqueue_py.engines.postgres.engine import PostgresEngine
+    from bunqueue_py.engines.postgres.runs import Claim
+
+Finished = Sequence[tuple[str, "str | None", "bytes | None"]]
+AckedAndClaimed = tuple[list[Outcome], "StorageError | None", list[Job]]
+_Encoded = dict[str, list[Any]]
+_Refused = dict[str, "str | None"]
+
+_REPEATS = Outcome(False, "repeats")
+"""The job repeats, so it must be completed together with its next run."""
+
+
+class Acks:
+    """A shared call waits only briefly for a lock, which an application's transaction may hold for
+    long. After that, each thread sends its own acks, so that only the blocked one waits."""
+
+    def __init__(self, engine: PostgresEngine) -> None:
+        self._engine = engine
+        self._lock = threading.Lock()
+        self._plain: SharedCall[Finished, list[Outcome]] = SharedCall(self._check_fail_fast)
+        #: by the `id()` of a worker's holder, since two workers may have the same name
+        self._claiming: LRUCache[tuple[int, Claim], SharedCall[Finished, AckedAndClaimed]] = (
+            LRUCache(1024)
+        )
+
+    def _check_fail_fast(self) -> None:
+        self._engine.db.check_fail_fast()
+
+    def ack(self, items: Finished) -> list[Outcome]:
+        """Completes the jobs, in one call with the acks of other threads."""
+        outcomes = self._plain.make(items, self._send_shared)
+        return self._send_alone(items) if outcomes is None else self._with_repeats(items, outcomes)
+
+    def ack_and_claim(self, items: Finished, claim: Claim) -> AckedAndClaimed:
+        """See `Engine.ack_and_claim`. The threads of a worker share the call."""
+        if self._engine.runs.is_drained(claim.queue):
+            return self.ack(items), None, []
+        key = id(claim.holder), claim
+        with self._lock:
+            if (call := self._claiming.get(key)) is None:
+                call = self._claiming[key] = SharedCall(self._check_fail_fast)
+        reply = call.make(items, partial(self._send_shared_with_claim, claim))
+        if reply is None:
+            return self._send_alone(items), None, []
+        outcomes, problem, jobs = reply
+        return self._with_repeats(items, outcomes), problem, jobs
+
+    def try_ack_and_claim(self, items: Finished, claim: Claim) -> AckedAndClaimed:
+        """`ack_and_claim` for acks that an event loop has gathered. Raises `StorageError` if they
+        must be sent one by one."""
+        replies = self._send_shared_with_claim(claim, [items])
+        if replies is None:
+            raise StorageError("these acks cannot be sent in one call")
+        ((outcomes, problem, jobs),) = replies
+        return self._with_repeats(items, outcomes), problem, jobs
+
+    def _send_shared(self, requests: list[Finished]) -> list[list[Outcome]] | None:
+        items = [item for request in requests for item in request]
+        if not _fit_one_call(items):
+            return None
+        runs, results = _encoded(items)
+        try:
+            with self._engine.timed("ack"):
+                refused = self._engine.db.change_at_once("complete", runs, results, size=len(runs))
+        except Locked:
+            return None
+        return _split(self._outcomes(items, runs, refused), requests)
+
+    def _send_shared_with_claim(
+        self, claim: Claim, requests: list[Finished]
+    ) -> list[AckedAndClaimed] | None:
+        """Each request gets up to `claim.limit` jobs."""
+        engine = self._engine
+        items = [item for request in requests for item in request]
+        if not _fit_one_call(items):
+            return None
+        runs, results = _encoded(items)
+        limit = claim.limit
+        claim = claim._replace(limit=limit * len(requests))
+        values, until = engine.runs.claim_values(claim)
+        try:
+            with engine.timed("ack"), engine.timed("pull"):
+                refused, rows = engine.db.change_with_rows(
+                    "complete_and_claim", runs, results, *values, size=len(runs)
+                )
+        except Locked:
+            return None
+        outcomes = self._outcomes(items, runs, refused)
+        jobs: list[Job] = []
+        problem = None
+        try:
+            if rows is None:  # The reply was lost, so find the jobs by their tokens.
+                rows = engine.db.rows("claim", *values, True)
+            if rows:
+                jobs, _ = engine.runs.claimed(claim, rows, until)
+        except StorageError as error:
+            problem = error
+        return [
+            (own, None if n else problem, jobs[n * limit : (n + 1) * limit])
+            for n, own in enumerate(_split(outcomes, requests))
+        ]
+
+    def _send_alone(self, items: Finished) -> list[Outcome]:
+        outcomes = []
+        with self._engine.timed("ack"):
+            for part in parts(items):
+                outcomes += self._with_repeats(part, self._complete(part))
+        return outcomes
+
+    def _with_repeats(self, items: Finished, outcomes: list[Outcome]) -> list[Outcome]:
+        """Completes the jobs that repeat, together with their next runs."""
+        if _REPEATS not in outcomes:
+            return outcomes
+        repeating = [item for item, each in zip(items, outcomes, strict=True) if each == _REPEATS]
+        again = iter(self._complete(repeating, with_next_runs=True))
+        return [next(again) if outcome == _REPEATS else outcome for outcome in outcomes]
+
+    def _complete(self, items: Finished, *, with_next_runs: bool = False) -> list[Outcome]:
+        runs, results = _encoded(items)
+        if with_next_runs:
+            runs = {job_id: [*run, self._next_run(job_id)] for job_id, run in runs.items()}
+        refused = self._engine.db.change_unless_locked("complete", runs, results, size=len(runs))
+        return self._outcomes(items, runs, refused)
+
+    def _outcomes(self, items: Finished, runs: _Encoded, refused: _Refused) -> list[Outcome]:
+        outcomes = []
+        for job_id, token, _ in items:
+            reason = refused.get(job_id) if job_id in runs else "gone"
+            if reason is None:
+                self._engine.runs.forget(token)
+            outcomes.append(APPLIED if reason is None else Outcome(False, reason))
+        return outcomes
+
+    def _next_run(self, job_id: str) -> Unit | None:
+        context = self._engine.context
+        job = get_job(self._engine, job_id)
+        if job is None:
+            return None
+        now = context.now()
+        planned = next_run(context, record_of(job), now, lambda log: log())
+        if planned is None:
+            return None
+        record, per_job = planned
+        run_at_ms = per_job.run_at_wall_ms or now + per_job.delay_ms
+        return Units().add(job.queue, record, per_job._replace(run_at_wall_ms=run_at_ms))
+
+
+def _encoded(items: Finished) -> tuple[_Encoded, bytes]:
+    """The arguments of the SQL function `complete`."""
+    runs: _Encoded = {}
+    start = 1
+    for n, (job_id, token, data) in enumerate(items):
+        # every real id is printable, and any other would come back changed
+        if job_id.isprintable():
+            runs[job_id] = [token, n, None if data is None else start, len(data or b"")]
+        start += len(data or b"")
+    return runs, b"".join([data for _, _, data in items if data])
+
+
+def _split(outcomes: list[Outcome], requests: list[Finished]) -> list[list[Outcome]]:
+    remaining = iter(outcomes)
+    return [list(islice(remaining, len(request))) for request in requests]
+
+
+def _fit_one_call(items: Finished) -> bool:
+    return len(list(parts(items))) == 1
+
+
+def parts(items: Finished) -> Iterator[Finished]:
+    """Splits acks into parts that fit into one call, and in which no job comes twice."""
+    seen: set[str] = set()
+    first = size = 0
+    for i, (job_id, _, data) in enumerate(items):
+        if job_id in seen or size > MAX_CALL_BYTES:
+            yield items[first:i]
+            seen = set()
+            first = i
+            size = 0
+        seen.add(job_id)
+        size += len(data or b"")
+    if seen:
+        yield items[first:]
+
+
+def ack(engine: PostgresEngine, job_id: str, token: str | None, data: bytes | None) -> Outcome:
+    (outcome,) = engine.acks.ack([(job_id, token, data)])
+    if outcome == NOT_ISSUED:
+        raise not_issued_error(job_id)
+    return outcome
+
+
+def ack_batch(engine: PostgresEngine, items: Finished) -> tuple[list[Outcome], StorageError | None]:
+    return engine.acks.ack(items), None
