@@ -5,9 +5,11 @@ from __future__ import annotations
 import threading
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from math import inf
 from queue import Empty, SimpleQueue
 from typing import Generic, TypeVar
 
+from bunqueue_py.clock import elapsed
 from bunqueue_py.engines.postgres.connection import POLL_S
 from bunqueue_py.errors import BunqueueError
 
@@ -45,6 +47,9 @@ class SharedCall(Generic[Request, Reply]):
         self._callers: list[_Caller[Request, Reply]] = []
         self._last_size = 0
         self._is_full = threading.Event()
+        self._last_call_s = 0.0
+        #: `left_at` is when the thread got its last reply
+        self._thread = threading.local()
 
     def make(
         self, request: Request, send: Callable[[list[Request]], list[Reply] | None]
@@ -53,6 +58,9 @@ class SharedCall(Generic[Request, Reply]):
         the requests cannot go together. Each thread then gets `None`."""
         mine: _Caller[Request, Reply] = _Caller(request)
         batch = [mine]
+        # If this thread is back soon, the others will be too. Longer jobs gain nothing by waiting.
+        away_s = elapsed.monotonic() - getattr(self._thread, "left_at", -inf)
+        lingers = away_s < 2 * self._last_call_s
         try:
             with self._lock:
                 self._callers.append(mine)
@@ -62,10 +70,14 @@ class SharedCall(Generic[Request, Reply]):
             while not is_first and not mine.wait():
                 self._while_waiting()
             if not mine.is_answered:
-                self._is_full.wait(LINGER_S)
+                if lingers:
+                    self._is_full.wait(LINGER_S)
                 batch = self._callers.copy()
                 self._last_size = len(batch)
+                began = elapsed.monotonic()
                 _answer(batch, send)
+                self._last_call_s = elapsed.monotonic() - began
+            self._thread.left_at = elapsed.monotonic()
             if mine.error is not None:
                 raise mine.error
             return mine.reply
