@@ -8,7 +8,7 @@ from typing import Any, NoReturn
 
 from bunqueue_py._util.display import visible
 from bunqueue_py._util.version import library_version
-from bunqueue_py.cli.output import without_password
+from bunqueue_py.cli.output import say, without_password
 from bunqueue_py.cli.values import APP, STATES, UNFINISHED, number, seconds, state_name
 from bunqueue_py.client.default_manager import DATA_PATH
 
@@ -27,6 +27,8 @@ def parse(arguments: list[str]) -> Namespace:
         if args.queue not in (None, queue):
             args.parser.error("QUEUE and --queue name different queues; give only one")
         args.queue = queue
+    for flag in sorted(getattr(args, "repeated_flags", ())):
+        say(f"warning: {flag} was given twice with different values; only the last one counts")
     return args
 
 
@@ -39,6 +41,18 @@ class _Once(Action):
     ) -> None:
         if getattr(args, self.dest) not in (None, value):
             raise ArgumentError(self, "was given twice with different values, but takes only one")
+        setattr(args, self.dest, value)
+
+
+class _LastWins(Action):
+    """Notes a second value, for a warning. A script may list jobs with a default filter that its
+    own arguments override."""
+
+    def __call__(
+        self, parser: ArgumentParser, args: Namespace, value: Any, flag: str | None = None
+    ) -> None:
+        if getattr(args, self.dest) not in (None, value):
+            args.repeated_flags = {*getattr(args, "repeated_flags", ()), f"--{self.dest}"}
         setattr(args, self.dest, value)
 
 
@@ -89,12 +103,12 @@ def _parser() -> ArgumentParser:
         option("queue", nargs="?", metavar="QUEUE", help="default: all queues")
         option("--queue", **once, dest="queue_flag", metavar="QUEUE", help="the same as QUEUE")
 
-    def filters(option: Callable[..., object]) -> None:
-        text = {**once, "metavar": "TEXT"}
-        option("--name", "--task", **once, help="only jobs of this name or task")
-        option("--tag", **once, help="only jobs with this tag")
-        abbreviations(option, "tag", "--t", "--ta", **once)
-        option("--group", **once, help="only jobs of this group")
+    def filters(option: Callable[..., object], action: type[Action]) -> None:
+        text = {"action": action, "metavar": "TEXT"}
+        option("--name", "--task", action=action, help="only jobs of this name or task")
+        option("--tag", action=action, help="only jobs with this tag")
+        abbreviations(option, "tag", "--t", "--ta", action=action)
+        option("--group", action=action, help="only jobs of this group")
         option("--error", **text, help="only jobs with this text in their last error")
         option("--find", **text, help="only jobs with this text in id, name, error or data")
 
@@ -104,7 +118,7 @@ def _parser() -> ArgumentParser:
         if across_queues:
             option("--all-queues", action="store_true", help="like --all, for every queue")
             abbreviations(option, "all", "--al", **once)
-        filters(option)
+        filters(option, _Once)
         option(
             "--older-than", **once, **time, help="only jobs that have been in their state this long"
         )
@@ -112,7 +126,7 @@ def _parser() -> ArgumentParser:
 
     once = {"action": _Once}
     one_queue = {**once, "metavar": "QUEUE"}
-    state = {**once, "type": state_name, "metavar": "STATE"}
+    state = {"type": state_name, "metavar": "STATE"}
     time = {"type": seconds, "metavar": "TIME"}
     count = {"type": number, "metavar": "N"}
     job_help = "an id, its last 8 characters, or QUEUE/CUSTOM-ID"
@@ -135,9 +149,9 @@ def _parser() -> ArgumentParser:
 
     option = command("jobs", "list jobs, newest first")
     optional_queue(option)
-    option("--state", **state, choices=STATES, help="%(choices)s")
+    option("--state", **state, action=_LastWins, choices=STATES, help="%(choices)s")
     option("--retrying", action="store_true", help="only jobs that wait for their next attempt")
-    filters(option)
+    filters(option, _LastWins)
     option("--limit", **count, default=20, help="number of jobs to show (default: 20)")
     option("--look-at", **count, default=10_000, help="number of jobs to search (default: 10000)")
 
@@ -175,12 +189,12 @@ def _parser() -> ArgumentParser:
     option = command("remove", "delete jobs")
     selection(option, across_queues=False)
     states = [name for name, each in STATES.items() if "active" not in each]
-    option("--state", **state, choices=states, help="with --all: %(choices)s")
+    option("--state", **once, **state, choices=states, help="with --all: %(choices)s")
 
     option = command("cancel", "fail unfinished jobs, and stop their handlers")
     selection(option, across_queues=True)
     states = [name for name, each in STATES.items() if set(each).issubset(UNFINISHED)]
-    option("--state", **state, choices=states, help="with --all: %(choices)s")
+    option("--state", **once, **state, choices=states, help="with --all: %(choices)s")
     option("--flow", action="store_true", help="also cancel all jobs that JOB waits for")
     abbreviations(option, "find", "--f", **once)
     option("--reason", metavar="TEXT", help="is stored in the error of each job")

@@ -56,6 +56,15 @@ def test_a_filter_with_two_values_is_a_usage_error(run, owner, line):
     assert (code, "given twice" in err, job.refresh().state) == (2, True, "waiting")
 
 
+@pytest.mark.parametrize(
+    "flags", ["--state dead --state waiting", "--tag a q --tag b", "--name a --name b"]
+)
+def test_a_list_warns_of_a_filter_with_two_values_and_uses_the_last(run, owner, flags):
+    job = Queue("q", owner).add("b", tags=["b"])
+    code, out, err = run("jobs", "--json", *flags.split())
+    assert (code, json.loads(out)[0]["id"], err.count("given twice")) == (0, job.id, 1)
+
+
 def test_a_filter_may_repeat_its_value(run, owner):
     Queue("q", owner).add("b", tags=["b"])
     assert run(*"cancel --al q --yes --tag b --tag b".split())[0] == 0
