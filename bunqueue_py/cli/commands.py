@@ -236,9 +236,10 @@ def _retry_all(args: Namespace) -> int:
         say(f"retrying the newest job; check its outcome with: {check}")
         return _retry_each(args, [newest_id])
     queues = _queues_of(causes)
-    if location.app is not None:
-        kept_options = KeptOptions(args, location.app)
-        with location.open_for_reading() as reader:
+    with location.open_for_reading() as reader:
+        _warn_of_hung_jobs(reader, causes)
+        if location.app is not None:
+            kept_options = KeptOptions(args, location.app)
             for queue in queues:
                 kept_options.check_dead_letters(reader, queue, filters)
     if not (args.yes or confirm("Retry them?")):
@@ -273,6 +274,13 @@ def _warn_of_single_calls(app: App | None, causes: Sequence[DlqCause]) -> None:
         )
 
 
+def _warn_of_hung_jobs(manager: BaseManager, causes: Sequence[DlqCause]) -> None:
+    tasks = {(cause.queue, cause.name) for cause in causes}
+    for hung in hung_jobs(manager):
+        if (hung.run.queue, hung.name) in tasks:
+            say(f"warning: {hung} {RETRY_WARNING}")
+
+
 def _retry_dead_letters(
     args: Namespace, manager: BaseManager, queues: Sequence[str], filters: dict[str, Any]
 ) -> int:
@@ -304,9 +312,11 @@ def _retry_each(args: Namespace, names: Sequence[str]) -> int:
 
 
 def _agrees_to_retry(args: Namespace, hung: HungJob) -> bool:
-    """Without a terminal this only warns, because scripts retry jobs by id without `--yes`."""
+    """Without a terminal this only warns, because scripts retry jobs by id without `--yes`.
+    A script that captures stderr would hide the question, and wait for an answer forever."""
     say(f"warning: {hung} {RETRY_WARNING}")
-    return args.yes or not is_terminal(sys.stdin) or confirm("Retry it anyway?")
+    can_ask = is_terminal(sys.stdin) and is_terminal(sys.stderr)
+    return args.yes or not can_ask or confirm("Retry it anyway?")
 
 
 def remove_jobs(args: Namespace) -> int:

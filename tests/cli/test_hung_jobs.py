@@ -1,6 +1,7 @@
 """What `health`, `job` and `retry` say about a function that still runs after its timeout."""
 
 import json
+import sys
 import threading
 from functools import partial
 
@@ -55,3 +56,16 @@ def test_retry_asks_only_on_a_terminal(
     code, _, err = run("retry", job.id, *flags, stdin=answer)
     assert "may run beside the old call" in err
     assert (code, job.refresh().state) == ((0, "waiting") if is_retried else (1, "failed"))
+
+
+def test_retry_does_not_ask_a_script_that_captures_the_question(run, job, monkeypatch):
+    for module in (commands, output):
+        monkeypatch.setattr(module, "is_terminal", lambda stream: stream is sys.stdin)
+    code, _, err = run("retry", job.id, stdin=b"")
+    assert (code, "may run beside the old call" in err) == (0, True)
+
+
+@pytest.mark.parametrize("flags", ["--all media", "--all-queues"])
+def test_retrying_all_dead_letters_warns_of_a_function_that_still_runs(run, job, flags):
+    err = run("retry", *flags.split(), "--yes")[2]
+    assert f"warning: preview of media hangs (job {job.id})" in err
