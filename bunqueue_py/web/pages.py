@@ -49,6 +49,8 @@ MAX_JOBS_FOR_POLLING = 20_000
 MAX_FLOW_FOR_POLLING = 2_000
 """The same for the jobs of a flow, whose page may need a round trip for each."""
 ALERT_ROWS = 10
+CAUSES_FOR_NAMES = 1_000
+"""The name filter of dead letters suggests the names of this many causes."""
 
 PERIODS = {"day": (24, 1), "two-weeks": (14 * 24, 6)}
 """The longer periods of the chart: how many hours they have, and how many make one bar."""
@@ -265,7 +267,11 @@ def job_page(request: PageRequest) -> Values:
 
 def dead_letters_page(request: PageRequest) -> Values:
     dead_letters = chosen_dead_letters(request.manager, request.query, request.hider)
-    rows, pager = request.paged(dead_letters.causes(request.query.get("queue")))
+    queue = request.query.get("queue")
+    terms = exact_terms(request.query)
+    causes = dead_letters.causes(queue)
+    unfiltered = request.manager.dlq_causes(queue) if any(terms.values()) else causes
+    rows, pager = request.paged(causes)
     blocked = {cause.newest_id for cause in rows if _lacks_a_dependency(request, cause)}
     if request.hider.has_keys:
         newest = request.find_many(cause.newest_id for cause in rows)
@@ -276,7 +282,8 @@ def dead_letters_page(request: PageRequest) -> Values:
         "rows": rows,
         "pager": pager,
         "blocked": blocked,
-        "terms": exact_terms(request.query),
+        "terms": terms,
+        "names": sorted({cause.name for cause in unfiltered[:CAUSES_FOR_NAMES]}),
         "tried": request.find(request.query.get("tried")),
     }
 

@@ -167,6 +167,29 @@ def test_the_name_filter_suggests_the_names_of_other_lists(h, monkeypatch, max_j
     assert ('<option value="mail">' in page, "<x-evil" in page) == (True, False)
 
 
+@pytest.mark.parametrize("filters", ["", "&name=mail", "&tag=unknown"])
+def test_the_name_filter_of_dead_letters_suggests_all_their_names(h, filters):
+    for name in ("mail", "charge", NASTY):
+        fail(h.manager, "no", name=name)
+    h.manager.push("q", name="healthy")
+    page = client(h.manager).get(f"?page=dead-letters{filters}").text
+    names = map(html.unescape, re.findall(r'<option value="([^"]+)">', page))
+    assert sorted(names) == sorted(["mail", "charge", NASTY])
+    assert 'list="names"' in page
+
+
+def test_the_page_of_a_job_links_its_group_and_its_visible_tags(h):
+    data = {"iban": "SECRET"}
+    job = h.manager.push("q", data, name="both", tags=["vip", "SECRET"], group="acme")
+    h.manager.push("q", name="grouped", group="acme")
+    h.manager.push("q", name="tagged", tags=["vip"])
+    web = client(h.manager, hide={"iban"})
+    page = web.get(f"?page=job&id={job.id}").text
+    links = map(html.unescape, re.findall(r'href="([^"]*(?:tag|group)=[^"]*)"', page))
+    assert [set(listed(web, link)) for link in links] == [{"both", "grouped"}, {"both", "tagged"}]
+    assert "SECRET" not in page
+
+
 def test_the_marks_of_failure_calls_and_declared_schedules_do_not_show(h):
     job = JobSpec("reconcile", tags=["books", ON_FAILURE_TAG])
     h.manager.schedulers.upsert("q", "code:reconcile", every=60, job=job)
