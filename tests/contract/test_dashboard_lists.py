@@ -169,12 +169,12 @@ def test_the_name_filter_suggests_the_names_of_other_lists(h, monkeypatch, max_j
 
 @pytest.mark.parametrize("filters", ["", "&name=mail", "&tag=unknown"])
 def test_the_name_filter_of_dead_letters_suggests_all_their_names(h, filters):
-    for name in ("mail", "charge", NASTY):
+    for name in ("mail", "charge", '"><b>'):
         fail(h.manager, "no", name=name)
     h.manager.push("q", name="healthy")
     page = client(h.manager).get(f"?page=dead-letters{filters}").text
     names = map(html.unescape, re.findall(r'<option value="([^"]+)">', page))
-    assert sorted(names) == sorted(["mail", "charge", NASTY])
+    assert list(names) == ['"><b>', "charge", "mail"]
     assert 'list="names"' in page
 
 
