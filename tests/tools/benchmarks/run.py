@@ -50,6 +50,7 @@ BENCHMARKS = {
     "pipelines": "peer_celery",
     "pgqueuer": "peer_pgqueuer",
     "postgres": "postgres_load",
+    "postgres-everyday": "postgres_everyday",
     "network": "postgres_network",
 }
 """Names on the command line, and the modules that do the measuring."""
