@@ -60,7 +60,8 @@ class Acks:
         """See `Engine.ack_and_claim`. The threads of a worker share the call."""
         if self._engine.runs.is_drained(claim.queue):
             return self.ack(items), None, []
-        key = id(claim.holder), claim
+        # The holder itself would keep its worker alive.
+        key = id(claim.holder), claim._replace(holder=None)
         with self._lock:
             if (call := self._claiming.get(key)) is None:
                 call = self._claiming[key] = SharedCall(self._check_fail_fast)
