@@ -43,7 +43,7 @@ from bunqueue_py.cli.output import (
 from bunqueue_py.cli.progress import showing_decrease, showing_progress
 from bunqueue_py.cli.values import STATES
 from bunqueue_py.client.base_manager import BaseManager
-from bunqueue_py.client.hung_jobs import RETRY_WARNING, HungJob, hung_jobs
+from bunqueue_py.client.hung_jobs import RETRY_WARNING, HungJob, hung_jobs, hung_of_tasks
 from bunqueue_py.errors import (
     BunqueueError,
     DuplicateJobError,
@@ -275,10 +275,8 @@ def _warn_of_single_calls(app: App | None, causes: Sequence[DlqCause]) -> None:
 
 
 def _warn_of_hung_jobs(manager: BaseManager, causes: Sequence[DlqCause]) -> None:
-    tasks = {(cause.queue, cause.name) for cause in causes}
-    for hung in hung_jobs(manager):
-        if (hung.run.queue, hung.name) in tasks:
-            say(f"warning: {hung} {RETRY_WARNING}")
+    for hung in hung_of_tasks(manager, causes):
+        say(f"warning: {hung} {RETRY_WARNING}")
 
 
 def _retry_dead_letters(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import NamedTuple
 
 from bunqueue_py._util.display import counted, time_span
@@ -10,6 +11,7 @@ from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.engines.rules.health import overdue_problem
 from bunqueue_py.model.figures import HealthReport, HungRun
+from bunqueue_py.types import DlqCause
 
 RETRY_WARNING = "A retry may run beside the old call, and repeat its effects."
 
@@ -58,6 +60,12 @@ def hung_jobs(manager: BaseManager, job_id: str | None = None) -> list[HungJob]:
         )
         for run in sorted(runs, key=lambda run: run.started_ms or 0)
     ]
+
+
+def hung_of_tasks(manager: BaseManager, causes: Iterable[DlqCause]) -> list[HungJob]:
+    """The hung jobs that may be among these dead letters, whose ids are not known."""
+    tasks = {(cause.queue, cause.name) for cause in causes}
+    return [hung for hung in hung_jobs(manager) if (hung.run.queue, hung.name) in tasks]
 
 
 def other_problems(report: HealthReport, hung: list[HungJob]) -> list[str]:

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from collections.abc import Container
+
 from bunqueue_py.client.base_manager import BaseManager
-from bunqueue_py.client.hung_jobs import hung_jobs
+from bunqueue_py.client.hung_jobs import HungJob, hung_jobs
 from bunqueue_py.web.actions import Query
 
 RERUNS = {"retry": "Retry", "run-again": "Run again", "promote": "Run now"}
@@ -18,3 +20,7 @@ def question_before(manager: BaseManager, action: Query) -> Query | None:
     if not hung_jobs(manager, action["id"]):
         return None
     return {"page": "job", "id": action["id"], "ask": action["do"]}
+
+
+def hung_among(manager: BaseManager, job_ids: Container[str]) -> list[HungJob]:
+    return [hung for hung in hung_jobs(manager) if hung.run.job_id in job_ids]

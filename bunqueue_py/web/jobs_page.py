@@ -13,6 +13,7 @@ from bunqueue_py.model.state_words import STATES_BY_WORD
 from bunqueue_py.web import bulk
 from bunqueue_py.web.actions import skips_cancelled
 from bunqueue_py.web.hiding import RedactedJob
+from bunqueue_py.web.hung_retry import hung_among
 from bunqueue_py.web.job_list import JobList
 
 if TYPE_CHECKING:
@@ -111,6 +112,7 @@ def confirm_selected(request: PageRequest) -> Values:
         "jobs": jobs,
         "count": len(jobs),
         "cancelled": sum(job.failed_reason in CANCELLED_REASONS for job in jobs),
+        "hung": hung_among(request.manager, {job.id for job in jobs}),
         "skipped": len(ids) - len(jobs),
     }
 
@@ -127,6 +129,7 @@ def confirm_matching(request: PageRequest) -> Values:
         "tab": job_list.tab,
         "count": len(jobs) - cancelled * skips_cancelled(request.query),
         "cancelled": cancelled,
+        "hung": hung_among(request.manager, {job.id for job in jobs}),
         "is_cut_short": len(jobs) == bulk.MAX_JOBS,
         "max_jobs": bulk.MAX_JOBS,
         "until": until_ms,

@@ -15,7 +15,7 @@ from bunqueue_py._util.durations import datetime_to_ms
 from bunqueue_py._util.reprs import shown
 from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.client.flow_report import MAX_NAMED, counts_of, dependents_of, progress_text
-from bunqueue_py.client.hung_jobs import RETRY_WARNING, hung_jobs
+from bunqueue_py.client.hung_jobs import RETRY_WARNING, hung_jobs, hung_of_tasks
 from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.errors import JobNotFoundError, ValidationError
 from bunqueue_py.model.failure import CANCELLED_REASONS, Failure, is_follow_up
@@ -35,7 +35,7 @@ from bunqueue_py.web.alerts import find_alerts
 from bunqueue_py.web.bulk import ON_MATCHING, ON_SELECTED
 from bunqueue_py.web.flow_tree import failed_and_running, tree_rows
 from bunqueue_py.web.hiding import MAX_BYTES_IN_LIST, MAX_BYTES_ON_JOB_PAGE, Hider, RedactedJob
-from bunqueue_py.web.hung_retry import RERUNS
+from bunqueue_py.web.hung_retry import RERUNS, hung_among
 from bunqueue_py.web.jobs_page import LOOK_AT, ROWS, confirm_matching, confirm_selected, jobs_page
 from bunqueue_py.web.render import link, state_name, without_stray_spaces
 
@@ -90,6 +90,7 @@ class PageRequest:
             "here": link(self.link_query),
             "now": self.manager.now,
             "may_change": self.may_change,
+            "retry_warning": RETRY_WARNING,
             "is_view": self.running_manager is None,
             "queues": self.queues,
             "dead": sum(queue.counts.failed for queue in self.queues),
@@ -254,7 +255,6 @@ def job_page(request: PageRequest) -> Values:
         "reason": reason,
         "hung": hung_jobs(request.manager, job.id),
         "question": RERUNS.get(request.query.get("ask", "")),
-        "retry_warning": RETRY_WARNING,
         "steps": steps,
         "earlier_steps": earlier,
         "waits": WAITS,
@@ -327,6 +327,7 @@ def confirm_page(request: PageRequest) -> Values:
         "back": back,
         "count": count,
         "cancelled": cancelled,
+        "hung": hung_of_tasks(request.manager, causes),
         "can_spread": not dead_letters.checks_each_job,
         "until": datetime_to_ms(newest, "until"),
     }
@@ -339,6 +340,7 @@ def _flow_to_confirm(request: PageRequest) -> Values:
         "jobs": [last],
         "progress": progress_text(counts_of(request.manager, jobs)),
         "count": sum(job.finished_at is None for job in jobs),
+        "hung": hung_among(request.manager, {job.id for job in jobs if job.state == "failed"}),
         "cancelled": sum(job.failed_reason in CANCELLED_REASONS for job in jobs),
     }
 

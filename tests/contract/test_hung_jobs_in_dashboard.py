@@ -2,6 +2,7 @@
 
 import pytest
 
+from bunqueue_py.client.hung_jobs import RETRY_WARNING
 from bunqueue_py.testing import hang
 from tests.support.dashboard import OWN, addresses, client, press
 
@@ -71,3 +72,34 @@ def test_a_replaced_slot_is_not_blamed_for_waiting_jobs(h):
     h.advance(seconds=10)
     assert waiting.why_waiting().endswith("every slot of the queue's workers is taken (1)")
     assert "media has 1 waiting job" not in client(h.manager).get().text
+
+
+@pytest.mark.parametrize(
+    ("action", "attempts"),
+    [
+        ("retry-selected&job-{}=on", 1),
+        ("retry-matching", 1),
+        ("retry-all&queue=media", 1),
+        ("retry-flow&id={}", 1),
+        ("promote-selected&job-{}=on", 2),
+        ("promote-matching", 2),
+    ],
+)
+def test_starting_several_jobs_again_warns_of_a_hung_one(h, action, attempts):
+    h.worker("media", lambda job: hang())
+    job = hung_job(h, attempts=attempts, backoff=600)
+    page = client(h.manager).get(f"?page=confirm&do={action.format(job.id)}").text
+    assert RETRY_WARNING in page
+    assert f"{job.id[-8:]} hangs" in page
+
+
+def test_the_warning_follows_the_filters_and_confirms_no_hidden_value(h):
+    h.worker("media", lambda job: hang())
+    hung_job(h, data={"iban": "DE1234"}, tags=["DE1234"])
+    web, hiding = client(h.manager), client(h.manager, hide={"iban"})
+    for action in ("retry-matching", "retry-all"):
+        address = f"?page=confirm&do={action}&queue=media"
+        assert RETRY_WARNING in web.get(f"{address}&tag=DE1234").text
+        assert RETRY_WARNING not in hiding.get(f"{address}&tag=DE1234").text
+        assert RETRY_WARNING not in web.get(f"{address}&name=other").text
+    assert RETRY_WARNING not in web.get("?page=confirm&do=remove-matching").text
