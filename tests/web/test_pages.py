@@ -377,3 +377,10 @@ def test_the_local_server_closes_a_silent_connection(h, monkeypatch, capsys):
         server.handle_request()
         assert silent.recv(1) == b""
     assert capsys.readouterr().err == ""
+
+
+def test_cancelling_or_removing_several_jobs_says_that_their_dependents_fail(h):
+    h.manager.push("q", delay=60)
+    for action, warns in (("cancel", True), ("remove", True), ("promote", False)):
+        page = client(h.manager).get(f"?page=confirm&do={action}-matching").text
+        assert ("jobs that still wait for these jobs fail too" in page) == warns
