@@ -94,3 +94,11 @@ def test_a_count_that_was_cut_short_says_so(h, monkeypatch):
     monkeypatch.setattr(alerts, "MAX_RETRYING", 6)
     fail_once(h.manager, "q", count=8)
     assert headlines(h.manager) == ["sync of q is retrying at least 6 jobs", "8 jobs are retrying"]
+
+
+def test_a_view_of_an_unshared_file_says_that_workers_are_unknown(path):
+    note = "workers and hung tasks are unknown"
+    with QueueManager(path) as owner, QueueManager.open_readonly(path) as view:
+        assert note not in client(owner).get().text
+        assert note in client(view).get().text
+        assert headlines(view) == []
