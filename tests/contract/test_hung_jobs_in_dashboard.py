@@ -103,3 +103,11 @@ def test_the_warning_follows_the_filters_and_confirms_no_hidden_value(h):
         assert RETRY_WARNING not in hiding.get(f"{address}&tag=DE1234").text
         assert RETRY_WARNING not in web.get(f"{address}&name=other").text
     assert RETRY_WARNING not in web.get("?page=confirm&do=remove-matching").text
+
+
+def test_a_job_with_several_hung_calls_has_one_banner(h):
+    h.worker("media", lambda job: hang(), max_hung=2)
+    job = hung_job(h, attempts=2, backoff=1)
+    page = client(h.manager).get(f"?page=job&id={job.id}").text
+    assert "hangs in 2 calls" in page
+    assert page.count("the function still runs") == 1
