@@ -216,3 +216,15 @@ def test_a_refresh_keeps_the_focus_on_a_checkbox_or_near_a_row_that_is_gone(shop
     page.get_by_role("link", name="newest").wait_for()
     assert page.evaluate("document.activeElement.name") == f"job-{jobs[0].id}"
     assert errors == []
+
+
+def test_the_name_filter_has_room_for_an_ordinary_name(h):
+    h.manager.push("q", name="sync_ledger")
+    with serving(h.manager) as url, chromium() as browser:
+        page = browser.new_page()
+        page.goto(url + "?page=jobs&name=sync_ledger")
+        for width in (390, 1101, 1280):
+            page.set_viewport_size({"width": width, "height": 800})
+            assert page.locator("[name=name]").evaluate("e => e.scrollWidth <= e.clientWidth"), (
+                width
+            )
