@@ -343,8 +343,8 @@ class Engine(Operations):
         closed."""
 
     def report_workers(self) -> None:
-        """Called when a worker's settings have changed, for engines whose other processes would
-        not learn of it otherwise."""
+        """Called when a worker has changed or stops claiming, for engines whose other processes
+        would not learn of it otherwise."""
 
     def report_problem(self, status: WorkerStatus, problem: str | None) -> None:
         """Like `report_workers`, for `status.problem`. The worker repeats the call while the

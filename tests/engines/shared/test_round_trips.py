@@ -9,6 +9,7 @@ import pytest
 from bunqueue_py import (
     Backoff,
     Deduplication,
+    DelayJob,
     JobSpec,
     ManagerConfig,
     Queue,
@@ -22,7 +23,7 @@ from bunqueue_py import (
 )
 from bunqueue_py.engines.shared.channel import OwnerSilent
 from bunqueue_py.engines.shared.transport import Disconnected
-from tests.support.waiting import TIMEOUT, until
+from tests.support.waiting import TIMEOUT, Gate, until
 
 JOBS = 30
 
@@ -208,6 +209,44 @@ def test_a_handler_is_no_longer_overdue_once_it_has_returned(owner, queue):
 
     with Worker(queue, handler, prefetch=1):
         assert check.result(TIMEOUT) == 0
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("ending", ["close", "pause"])
+def test_the_owner_learns_that_a_handler_returned_although_no_claim_follows(owner, queue, ending):
+    queue.add("returns")
+    queue.add("continues")
+    returns, continues = Gate(), Gate()
+
+    def handler(job):
+        (returns if job.name == "returns" else continues)(job)
+        raise DelayJob(60)
+
+    def report_during_release(name, send):
+        reply = send()
+        if name == "release" and not continues.open.is_set():
+            until(reported.is_set, "the worker reports while the slot still has the job")
+        elif name == "update_workers" and returns.open.is_set():
+            reported.set()
+        return reply
+
+    reported = threading.Event()
+    intercept(queue, report_during_release)
+    # With this lock duration, no heartbeat brings a later report.
+    with Worker(queue, handler, concurrency=2, lock_duration=3_600) as worker:
+        assert returns.begun.acquire(timeout=TIMEOUT)
+        assert continues.begun.acquire(timeout=TIMEOUT)
+        thread = threading.Thread(target=getattr(worker, ending))
+        thread.start()
+        try:
+            until(lambda: worker._executor.stopping or not thread.is_alive(), "the claims end")
+            returns.open.set()
+            assert reported.wait(TIMEOUT)
+            (entry,) = owner.backend.state.workers.entries()
+            until(lambda: len(entry.status.running()) == 1, "only one handler is reported")
+        finally:
+            continues.open.set()
+            thread.join()
 
 
 @pytest.mark.slow
