@@ -67,6 +67,8 @@ def test_reading_commands_work_and_only_an_action_upgrades(run, old, tmp_path_fa
             connection.request(method, link.path + query, headers=OWN)
             return connection.getresponse().status
 
+    # A dump may hold a session whose virtual time lies in the future.
+    old("with gone as (delete from bunqueue.session) select 1")
     seen = partial(old, "select max(seen_ms) from bunqueue.session")
     with (
         serve(tmp_path_factory.mktemp("events"), "bunqueue_py", "events") as events,

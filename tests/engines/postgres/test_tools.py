@@ -23,6 +23,7 @@ from bunqueue_py import (
 )
 from bunqueue_py.testing import VirtualClock
 from bunqueue_py.web.actions import ACTIONS
+from bunqueue_py.web.bulk import ON_MATCHING, ON_SELECTED
 from bunqueue_py.web.pages import PAGES
 from tests.engines.postgres import tools
 from tests.servers.programs import needs, python
@@ -46,7 +47,7 @@ def test_the_commands_work_on_postgres(run, manager):
     dead = [fail(manager, kind("x"), {"n": 7}) for kind in (OSError, OSError, KeyError, EOFError)]
     code, out, err = run("status", "--json", "--max-failed", "4")
     assert (code, json.loads(out)[0]["dead"], err) == (0, 4, "")
-    assert run("jobs", "q", "--error", "OSError", "--find", "7")[1].count("failed") == 2
+    assert run("jobs", "q", "--error", "OSError", "--find", "7")[1].count("dead") == 2
     shown = run("job", dead[0].id)[1]
     assert all(text in shown for text in ("OSError: x", "calling", '{"n": 7}'))
     assert run("retry", dead[0].id)[0] == 0
@@ -173,7 +174,8 @@ def test_every_dashboard_action_works(storage):
         dead = fail(manager, "no")
         assert do("retry-selected", dead.id) == "waiting"
         assert do("remove-selected", dead.id) == "unknown"
-        assert left == {"purge", "retry-all"}
+        in_contract_tests = {"retry-flow", "cancel-flow", *ON_SELECTED, *ON_MATCHING}
+        assert left - in_contract_tests == {"purge", "retry-all"}
         for error in (KeyError(), KeyError(), OSError()):
             fail(manager, error)
         assert "Retried 2 jobs." in press(web, "?page=dead-letters", "Retry all", "All at once")
@@ -316,7 +318,7 @@ def test_health_and_status_show_a_handler_that_hangs_in_another_process(run, url
         manager.push("q", timeout=0.1, attempts=1)
         until(lambda: manager.workers.list()[0].overdue, "the handler is overdue")
         code, out, _ = run("health", "--at", url)
-        assert (code, "1 handler hung" in out) == (1, True)
+        assert (code, "hangs" in out) == (1, True)
         for command in ("status", "workers"):
             assert "0 + 1 hung / 1" in run(command, "--at", url)[1]
         released.set()
