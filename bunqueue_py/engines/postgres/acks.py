@@ -115,7 +115,7 @@ class Acks:
         jobs: list[Job] = []
         problem = None
         try:
-            if rows is None:  # The reply was lost, so find the jobs by their tokens.
+            if rows is None and not refused:  # The reply was lost. Find the jobs by their tokens.
                 rows = engine.db.rows("claim", *values, True)
             if rows:
                 jobs, _ = engine.runs.claimed(claim, rows, until)

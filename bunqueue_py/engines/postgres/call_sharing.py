@@ -72,7 +72,8 @@ class SharedCall(Generic[Request, Reply]):
             if not mine.is_answered:
                 if lingers:
                     self._is_full.wait(LINGER_S)
-                batch = self._callers.copy()
+                with self._lock:
+                    batch = self._callers.copy()
                 self._last_size = len(batch)
                 began = elapsed.monotonic()
                 _answer(batch, send)
