@@ -131,10 +131,11 @@ def test_a_new_file_of_the_same_version_has_the_tables_of_the_release(
 
 @pytest.mark.parametrize("path", sorted(HERE.glob("*/public.pickle")), ids=lambda p: p.parent.name)
 def test_the_pickled_classes_and_functions_of_a_release_load(path: Path) -> None:
-    has_django_tasks = importlib.util.find_spec("django.tasks") is not None
+    extras = {"bunqueue_py.django": "django.tasks", "bunqueue_py.sentry": "sentry_sdk"}
+    missing = {module for module, needed in extras.items() if not importlib.util.find_spec(needed)}
     for name, pickled in pickle.loads(path.read_bytes()).items():
         module, _, attribute = name.rpartition(".")
-        if has_django_tasks or module != "bunqueue_py.django":
+        if module not in missing:
             assert pickle.loads(pickled) is getattr(importlib.import_module(module), attribute)
 
 

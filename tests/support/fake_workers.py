@@ -27,6 +27,7 @@ class FakeStatus:
         self.active = 0
         self.alive = True
         self.last_seen_ms = 0
+        self.hung: dict[str | None, bool] = {}
 
     def opens_ms(self, now: int) -> None:
         return None
