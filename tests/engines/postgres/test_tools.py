@@ -23,7 +23,6 @@ from bunqueue_py import (
 )
 from bunqueue_py.testing import VirtualClock
 from bunqueue_py.web.actions import ACTIONS
-from bunqueue_py.web.bulk import ON_MATCHING, ON_SELECTED
 from bunqueue_py.web.pages import PAGES
 from tests.engines.postgres import tools
 from tests.servers.programs import needs, python
@@ -174,8 +173,12 @@ def test_every_dashboard_action_works(storage):
         dead = fail(manager, "no")
         assert do("retry-selected", dead.id) == "waiting"
         assert do("remove-selected", dead.id) == "unknown"
-        in_contract_tests = {"retry-flow", "cancel-flow", *ON_SELECTED, *ON_MATCHING}
-        assert left - in_contract_tests == {"purge", "retry-all"}
+        assert left == {
+            *("purge", "retry-all"),
+            # The contract tests of flows and lists have these.
+            *("retry-flow", "cancel-flow", "promote-selected", "cancel-selected"),
+            *("promote-matching", "cancel-matching", "retry-matching", "remove-matching"),
+        }
         for error in (KeyError(), KeyError(), OSError()):
             fail(manager, error)
         assert "Retried 2 jobs." in press(web, "?page=dead-letters", "Retry all", "All at once")
@@ -315,10 +318,10 @@ def test_health_and_status_show_a_handler_that_hangs_in_another_process(run, url
         QueueManager(url) as manager,
         Worker(Queue("q", manager), lambda _: released.wait(TIMEOUT)),
     ):
-        manager.push("q", timeout=0.1, attempts=1)
+        job = manager.push("q", timeout=0.1, attempts=1)
         until(lambda: manager.workers.list()[0].overdue, "the handler is overdue")
         code, out, _ = run("health", "--at", url)
-        assert (code, "hangs" in out) == (1, True)
+        assert (code, out.count(f"of q hangs (job {job.id})")) == (1, 1)
         for command in ("status", "workers"):
             assert "0 + 1 hung / 1" in run(command, "--at", url)[1]
         released.set()
