@@ -28,8 +28,8 @@ from bunqueue_py.client.at_exit import EXIT_TIMEOUT, find_activity
 from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.engines.shared.engine import SharedEngine
 from bunqueue_py.errors import ManagerClosedError, StorageError, WaitTimeoutError
-from bunqueue_py.workers.hung import StuckWorkerError
-from bunqueue_py.workers.open_pools import open_pools_have_tasks
+from bunqueue_py.workers.executors.hung import StuckWorkerError
+from bunqueue_py.workers.processes.open_pools import open_pools_have_tasks
 from bunqueue_py.workers.running import by_close_timeout
 from bunqueue_py.workers.worker import Ending, Worker
 

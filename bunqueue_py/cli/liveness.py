@@ -15,7 +15,7 @@ from pathlib import Path
 
 from bunqueue_py._util.threads import spawn
 from bunqueue_py.errors import ValidationError
-from bunqueue_py.workers.hung import HUNG_AFTER_MS
+from bunqueue_py.workers.executors.hung import HUNG_AFTER_MS
 from bunqueue_py.workers.worker import Worker
 
 _log = logging.getLogger("bunqueue_py.worker")

@@ -138,7 +138,8 @@ def find_activity(*, with_pools_of_handlers: bool = False) -> tuple[list[str], l
 
     The threads that a handler has started in a pool are daemons, like the handler's own thread.
     Python waits for them at its exit nevertheless."""
-    # A collection while the stacks are read can crash Python 3.11; see `workers/stacks.py`.
+    # A collection while the stacks are read can crash Python 3.11; see
+    # `workers/executors/stacks.py`.
     return call_with_collector_paused(_read_activity, with_pools_of_handlers)
 
 

@@ -65,7 +65,7 @@ from bunqueue_py.model.rows import CURRENT_JOB
 from bunqueue_py.steps.single_call import call_once
 from bunqueue_py.tasks import TaskWorkers
 from bunqueue_py.tasks.at_most_once import with_implied_options
-from bunqueue_py.workers.stacks import awaited_for_thread
+from bunqueue_py.workers.executors.stacks import awaited_for_thread
 from bunqueue_py.workers.worker import Worker
 
 _OPTIONS = "path share config manager job tasks worker on_commit schedules warn_in_tests".split()

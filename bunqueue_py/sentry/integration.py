@@ -14,8 +14,8 @@ from sentry_sdk.utils import capture_internal_exceptions
 
 from bunqueue_py.job import Job
 from bunqueue_py.sentry.scopes import RunScopes, job_tags, remove_locals, reporting_run
-from bunqueue_py.workers.attached import ATTACHED
-from bunqueue_py.workers.runs import RunEnd, RunObserver, call_notes
+from bunqueue_py.workers.observers.attached import ATTACHED
+from bunqueue_py.workers.observers.runs import RunEnd, RunObserver, call_notes
 
 _NAME = "sentry"
 _FAILURE_LOGGER = "bunqueue_py.jobs"

@@ -16,7 +16,7 @@ from bunqueue_py._util.threads import spawn
 from bunqueue_py.client.listeners import check_process
 from bunqueue_py.errors import BunqueueError
 from bunqueue_py.types import Duration
-from bunqueue_py.workers.open_pools import unlock_killed_pools
+from bunqueue_py.workers.processes.open_pools import unlock_killed_pools
 
 if TYPE_CHECKING:
     from bunqueue_py.workers.lifespan import Lifespan

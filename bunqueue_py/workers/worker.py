@@ -40,14 +40,16 @@ from bunqueue_py.model.limits import MAX_PER_WINDOW
 from bunqueue_py.model.mailbox import DirectMailbox
 from bunqueue_py.model.options import checked_int, checked_name
 from bunqueue_py.types import BatchOptions, Duration, RateLimit, Recycle
-from bunqueue_py.workers.batches import ThreadBatchExecutor
 from bunqueue_py.workers.django_support import closing_connections
-from bunqueue_py.workers.executor import ExecutorSetup, Shutdown
+from bunqueue_py.workers.executors.base import ExecutorSetup, Shutdown
+from bunqueue_py.workers.executors.batches import ThreadBatchExecutor
+from bunqueue_py.workers.executors.hung import StuckWorkerError
+from bunqueue_py.workers.executors.threads import ThreadExecutor
 from bunqueue_py.workers.extensions import Extensions
 from bunqueue_py.workers.hooks import with_hooks
-from bunqueue_py.workers.hung import StuckWorkerError
 from bunqueue_py.workers.lifespan import Lifespan
-from bunqueue_py.workers.observers import observers_of
+from bunqueue_py.workers.observers.builtin import observers_of
+from bunqueue_py.workers.observers.runs import RunReporter
 from bunqueue_py.workers.options import (
     CheckedHandler,
     HandlersByName,
@@ -59,7 +61,6 @@ from bunqueue_py.workers.options import (
     parse_paths,
 )
 from bunqueue_py.workers.running import LISTENERS_S, run_until_closed
-from bunqueue_py.workers.runs import RunReporter
 from bunqueue_py.workers.signatures import (
     JobHandler,
     TakesBatchOrJob,
@@ -68,11 +69,10 @@ from bunqueue_py.workers.signatures import (
     WorkerKeywords,
 )
 from bunqueue_py.workers.signatures import WorkerEvent as WorkerEvent
-from bunqueue_py.workers.threads import ThreadExecutor
 
 if TYPE_CHECKING:
-    from bunqueue_py.workers.coroutines import AsyncExecutor
     from bunqueue_py.workers.event_loop import SharedLoop
+    from bunqueue_py.workers.executors.coroutines import AsyncExecutor
 
 
 _log = logging.getLogger("bunqueue_py.worker")
@@ -397,7 +397,7 @@ class Worker(WorkerEmitter):
 
     async def _close_on_loop(self) -> bool:
         """`close` as a coroutine."""
-        from bunqueue_py.workers.coroutines import AsyncExecutor
+        from bunqueue_py.workers.executors.coroutines import AsyncExecutor
 
         executor = self._executor
         if not isinstance(executor, AsyncExecutor) or not executor.runs_caller:
@@ -678,7 +678,7 @@ def _make_executor(
     if harness_executor is None:  # The Harness runs handlers with the test's own connections.
         wrapped = closing_connections(wrapped)
     if options.executor == "process":
-        from bunqueue_py.workers.processes import ProcessBatchExecutor, ProcessExecutor
+        from bunqueue_py.workers.processes.parent import ProcessBatchExecutor, ProcessExecutor
 
         executor_class = ProcessExecutor if options.batch is None else ProcessBatchExecutor
         return executor_class(setup, handler, checked.call)
@@ -688,8 +688,8 @@ def _make_executor(
     if not is_async:
         threads_class = ThreadExecutor if options.batch is None else ThreadBatchExecutor
         return threads_class(setup, setup.tracing.wrap(call))
-    from bunqueue_py.workers.coroutines import AsyncExecutor
-    from bunqueue_py.workers.handler_threads import HandlerThreads
+    from bunqueue_py.workers.executors.coroutines import AsyncExecutor
+    from bunqueue_py.workers.executors.handler_threads import HandlerThreads
 
     threads = None
     if isinstance(call, HandlersByName) and call.are_mixed:

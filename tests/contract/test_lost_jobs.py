@@ -9,8 +9,8 @@ import pytest
 
 from bunqueue_py import BatchOptions, Queue, Worker
 from bunqueue_py.model.cancel import Holder
-from bunqueue_py.workers import isolation
-from bunqueue_py.workers.isolation import process_isolation
+from bunqueue_py.workers.executors import isolation
+from bunqueue_py.workers.executors.isolation import process_isolation
 from tests.support.waiting import TIMEOUT, Gate, until
 
 KINDS = ("threads", "async", "batch", "async batch")

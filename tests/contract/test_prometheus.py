@@ -328,7 +328,7 @@ def test_runs_are_counted_and_timed_by_task(h):
 
 def test_tasks_beyond_the_limit_share_a_label(h, monkeypatch):
     monkeypatch.setattr(task_runs, "MAX_TASKS", 2)
-    monkeypatch.setattr("bunqueue_py.workers.run_metrics.MAX_PENDING", 3)
+    monkeypatch.setattr("bunqueue_py.workers.observers.run_metrics.MAX_PENDING", 3)
     h.queue("q").add_bulk([(name, None) for name in "abacdae"])
     h.worker("q", lambda job: None, prefetch=2)
     h.run_until_idle()

@@ -92,7 +92,10 @@ def test_an_atexit_function_can_use_a_pool_that_has_got_no_signal():
 
 
 def test_a_worker_process_ends_the_pools_whose_processes_were_killed():
-    write_app(APP + "from bunqueue_py.workers import processes\nprocesses._STOP_S = 20")
+    write_app(
+        APP
+        + "from bunqueue_py.workers.processes import parent as processes\nprocesses._STOP_S = 20"
+    )
     with service(*RUN, "--executor", "process") as worker:
         worker.await_log("the pools are open")
         check_exit_after_killing_pools(worker)

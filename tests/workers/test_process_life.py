@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from bunqueue_py import JobFailedError, PostgresStorage, Queue, QueueManager, Recycle, Worker
-from bunqueue_py.workers import processes
+from bunqueue_py.workers.processes import parent as processes
 from tests.support import ROOT
 from tests.support.processes import SIGKILL, runs
 from tests.support.waiting import TIMEOUT, until

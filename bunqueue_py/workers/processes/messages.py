@@ -1,4 +1,4 @@
-"""The messages between a worker process (`child.py`) and its parent (`processes.py`).
+"""The messages between a worker process (`child.py`) and its parent (`parent.py`).
 
 A message has a kind, some values as JSON, and a blob of bytes, such as the data of a job. Nothing
 but the serializer decodes the blob.
@@ -34,7 +34,7 @@ from bunqueue_py.workers.outcomes import (
     RunError,
     RunOutcome,
 )
-from bunqueue_py.workers.remote_errors import pack_error, unpack_error
+from bunqueue_py.workers.processes.remote_errors import pack_error, unpack_error
 
 if sys.platform == "win32":
     from multiprocessing.connection import PipeConnection as Connection

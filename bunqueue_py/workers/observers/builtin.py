@@ -6,13 +6,13 @@ from collections.abc import Callable
 
 from bunqueue_py.engines.interface import Engine
 from bunqueue_py.observe.task_runs import TaskRuns
-from bunqueue_py.workers.attached import ATTACHED
-from bunqueue_py.workers.failure_log import WorkerFailureLog
-from bunqueue_py.workers.postponement_log import PostponementLog
-from bunqueue_py.workers.run_log import RunLog
-from bunqueue_py.workers.run_metrics import RunMetrics
-from bunqueue_py.workers.runs import RunObserver
-from bunqueue_py.workers.stack_log import StackLog
+from bunqueue_py.workers.observers.attached import ATTACHED
+from bunqueue_py.workers.observers.failure_log import WorkerFailureLog
+from bunqueue_py.workers.observers.postponement_log import PostponementLog
+from bunqueue_py.workers.observers.run_log import RunLog
+from bunqueue_py.workers.observers.run_metrics import RunMetrics
+from bunqueue_py.workers.observers.runs import RunObserver
+from bunqueue_py.workers.observers.stack_log import StackLog
 
 
 def observers_of(

@@ -34,12 +34,15 @@ from bunqueue_py.model.import_path import Handler, path_for_process
 from bunqueue_py.model.rows import CURRENT_JOB
 from bunqueue_py.model.steps import read_key
 from bunqueue_py.types import FailureReason, Recycle
-from bunqueue_py.workers.attached import ATTACHED
-from bunqueue_py.workers.batches import ThreadBatchExecutor
-from bunqueue_py.workers.child import ProcessSettings, run_process
-from bunqueue_py.workers.django_tests import databases_of_test
-from bunqueue_py.workers.executor import ExecutorSetup, Shutdown, Slot
-from bunqueue_py.workers.messages import (
+from bunqueue_py.workers.executors.base import ExecutorSetup, Shutdown, Slot
+from bunqueue_py.workers.executors.batches import ThreadBatchExecutor
+from bunqueue_py.workers.executors.stacks import Stack, stack_lines
+from bunqueue_py.workers.executors.threads import ThreadExecutor
+from bunqueue_py.workers.observers.attached import ATTACHED
+from bunqueue_py.workers.outcomes import RunError, RunOutcome
+from bunqueue_py.workers.processes.child import ProcessSettings, run_process
+from bunqueue_py.workers.processes.django_tests import databases_of_test
+from bunqueue_py.workers.processes.messages import (
     NO_BLOB,
     Message,
     Notification,
@@ -54,11 +57,8 @@ from bunqueue_py.workers.messages import (
     unpack_outcomes,
     unpack_value,
 )
-from bunqueue_py.workers.outcomes import RunError, RunOutcome
-from bunqueue_py.workers.process_groups import kill_group
+from bunqueue_py.workers.processes.process_groups import kill_group
 from bunqueue_py.workers.retries import is_retryable, pack_rules
-from bunqueue_py.workers.stacks import Stack, stack_lines
-from bunqueue_py.workers.threads import ThreadExecutor
 
 _log = logging.getLogger("bunqueue_py.worker")
 

@@ -10,7 +10,7 @@ from bunqueue_py.engines.runtime.diagnostics import UNKNOWN_WAIT, FailureLog
 from bunqueue_py.job import Job
 from bunqueue_py.model.failure import timeout_failure, undecodable_of
 from bunqueue_py.types import FailureReason
-from bunqueue_py.workers.runs import RunEnd, RunObserver
+from bunqueue_py.workers.observers.runs import RunEnd, RunObserver
 
 
 class WorkerFailureLog(RunObserver):

@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from bunqueue_py.job import Job
 from bunqueue_py.model.rows import NAME
 from bunqueue_py.observe.task_runs import TaskRuns
-from bunqueue_py.workers.runs import COMPLETED, RunEnd, RunObserver
+from bunqueue_py.workers.observers.runs import COMPLETED, RunEnd, RunObserver
 
 MAX_PENDING = 2_048
 

@@ -26,7 +26,7 @@ from bunqueue_py.model.fail_fast import fail_fast
 from bunqueue_py.model.no_waiting import without_waiting
 from bunqueue_py.model.steps import IN_BATCH
 from bunqueue_py.workers.event_loop import GRACE_MS, LoopThread, SharedLoop
-from bunqueue_py.workers.executor import (
+from bunqueue_py.workers.executors.base import (
     Executor,
     ExecutorSetup,
     ExecutorStatus,
@@ -35,8 +35,9 @@ from bunqueue_py.workers.executor import (
     Source,
     next_pause,
 )
-from bunqueue_py.workers.handler_threads import HandlerThreads
-from bunqueue_py.workers.isolation import POLL_S
+from bunqueue_py.workers.executors.handler_threads import HandlerThreads
+from bunqueue_py.workers.executors.isolation import POLL_S
+from bunqueue_py.workers.executors.stacks import Stack, stack_of_coroutine, stack_of_thread
 from bunqueue_py.workers.options import BatchSettings
 from bunqueue_py.workers.outcomes import (
     RunError,
@@ -46,7 +47,6 @@ from bunqueue_py.workers.outcomes import (
     outcomes_of_batch,
     with_interruptions,
 )
-from bunqueue_py.workers.stacks import Stack, stack_of_coroutine, stack_of_thread
 
 MAX_CLAIM = 256
 """Maximum number of jobs claimed at once."""

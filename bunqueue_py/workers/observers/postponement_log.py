@@ -15,7 +15,7 @@ from bunqueue_py._util.sync import LEAF, make_lock
 from bunqueue_py.errors import DelayJob, RateLimited
 from bunqueue_py.job import Job
 from bunqueue_py.model.failure import describe, one_line, plain_attribute
-from bunqueue_py.workers.runs import RunEnd, RunObserver
+from bunqueue_py.workers.observers.runs import RunEnd, RunObserver
 
 _log = logging.getLogger("bunqueue_py.worker")
 

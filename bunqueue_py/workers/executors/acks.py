@@ -11,7 +11,7 @@ from typing import TypeVar
 from bunqueue_py.errors import StorageError
 from bunqueue_py.job import Job
 from bunqueue_py.types import Outcome
-from bunqueue_py.workers.executor import Finished, Slot
+from bunqueue_py.workers.executors.base import Finished, Slot
 
 T = TypeVar("T")
 

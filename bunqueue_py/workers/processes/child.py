@@ -1,7 +1,7 @@
 """The code that runs in a worker process.
 
 The main thread of the process runs the handler, while another thread reads messages. The process
-ends when its parent has ended. `processes.py` is the parent's side, and `messages.py` has what
+ends when its parent has ended. `parent.py` is the parent's side, and `messages.py` has what
 the two send to each other.
 """
 
@@ -70,11 +70,22 @@ from bunqueue_py.serializers import (
     too_large_error,
 )
 from bunqueue_py.types import Duration
-from bunqueue_py.workers.attached import ATTACHED
 from bunqueue_py.workers.django_support import closing_connections, set_up_django
-from bunqueue_py.workers.django_tests import Databases, enter_django_test
+from bunqueue_py.workers.executors.stacks import awaited_for_thread, stack_of_thread
 from bunqueue_py.workers.hooks import with_hooks
-from bunqueue_py.workers.messages import (
+from bunqueue_py.workers.observers.attached import ATTACHED
+from bunqueue_py.workers.observers.runs import RunReporter
+from bunqueue_py.workers.options import check_no_generator, checked_handler, task_of
+from bunqueue_py.workers.outcomes import (
+    RunError,
+    RunOutcome,
+    finishing_steps,
+    outcome_of,
+    outcomes_of_batch,
+    with_interruptions,
+)
+from bunqueue_py.workers.processes.django_tests import Databases, enter_django_test
+from bunqueue_py.workers.processes.messages import (
     NO_BLOB,
     Message,
     Notification,
@@ -87,20 +98,9 @@ from bunqueue_py.workers.messages import (
     unpack_serializer,
     unpack_value,
 )
-from bunqueue_py.workers.open_pools import unlock_killed_pools
-from bunqueue_py.workers.options import check_no_generator, checked_handler, task_of
-from bunqueue_py.workers.outcomes import (
-    RunError,
-    RunOutcome,
-    finishing_steps,
-    outcome_of,
-    outcomes_of_batch,
-    with_interruptions,
-)
-from bunqueue_py.workers.process_groups import exit_as_orphan, own_process_group
+from bunqueue_py.workers.processes.open_pools import unlock_killed_pools
+from bunqueue_py.workers.processes.process_groups import exit_as_orphan, own_process_group
 from bunqueue_py.workers.retries import PackedRules, is_retryable, unpack_rules
-from bunqueue_py.workers.runs import RunReporter
-from bunqueue_py.workers.stacks import awaited_for_thread, stack_of_thread
 
 if sys.platform == "win32":
     from multiprocessing.connection import PipeConnection as Connection

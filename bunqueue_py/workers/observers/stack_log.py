@@ -10,7 +10,7 @@ from bunqueue_py._util.log_calls import PERIOD_MS, log
 from bunqueue_py._util.sync import LEAF, make_lock
 from bunqueue_py.clock import Clock
 from bunqueue_py.job import Job
-from bunqueue_py.workers.runs import RunEnd, RunObserver
+from bunqueue_py.workers.observers.runs import RunEnd, RunObserver
 
 _log = logging.getLogger("bunqueue_py.worker")
 

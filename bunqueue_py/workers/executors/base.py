@@ -44,15 +44,19 @@ from bunqueue_py.model.limits import RateWindow
 from bunqueue_py.model.rows import with_start
 from bunqueue_py.model.steps import Suspension
 from bunqueue_py.types import FailureReason, Outcome
+from bunqueue_py.workers.executors.hung import HUNG_AFTER_MS, HungHandlers
+from bunqueue_py.workers.executors.isolation import process_isolation
+from bunqueue_py.workers.executors.late_timeouts import LateTimeouts
+from bunqueue_py.workers.executors.stacks import Stack, stack_lines
+from bunqueue_py.workers.executors.stop_errors import (
+    BrokenPools,
+    is_caused_by_stop,
+    is_interpreter_shutdown,
+)
 from bunqueue_py.workers.extensions import Extensions
-from bunqueue_py.workers.hung import HUNG_AFTER_MS, HungHandlers
-from bunqueue_py.workers.isolation import process_isolation
-from bunqueue_py.workers.late_timeouts import LateTimeouts
+from bunqueue_py.workers.observers.runs import COMPLETED, RunEnd, RunReporter, is_in_handler
 from bunqueue_py.workers.options import WorkerOptions
 from bunqueue_py.workers.retries import is_retryable
-from bunqueue_py.workers.runs import COMPLETED, RunEnd, RunReporter, is_in_handler
-from bunqueue_py.workers.stacks import Stack, stack_lines
-from bunqueue_py.workers.stop_errors import BrokenPools, is_caused_by_stop, is_interpreter_shutdown
 
 if TYPE_CHECKING:
     import asyncio

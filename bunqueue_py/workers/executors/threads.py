@@ -26,9 +26,8 @@ from bunqueue_py.model.fail_fast import fail_fast
 from bunqueue_py.model.import_path import Handler
 from bunqueue_py.model.limits import RateWindow
 from bunqueue_py.model.rows import OPTIONS
-from bunqueue_py.workers.acks import PendingAcks
-from bunqueue_py.workers.claims import KEEP_CLAIM_LOCK_AT, ClaimLock, JointClaims, PrefetchTuner
-from bunqueue_py.workers.executor import (
+from bunqueue_py.workers.executors.acks import PendingAcks
+from bunqueue_py.workers.executors.base import (
     FIRST_PAUSE_MS,
     Executor,
     ExecutorSetup,
@@ -39,13 +38,19 @@ from bunqueue_py.workers.executor import (
     Source,
     next_pause,
 )
-from bunqueue_py.workers.isolation import POLL_S
+from bunqueue_py.workers.executors.claims import (
+    KEEP_CLAIM_LOCK_AT,
+    ClaimLock,
+    JointClaims,
+    PrefetchTuner,
+)
+from bunqueue_py.workers.executors.isolation import POLL_S
+from bunqueue_py.workers.executors.stacks import Stack, stack_of_thread
+from bunqueue_py.workers.observers.runs import is_in_handler
 from bunqueue_py.workers.outcomes import (
     RunError,
     outcome_of,
 )
-from bunqueue_py.workers.runs import is_in_handler
-from bunqueue_py.workers.stacks import Stack, stack_of_thread
 
 LET_OTHERS_RUN_MS = 1
 

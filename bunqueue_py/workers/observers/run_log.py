@@ -13,7 +13,7 @@ from bunqueue_py._util.sync import LEAF, make_lock
 from bunqueue_py.engines.interface import Engine
 from bunqueue_py.job import Job
 from bunqueue_py.model.rows import NAME, RUN_AT, STARTED
-from bunqueue_py.workers.runs import RunEnd, RunObserver, run_seconds
+from bunqueue_py.workers.observers.runs import RunEnd, RunObserver, run_seconds
 
 _log = logging.getLogger("bunqueue_py.runs")
 

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from bunqueue_py.job import Job
-from bunqueue_py.workers.runs import RunEnd, RunObserver
+from bunqueue_py.workers.observers.runs import RunEnd, RunObserver
 
 
 class AttachedObservers(RunObserver):

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from bunqueue_py._util.sync import LEAF, make_lock
 from bunqueue_py.job import Job
 from bunqueue_py.model.rows import OPTIONS
-from bunqueue_py.workers.executor import Slot
+from bunqueue_py.workers.executors.base import Slot
 
 AUTO_PREFETCH = 256
 """Maximum number of jobs that a thread takes at once with `prefetch="auto"`."""

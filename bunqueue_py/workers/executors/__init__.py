@@ -1,0 +1,1 @@
+"""How a worker claims jobs, calls its handlers and reports their outcomes."""

@@ -1,0 +1,1 @@
+"""Both sides of `executor="process"`: `parent.py`, `child.py`, and the messages between them."""
