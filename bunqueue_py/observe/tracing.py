@@ -270,7 +270,7 @@ async def _run_in_context(result: Awaitable[Any], context: Context) -> Any:
 
 
 def _end(span: Span, error: BaseException | None) -> None:
-    note = None if (job := current_snapshot()) is None else job._steps
+    note = None if (job := current_snapshot()) is None else job._run.steps
     if note is not None and note.has_cancelled_handler:
         error = note.ending
     parts = [] if error is None else members_of(error) or [error]

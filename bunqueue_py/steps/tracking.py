@@ -159,13 +159,14 @@ def _current_run() -> tuple[Job, StepRun]:
             "steps need a running job: this code was called directly, or on a thread that the "
             "handler has started without its context"
         )
-    if job._steps is IN_BATCH:
+    run = job._run
+    if run.steps is IN_BATCH:
         raise JobStateError("steps belong to one job, so a batch handler cannot use them")
-    if job._steps is None:
+    if run.steps is None:
         with _SETUP_LOCK:
-            job._steps = job._steps or StepRun()
-    assert isinstance(job._steps, StepRun)
-    return job, job._steps
+            run.steps = run.steps or StepRun()
+    assert isinstance(run.steps, StepRun)
+    return job, run.steps
 
 
 class StepCall:

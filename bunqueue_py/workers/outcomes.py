@@ -65,12 +65,12 @@ def with_interruptions(jobs: Sequence[Job], outcomes: list[RunOutcome]) -> list[
     An interruption concerns a whole batch, whichever job's flag has raised. But a batch handler
     that returns `JobInterrupted` for some jobs has said that it has finished the others.
     """
-    if not any(job._was_interrupted for job in jobs):
+    if not any(job._run.was_interrupted for job in jobs):
         return outcomes
     names_unfinished = any(_has_error(outcome, JobInterrupted) for outcome in outcomes)
     corrected: list[RunOutcome] = []
     for job, outcome in zip(jobs, outcomes, strict=True):
-        is_finished = names_unfinished and not job._was_interrupted
+        is_finished = names_unfinished and not job._run.was_interrupted
         if is_finished or _has_error(outcome, DelayJob, RateLimited):
             corrected.append(outcome)
         else:
@@ -102,7 +102,7 @@ async def finishing_steps(handler: Awaitable[Any]) -> Any:
     except (GeneratorExit, KeyboardInterrupt, SystemExit):
         raise
     except BaseException as error:
-        note = None if (job := current_snapshot()) is None else job._steps
+        note = None if (job := current_snapshot()) is None else job._run.steps
         is_cancelled = issubclass(type(error), asyncio.CancelledError)
         if note is None or (is_cancelled and not note.has_cancelled_handler):
             raise

@@ -54,7 +54,7 @@ from bunqueue_py.workers.executors.stop_errors import (
     is_interpreter_shutdown,
 )
 from bunqueue_py.workers.extensions import Extensions
-from bunqueue_py.workers.observers.runs import COMPLETED, RunEnd, RunReporter, is_in_handler
+from bunqueue_py.workers.observers.runs import COMPLETED, RunEnd, RunReporter
 from bunqueue_py.workers.options import WorkerOptions
 from bunqueue_py.workers.retries import is_retryable
 
@@ -310,12 +310,12 @@ class Executor:
         event = _EVENTS.get(reason)
         if event in self.wanted_events:
             self._emit(event, job)
-        stack = self._stack_of(job) if reason == TIMEOUT and is_in_handler(job) else ()
+        stack = self._stack_of(job) if reason == TIMEOUT and job._run.is_in_handler else ()
         return partial(self._after_run_ended, job, reason, stack)
 
     def _after_run_ended(self, job: Job, reason: str, stack: Stack) -> None:
         """Reports a run that the engine has ended. Subclasses also stop the handler."""
-        if is_in_handler(job):
+        if job._run.is_in_handler:
             self._engine.beat_at(self._engine.clock.timeline_ms())  # The handler may hang.
         elif reason == LOCK_LOST:
             return  # The engine gives this reason for a failure that the worker has sent, too.
@@ -327,8 +327,9 @@ class Executor:
 
     def _report_abandoned(self, jobs: Sequence[Job], stack: Stack) -> None:
         """Called when a shutdown stops waiting for the handler of those jobs."""
-        for job in filter(is_in_handler, jobs):
-            self._runs.interrupt(job, RunEnd("abandoned", stack=stack_lines(stack)))
+        for job in jobs:
+            if job._run.is_in_handler:
+                self._runs.interrupt(job, RunEnd("abandoned", stack=stack_lines(stack)))
 
     def _stack_of(self, job: Job) -> Stack:
         """Where the job's handler is now. May be called under a shard lock."""
@@ -507,8 +508,8 @@ class Executor:
     def _send_failure(
         self, job: Job, error: BaseException, work_done: bool, cause: FailureReason | None
     ) -> None:
-        if job._steps is not None and job._steps.ending is not None:
-            error = job._steps.ending
+        if job._run.steps is not None and job._run.steps.ending is not None:
+            error = job._run.steps.ending
         has_ended = job.token in self._end_reasons
         request = _postponing_member(error)
         if (not work_done and self._postpone(job, request)) or self._requeue_blameless(job):
@@ -550,7 +551,7 @@ class Executor:
     def _requeue_blameless(self, job: Job) -> bool:
         """Requeues a job that a shutdown has interrupted, or whose task belongs to another release.
         Returns whether the job was requeued."""
-        if job._was_interrupted:
+        if job._run.was_interrupted:
             self._release_run(job)
             return True
         delay_of_unknown = self._extensions().delay_of_unknown

@@ -20,7 +20,6 @@ from bunqueue_py.workers.executors.base import (
     Slot,
 )
 from bunqueue_py.workers.executors.threads import ThreadExecutor
-from bunqueue_py.workers.observers.runs import is_in_handler
 from bunqueue_py.workers.options import BatchSettings
 from bunqueue_py.workers.outcomes import (
     RunError,
@@ -141,7 +140,7 @@ class ThreadBatchExecutor(ThreadExecutor):
 
     def _run_batch(self, slot: Slot, jobs: Sequence[Job]) -> None:
         slot.current = jobs[0]
-        jobs[0]._steps = IN_BATCH
+        jobs[0]._run.steps = IN_BATCH
         if self.stopping:  # `stop` has missed the jobs whose claim was still under way.
             self._announce_closing(jobs)
         self._emit_active(jobs)
@@ -184,7 +183,7 @@ class ThreadBatchExecutor(ThreadExecutor):
         return None
 
     def _jobs_in(self, slot: Slot) -> Sequence[Job]:
-        return list(filter(is_in_handler, self._unfinished[slot].copy().values()))
+        return [job for job in self._unfinished[slot].copy().values() if job._run.is_in_handler]
 
     def _started_jobs(self) -> list[Job]:
         return [

@@ -574,10 +574,10 @@ class AsyncExecutor(Executor):
             with ExitForkedChild():
                 if self._batch is None:
                     result = await finishing_steps(self._handler(job := call.jobs[0]))
-                    if job._steps is not None:
-                        job._steps.raise_ending()
+                    if job._run.steps is not None:
+                        job._run.steps.raise_ending()
                 else:
-                    call.jobs[0]._steps = IN_BATCH
+                    call.jobs[0]._run.steps = IN_BATCH
                     result = await self._handler(list(call.jobs))
         except BaseException as error:  # also SystemExit: it fails the job, not the loop
             self._note_return(call)
@@ -596,7 +596,7 @@ class AsyncExecutor(Executor):
             if not collected:
                 for token in list(call.unfinished):
                     self._take_unfinished(call, token)
-                if (note := call.jobs[0]._steps) is not None:
+                if (note := call.jobs[0]._run.steps) is not None:
                     note.forget_errors()
                 self._end_call(call)
 
@@ -992,4 +992,4 @@ def _is_current(task: asyncio.Task[None] | None) -> bool:
 
 
 def _waits_for_disk(job: Job) -> bool:
-    return job._options.durable or job._steps is not None
+    return job._options.durable or job._run.steps is not None

@@ -46,7 +46,6 @@ from bunqueue_py.workers.executors.claims import (
 )
 from bunqueue_py.workers.executors.isolation import POLL_S
 from bunqueue_py.workers.executors.stacks import Stack, stack_of_thread
-from bunqueue_py.workers.observers.runs import is_in_handler
 from bunqueue_py.workers.outcomes import (
     RunError,
     outcome_of,
@@ -258,7 +257,7 @@ class ThreadExecutor(Executor):
     def _jobs_in(self, slot: Slot) -> Sequence[Job]:
         """The jobs of the handler that the slot is running."""
         job = slot.current
-        return [job] if job is not None and is_in_handler(job) else []
+        return [job] if job is not None and job._run.is_in_handler else []
 
     def _slot_of(self, job: Job) -> Slot | None:
         # Jobs are equal if their ids are, and a retry may run beside its hung attempt.
@@ -510,6 +509,7 @@ class ThreadExecutor(Executor):
     def _run(self, slot: Slot, job: Job) -> None:
         """Calls the handler, and reports its outcome."""
         slot.current = job
+        run = job._run
         if self.stopping:  # `stop` has missed this job if its claim was still under way.
             self._announce_closing([job])
         if "active" in self.wanted_events:
@@ -522,9 +522,9 @@ class ThreadExecutor(Executor):
                 result = context.run(self._handler, job)
             finally:
                 self._runs.handler_ended(job)
-            if job._steps is not None:
-                job._steps.raise_ending()
-            if self.stopping and job._was_interrupted:
+            if run.steps is not None:
+                run.steps.raise_ending()
+            if self.stopping and run.was_interrupted:
                 raise JobInterrupted(CLOSING)
         except BaseException as error:  # also SystemExit: it fails the job, not the worker
             self._handler_failed(job, error)
@@ -534,8 +534,8 @@ class ThreadExecutor(Executor):
                 self._handler_failed(job, data.error, work_done=data.work_done)
             else:
                 self._report_completed(slot, job, data)
-        if job._steps is not None:
-            job._steps.forget_errors()
+        if run.steps is not None:
+            run.steps.forget_errors()
         slot.current = None
 
     def _report_completed(self, slot: Slot, job: Job, data: bytes | None) -> None:

@@ -13,7 +13,7 @@ from bunqueue_py._util.sync import LEAF, make_lock
 from bunqueue_py.engines.interface import Engine
 from bunqueue_py.job import Job
 from bunqueue_py.model.rows import NAME, RUN_AT, STARTED
-from bunqueue_py.workers.observers.runs import RunEnd, RunObserver, run_seconds
+from bunqueue_py.workers.observers.runs import RunEnd, RunObserver
 
 _log = logging.getLogger("bunqueue_py.runs")
 
@@ -60,7 +60,7 @@ class RunLog(RunObserver):
         elif _log.isEnabledFor(DEBUG):
             cause = "" if end.error is None else f" ({type(end.error).__name__})"
             for job in jobs:
-                took = _duration(run_seconds(job))
+                took = _duration(job._run.handler_ns / 1e9)
                 _log_job(DEBUG, job, "%s after %s%s", _ENDINGS[end.outcome], took, cause)
 
     def _completed(self, jobs: Sequence[Job]) -> None:
@@ -76,9 +76,9 @@ class RunLog(RunObserver):
             begins_summary = not unlogged
             for job in jobs:
                 try:
-                    unlogged[job._row[NAME]].append(job._ran_ns)
+                    unlogged[job._row[NAME]].append(job._run.handler_ns)
                 except KeyError:
-                    unlogged[job._row[NAME]] = [job._ran_ns]
+                    unlogged[job._row[NAME]] = [job._run.handler_ns]
         if _log.isEnabledFor(DEBUG):
             for job in jobs:
                 _log_completed(DEBUG, job)
@@ -130,7 +130,7 @@ def _by_task(durations: _Durations) -> str:
 
 def _log_completed(level: int, job: Job) -> None:
     waited_ms = max(0, (job._row[STARTED] or 0) - job._row[RUN_AT])
-    took = _duration(run_seconds(job))
+    took = _duration(job._run.handler_ns / 1e9)
     _log_job(level, job, "completed in %s, after waiting %s", took, _duration(waited_ms / 1000))
 
 

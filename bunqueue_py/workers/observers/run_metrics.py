@@ -29,7 +29,7 @@ class RunMetrics(RunObserver):
             if name not in lists:
                 outcome = "lost" if end.outcome in ("stalled", "lock_lost") else end.outcome
                 lists[name] = self._runs.pending(self._queue, name, outcome)
-            lists[name].append(job._ran_ns)
+            lists[name].append(job._run.handler_ns)
         self._pending += len(jobs)
         if self._pending >= MAX_PENDING:
             self._pending = 0

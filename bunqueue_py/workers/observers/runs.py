@@ -61,7 +61,7 @@ class RunObserver:
         this is called in the parent, and also for the observers that are attached in the child."""
 
     def ended(self, jobs: Sequence[Job], end: RunEnd) -> None:
-        """Completed jobs come in batches, so that short jobs cost little. See `run_seconds`."""
+        """Completed jobs come in batches, so that short jobs cost little."""
 
     def pack_failure(self, job: Job, error: BaseException) -> Any:
         """Called in a worker process whose handler has failed; see `attached.py`. Only the parent
@@ -79,22 +79,12 @@ class RunObserver:
         """Called when the worker has closed."""
 
 
-def run_seconds(job: Job) -> float:
-    """How long the handler ran, without the time that the job was prefetched or its ack held."""
-    return job._ran_ns / 1e9
-
-
 def call_notes(job: Job) -> dict[str, Any]:
-    """Where observers keep their state for one call of a handler. The jobs of a batch share it.
-    It is freed with the job, even if the end of the run is never reported."""
-    if not hasattr(job, "_call_notes"):
-        job._call_notes = {}
-    return job._call_notes
-
-
-def is_in_handler(job: Job) -> bool:
-    """Whether the handler of the job has started and has not returned."""
-    return getattr(job, "_handler_since_ns", None) is not None
+    """See `Run.notes`. They are freed with the job, even if the run's end is never reported."""
+    run = job._run
+    if run.notes is None:
+        run.notes = {}
+    return run.notes
 
 
 class RunReporter:
@@ -126,23 +116,24 @@ class RunReporter:
                 started(job)
             except Exception as error:
                 self._report_error(error)
-        job._handler_since_ns = self._now_ns()
+        job._run.handler_since_ns = self._now_ns()
 
     def start_all(self, jobs: Sequence[Job]) -> None:
         if len(jobs) == 1:
             self.start(jobs[0])
             return
         for job in jobs[1:]:
-            job._call_notes = call_notes(jobs[0])
+            job._run.notes = call_notes(jobs[0])
         for job in jobs:
             self.start(job)
         CURRENT_JOB.set(jobs[0])
 
     def handler_ended(self, job: Job) -> None:
         """Called as soon as the handler has returned or raised."""
-        since_ns = job._handler_since_ns
-        job._ran_ns = 0 if since_ns is None else self._now_ns() - since_ns
-        job._handler_since_ns = None
+        run = job._run
+        since_ns = run.handler_since_ns
+        run.handler_ns = 0 if since_ns is None else self._now_ns() - since_ns
+        run.handler_since_ns = None
 
     def all_handlers_ended(self, jobs: Sequence[Job]) -> None:
         for job in jobs:
@@ -158,8 +149,9 @@ class RunReporter:
 
     def interrupt(self, job: Job, end: RunEnd) -> None:
         """Reports an end that the handler has not caused. The handler may not even have started."""
-        since_ns = getattr(job, "_handler_since_ns", None)
-        job._ran_ns = getattr(job, "_ran_ns", 0) if since_ns is None else self._now_ns() - since_ns
+        run = job._run
+        if (since_ns := run.handler_since_ns) is not None:
+            run.handler_ns = self._now_ns() - since_ns
         if job.token in self._abandoned:
             return  # The job is being requeued, or the worker is closed a second time.
         if end.outcome == "abandoned":

@@ -440,12 +440,12 @@ class HandlerProcess:
         context = Context()
         context.run(self._reporter.start_all, jobs)
         if self._takes_batches:
-            jobs[0]._steps = IN_BATCH
+            jobs[0]._run.steps = IN_BATCH
         try:
             outcomes = self._outcomes(context.run(self._result, argument), len(jobs))
         except BaseException as error:  # also SystemExit: it fails the job, not the process
             outcomes = [RunError(error)] * len(jobs)
-        if (note := jobs[0]._steps) is not None and note.ending is not None:
+        if (note := jobs[0]._run.steps) is not None and note.ending is not None:
             outcomes = [RunError(note.ending)]
         outcomes = _without_repeated_error(with_interruptions(jobs, outcomes))
         outcomes = list(map(self._with_verdict, jobs, outcomes))
