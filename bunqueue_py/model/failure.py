@@ -88,14 +88,14 @@ def leaves_of(error: BaseException) -> list[BaseException]:
     return leaves
 
 
-def verdict_of(error: BaseException, is_retryable: bool | None = None) -> bool | None:
+def retry_answer_of(error: BaseException, is_retryable: bool | None = None) -> bool | None:
     """Returns whether a worker process has found the error retryable; `None` if none has decided.
 
     With `is_retryable`, sets it first.
     """
     if is_retryable is not None:
-        object.__setattr__(error, "_bunqueue_verdict", is_retryable)
-    return plain_attribute(error, "_bunqueue_verdict")  # type: ignore[no-any-return]
+        object.__setattr__(error, "_bunqueue_retry_answer", is_retryable)
+    return plain_attribute(error, "_bunqueue_retry_answer")  # type: ignore[no-any-return]
 
 
 def remote_of(error: BaseException | str, remote: RemoteError | None = None) -> RemoteError | None:

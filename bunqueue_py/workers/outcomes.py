@@ -20,7 +20,7 @@ class RunError(NamedTuple):
 
     error: BaseException
     work_done: bool = False
-    #: the verdict of a worker process, if a function among the retry rules needs one
+    #: the answer of a worker process, if a function among the retry rules needs one
     is_retryable: bool | None = None
 
 

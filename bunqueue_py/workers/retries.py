@@ -1,7 +1,7 @@
-"""Decides from `retry_on` and `no_retry_on` whether an error is retried.
+"""Applies `retry_on` and `no_retry_on` to an error, for `verdicts.py`.
 
 A function among the rules must see the real exception, and the parent of a worker process may have
-only a substitute. So the process applies such rules itself, and sends its verdict with the error.
+only a substitute. So the process applies such rules itself, and sends its answer with the error.
 """
 
 from __future__ import annotations
@@ -51,8 +51,8 @@ def is_retryable(rules: RetryRules, error: BaseException, *, may_ask: bool = Tru
             return False
         return rules.retry_on is None or matches(rules.retry_on, part, no_answer=True)
 
-    verdicts = set(map(allows, members))
-    return verdicts.pop() if len(verdicts) == 1 else allows(error)
+    answers = set(map(allows, members))
+    return answers.pop() if len(answers) == 1 else allows(error)
 
 
 def _has_class(error: BaseException, errors: Errors) -> bool:

@@ -7,7 +7,7 @@ from concurrent.futures import BrokenExecutor
 import pytest
 
 from bunqueue_py import JobFailedError, Queue, QueueManager, Worker
-from bunqueue_py.workers.executors import stop_errors
+from bunqueue_py.workers import stop_errors
 from tests.support.waiting import TIMEOUT
 
 

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from functools import partial
 from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
+from bunqueue_py._util import cpython
 from bunqueue_py._util.log_calls import log
 from bunqueue_py._util.sync import LEAF, make_lock
 from bunqueue_py.engines.interface import Engine, FinishAckAndClaim, WaitHandle
@@ -20,43 +21,33 @@ from bunqueue_py.engines.runtime.worker_registry import RunningHandler
 from bunqueue_py.engines.values import APPLIED
 from bunqueue_py.errors import (
     BunqueueError,
-    DelayJob,
-    JobInterrupted,
     LockError,
     ManagerClosedError,
-    RateLimited,
     StorageError,
-    WaitForChildren,
 )
 from bunqueue_py.job import Job
 from bunqueue_py.model.cancel import CANCELLED, LOCK_LOST, STALLED, TIMEOUT, Holder
 from bunqueue_py.model.failure import (
     Failure,
     describe,
-    members_of,
-    plain_attribute,
     type_of_error,
-    undecodable_of,
 )
 from bunqueue_py.model.handler_options import RetryRules
 from bunqueue_py.model.import_path import Tracing
 from bunqueue_py.model.limits import RateWindow
 from bunqueue_py.model.rows import with_start
-from bunqueue_py.model.steps import Suspension
 from bunqueue_py.types import FailureReason, Outcome
 from bunqueue_py.workers.executors.hung import HUNG_AFTER_MS, HungHandlers
 from bunqueue_py.workers.executors.isolation import process_isolation
 from bunqueue_py.workers.executors.late_timeouts import LateTimeouts
 from bunqueue_py.workers.executors.stacks import Stack, stack_lines
-from bunqueue_py.workers.executors.stop_errors import (
-    BrokenPools,
-    is_caused_by_stop,
-    is_interpreter_shutdown,
-)
 from bunqueue_py.workers.extensions import Extensions
 from bunqueue_py.workers.observers.runs import COMPLETED, RunEnd, RunReporter
 from bunqueue_py.workers.options import WorkerOptions
-from bunqueue_py.workers.retries import is_retryable
+from bunqueue_py.workers.stop_errors import (
+    BrokenPools,
+)
+from bunqueue_py.workers.verdicts import Circumstances, Verdict, expects_retry, verdict_on
 
 if TYPE_CHECKING:
     import asyncio
@@ -65,8 +56,6 @@ _log = logging.getLogger("bunqueue_py.worker")
 
 FIRST_PAUSE_MS, LAST_PAUSE_MS = 100, 30_000
 """The back-off after an error of the worker itself. It doubles with each further error."""
-SHUTDOWN_DELAY_MS = 1_000
-"""The delay of a job that is requeued because the interpreter is shutting down."""
 RESEND_MS = 500
 """The interval between retries of an outcome that has not reached the storage."""
 
@@ -229,6 +218,9 @@ class ExecutorSetup:
 
 class Executor:
     """Base class of executors. Subclasses decide how handlers run."""
+
+    _uses_processes = False
+    """Whether the handlers run in worker processes."""
 
     def __init__(self, setup: ExecutorSetup) -> None:
         self._engine = setup.engine
@@ -486,13 +478,15 @@ class Executor:
                 raise
             self._report(problem)
 
+    # -- runs that end with an exception -------------------------------------------------------
+
     def _expects_stop(self, error: BaseException) -> bool:
-        """Whether to wait a little longer before `_end_failed`; see `BrokenPools`."""
+        """Whether to wait a little longer before `_end_with_error`; see `BrokenPools`."""
         if self.stopping or not self._engine.runs_threads:
             return False
         return self._broken_pools.may_precede_stop(error)
 
-    def _end_failed(
+    def _end_with_error(
         self,
         job: Job,
         error: BaseException,
@@ -500,23 +494,67 @@ class Executor:
         work_done: bool = False,
         cause: FailureReason | None = None,
     ) -> None:
-        """Ends a run with an error. `work_done`: the handler has returned, but its result cannot be
-        stored, so the job must not run again. `cause`: the reason, if it is not an error of the
-        handler. May wait for the disk if the job is durable."""
-        self._send_or_keep([job], partial(self._send_failure, job, error, work_done, cause))
+        """Gets the verdict on the error and sends it. `work_done`: see `RunError`. `cause`: the
+        reason, if it is not an error of the handler. May wait for the disk if the job is durable.
+        """
+        steps = job._run.steps
+        if steps is not None and steps.ending is not None:
+            error = steps.ending
+
+        # A resend gets a new verdict, because the worker may have begun to stop meanwhile.
+        def send() -> None:
+            verdict = verdict_on(error, self._circumstances_of(job, work_done))
+            if verdict.action in ("retry", "fail_permanently"):
+                self._send_failure(job, verdict, work_done, cause)
+            else:
+                self._send_later_run(job, verdict)
+
+        self._send_or_keep([job], send)
+
+    def _circumstances_of(self, job: Job, work_done: bool) -> Circumstances:
+        delay_of_unknown = self._extensions().delay_of_unknown
+        return Circumstances(
+            self._retry_rules_of(job.name),
+            # After a timeout or a cancellation, the handler's error is not why the run has failed.
+            # A worker process calls the functions itself; see `retries.py`.
+            may_ask=not (job.token in self._end_reasons or self._uses_processes),
+            work_done=work_done,
+            is_stopping=self.stopping,
+            was_interrupted=job._run.was_interrupted,
+            pools_are_shut_down=cpython.thread_pools_are_shut_down(),
+            delay_of_unknown_ms=None if delay_of_unknown is None else delay_of_unknown(job),
+        )
+
+    def _send_later_run(self, job: Job, verdict: Verdict) -> None:
+        """Postpones or requeues the job. That does not count as an attempt."""
+        has_ended = job.token in self._end_reasons
+        action, error, delay_ms = verdict
+        match action:
+            case "cool_down":
+                # Start the cool-down first, or the requeued job could start again at once.
+                self._send(lambda engine: engine.cool_down(self._queue, job.group, delay_ms))
+                self._release_run(job)
+            case "wait_for_children":
+                self._send(lambda engine: engine.wait_for_children(job._id, job.token))
+            case "suspend":
+                self._send(lambda engine: engine.suspend(job._id, job.token, *error.args))
+            case "requeue_for_stop":
+                self._release_run(job)
+                text = "job %s stopped for the shutdown, and is requeued without using an attempt"
+                log(_log, logging.INFO, text, job.id)
+            case "requeue_for_exit":
+                self._report(error)
+                self._release_run(job, delay_ms)
+            case "delay" | "requeue":
+                self._release_run(job, delay_ms)
+        if not has_ended:
+            self._runs.end([job], RunEnd("postponed", error))
 
     def _send_failure(
-        self, job: Job, error: BaseException, work_done: bool, cause: FailureReason | None
+        self, job: Job, verdict: Verdict, work_done: bool, cause: FailureReason | None
     ) -> None:
-        if job._run.steps is not None and job._run.steps.ending is not None:
-            error = job._run.steps.ending
-        has_ended = job.token in self._end_reasons
-        request = _postponing_member(error)
-        if (not work_done and self._postpone(job, request)) or self._requeue_blameless(job):
-            if not has_ended:
-                self._runs.end([job], RunEnd("postponed", request))
-            return
-        unrecoverable = work_done or not self._is_retryable(job, error)
+        error = verdict.error
+        unrecoverable = verdict.action == "fail_permanently"
         reason = FailureReason.UNRECOVERABLE if unrecoverable else cause or FailureReason.UNKNOWN
         failure = Failure(reason, *describe(error))
         try:
@@ -535,10 +573,9 @@ class Executor:
         except StorageError as problem:
             if not problem.accepted:
                 raise
-            # The engine has applied the failure, but raised instead of replying. Derive the reply.
-            is_final = unrecoverable or undecodable_of(error) == job.id
+            # The engine has applied the failure, but raised instead of replying.
             outcome = APPLIED
-            will_retry = not is_final and job.attempts_made + 1 < job.max_attempts
+            will_retry = not unrecoverable and expects_retry(job, error)
             self._report(problem)
         if outcome.applied:
             self.status.count(0, 1)
@@ -547,50 +584,6 @@ class Executor:
             self._emit("failed", job, error, will_retry)
         else:
             self._note_refusal(job)
-
-    def _requeue_blameless(self, job: Job) -> bool:
-        """Requeues a job that a shutdown has interrupted, or whose task belongs to another release.
-        Returns whether the job was requeued."""
-        if job._run.was_interrupted:
-            self._release_run(job)
-            return True
-        delay_of_unknown = self._extensions().delay_of_unknown
-        if delay_of_unknown is not None and (delay_ms := delay_of_unknown(job)) is not None:
-            self._release_run(job, delay_ms)
-            return True
-        return False
-
-    def _postpone(self, job: Job, error: BaseException) -> bool:
-        """Postpones the job if the error asks for that. Returns whether it was postponed."""
-        # `isinstance` could call the user's code, because `__class__` can be a property.
-        cls = type(error)
-        # `delay_ms` is missing if the user's subclass does not call the base class's `__init__`.
-        delay_ms = plain_attribute(error, "delay_ms")
-        if issubclass(cls, DelayJob) and delay_ms is not None:
-            self._release_run(job, delay_ms)
-        elif issubclass(cls, RateLimited) and delay_ms is not None:
-            # Start the cool-down first, or the requeued job could start again at once.
-            self._send(lambda engine: engine.cool_down(self._queue, job.group, delay_ms))
-            self._release_run(job)
-        elif self.stopping and is_caused_by_stop(error):
-            self._release_run(job)
-            text = "job %s stopped for the shutdown, and is requeued without using an attempt"
-            log(_log, logging.INFO, text, job.id)
-        elif issubclass(cls, WaitForChildren):
-            self._send(lambda engine: engine.wait_for_children(job._id, job.token))
-        elif cls is Suspension:
-            self._send(lambda engine: engine.suspend(job._id, job.token, *error.args))
-        elif is_interpreter_shutdown(error):
-            self._report(error)
-            self._release_run(job, SHUTDOWN_DELAY_MS)
-        else:
-            return False
-        return True
-
-    def _is_retryable(self, job: Job, error: BaseException) -> bool:
-        # After a timeout or a cancellation, the handler's error is not why the run has failed.
-        has_ended = job.token in self._end_reasons
-        return is_retryable(self._retry_rules_of(job.name), error, may_ask=not has_ended)
 
     def _retry_rules_of(self, name: str) -> RetryRules:
         rules_of = self._extensions().retry_rules_of
@@ -765,16 +758,3 @@ def _earliest(*times_ms: int | None) -> int | None:
 def next_pause(pause_ms: int) -> int:
     """The back-off after another consecutive error. `pause_ms` is the previous back-off."""
     return min(max(FIRST_PAUSE_MS, pause_ms * 2), LAST_PAUSE_MS)
-
-
-def _postponing_member(error: BaseException) -> BaseException:
-    """If all members of an exception group ask for a later run, returns the member that decides:
-    `RateLimited` before the others, and then the longest delay. Otherwise returns the error."""
-    members = members_of(error)
-    kinds = (DelayJob, RateLimited, WaitForChildren, JobInterrupted)
-    if not members or not all(issubclass(type(member), kinds) for member in members):
-        return error
-    return max(
-        members,
-        key=lambda m: (issubclass(type(m), RateLimited), plain_attribute(m, "delay_ms") or 0),
-    )

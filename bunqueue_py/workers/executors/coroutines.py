@@ -690,7 +690,7 @@ class AsyncExecutor(Executor):
 
         def end() -> None:
             try:
-                self._end_failed(job, error, work_done=work_done)
+                self._end_with_error(job, error, work_done=work_done)
             except ManagerClosedError:
                 pass
             except BaseException as problem:  # the worker continues

@@ -66,10 +66,6 @@ class ThreadExecutor(Executor):
     jobs too. The round then continues with `slot.next_jobs`, without the claim lock.
     """
 
-    _uses_processes = False
-    """Whether the handlers run in worker processes. Their acks then wait neither for other slots
-    nor for other threads, which helps only handlers that take microseconds."""
-
     def __init__(self, setup: ExecutorSetup, call: Handler) -> None:
         super().__init__(setup)
         engine = setup.engine
@@ -548,6 +544,9 @@ class ThreadExecutor(Executor):
         3. PostgreSQL: the ack waits for the other jobs of a joint claim.
         4. All engines: the ack waits for the slot's prefetched jobs, unless a caller waits for the
            job's outcome.
+
+        With worker processes, an ack waits neither for other slots nor for other threads. That
+        helps only handlers that take microseconds.
         """
         finished = job, data
         if not slot.prefetched and self._may_claim_with_ack_of(slot, job):
@@ -577,7 +576,7 @@ class ThreadExecutor(Executor):
     def _handler_failed(self, job: Job, error: BaseException, *, work_done: bool = False) -> None:
         while self._expects_stop(error):
             wait_for_event(threading.Event(), POLL_S)
-        self._end_failed(job, error, work_done=work_done)
+        self._end_with_error(job, error, work_done=work_done)
         if issubclass(type(error), RateLimited):
             # The rate limit also applies to the jobs that are prefetched but not started.
             for slot in self.slots:

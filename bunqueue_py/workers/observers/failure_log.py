@@ -11,6 +11,7 @@ from bunqueue_py.job import Job
 from bunqueue_py.model.failure import timeout_failure, undecodable_of
 from bunqueue_py.types import FailureReason
 from bunqueue_py.workers.observers.runs import RunEnd, RunObserver
+from bunqueue_py.workers.verdicts import expects_retry
 
 
 class WorkerFailureLog(RunObserver):
@@ -39,7 +40,7 @@ class WorkerFailureLog(RunObserver):
         will_retry = end.will_retry
         if failure is None:
             failure = timeout_failure(job._options.timeout_ms or 0)
-            will_retry = attempt < job.max_attempts
+            will_retry = expects_retry(job)
         elif end.error is not None and undecodable_of(end.error) == job.id:
             failure = failure._replace(reason=FailureReason.UNDECODABLE)
         elif failure.reason is FailureReason.UNKNOWN and not will_retry:

@@ -448,7 +448,7 @@ class HandlerProcess:
         if (note := jobs[0]._run.steps) is not None and note.ending is not None:
             outcomes = [RunError(note.ending)]
         outcomes = _without_repeated_error(with_interruptions(jobs, outcomes))
-        outcomes = list(map(self._with_verdict, jobs, outcomes))
+        outcomes = list(map(self._with_retry_answer, jobs, outcomes))
         for job in jobs:
             run = self.runs.pop(str(job.token), None)
             if run is not None:
@@ -468,7 +468,7 @@ class HandlerProcess:
         memory_mib = resident_mib() if self._reports_memory else None
         self.send("outcomes", [memory_mib, observed, *values], blob)
 
-    def _with_verdict(self, job: Job, outcome: RunOutcome) -> RunOutcome:
+    def _with_retry_answer(self, job: Job, outcome: RunOutcome) -> RunOutcome:
         """Applies retry rules that have functions, which must see the real exception."""
         if not isinstance(outcome, RunError) or outcome.work_done:
             return outcome

@@ -19,7 +19,7 @@ from bunqueue_py.errors import (
 )
 from bunqueue_py.job import Job, RunManager
 from bunqueue_py.model.codec import row_from_parts, row_parts
-from bunqueue_py.model.failure import verdict_of
+from bunqueue_py.model.failure import retry_answer_of
 from bunqueue_py.model.import_path import import_object, import_path, is_out_of_reach
 from bunqueue_py.model.job import ExtrasRow
 from bunqueue_py.model.rows import DATA, EXTRAS
@@ -174,7 +174,7 @@ def unpack_outcomes(values: Sequence[Any], blob: bytes, serializer: Serializer) 
         if error:
             packed, is_retryable = error
             unpacked = unpack_error(packed, part, serializer)
-            verdict_of(unpacked, is_retryable)
+            retry_answer_of(unpacked, is_retryable)
             outcomes.append(RunError(unpacked, work_done=flag))
         else:
             outcomes.append(part if flag else None)

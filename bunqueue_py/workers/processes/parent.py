@@ -29,7 +29,7 @@ from bunqueue_py.engines.interface import Engine
 from bunqueue_py.errors import BunqueueError, LockError, ManagerClosedError
 from bunqueue_py.job import Job, RunManager
 from bunqueue_py.model.cancel import CANCELLED, CLOSING, TIMEOUT
-from bunqueue_py.model.failure import HandlerError, RemoteError, remote_of, verdict_of
+from bunqueue_py.model.failure import HandlerError, RemoteError, remote_of
 from bunqueue_py.model.import_path import Handler, path_for_process
 from bunqueue_py.model.rows import CURRENT_JOB
 from bunqueue_py.model.steps import read_key
@@ -58,7 +58,7 @@ from bunqueue_py.workers.processes.messages import (
     unpack_value,
 )
 from bunqueue_py.workers.processes.process_groups import kill_group
-from bunqueue_py.workers.retries import is_retryable, pack_rules
+from bunqueue_py.workers.retries import pack_rules
 
 _log = logging.getLogger("bunqueue_py.worker")
 
@@ -621,11 +621,6 @@ class ProcessExecutor(ThreadExecutor):
         child.work_done = False
         return outcomes
 
-    def _is_retryable(self, job: Job, error: BaseException) -> bool:
-        if (verdict := verdict_of(error)) is not None:
-            return verdict
-        return is_retryable(self._retry_rules_of(job.name), error, may_ask=False)
-
     def _await_outcomes(self, child: ChildProcess, jobs: Mapping[str, Job]) -> Message:
         """Waits for the message with the outcomes, and answers requests meanwhile. Raises
         `ChildDied`."""
@@ -665,7 +660,7 @@ class ProcessExecutor(ThreadExecutor):
         for job in jobs:
             error = HandlerError(text)
             remote_of(error, RemoteError(text, (), ()))
-            self._end_failed(job, error, cause=FailureReason.WORKER_LOST)
+            self._end_with_error(job, error, cause=FailureReason.WORKER_LOST)
 
     # -- runs that are ended from outside, as by `Worker.cancel` -------------------------------
 

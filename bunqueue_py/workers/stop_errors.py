@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from concurrent.futures import BrokenExecutor
 
-from bunqueue_py._util import cpython
 from bunqueue_py.clock import elapsed
 from bunqueue_py.errors import JobInterrupted
 from bunqueue_py.model.cancel import CLOSING
@@ -46,7 +45,7 @@ class BrokenPools:
         return now < self._first_seen + SIGNAL_DELAY_S
 
 
-def is_interpreter_shutdown(error: BaseException) -> bool:
+def is_interpreter_shutdown(error: BaseException, pools_are_shut_down: bool) -> bool:
     """Whether the run has failed because the main thread has ended. Python then shuts down all
     thread pools, although other threads continue. The job can run when the program is started
     again."""
@@ -55,5 +54,5 @@ def is_interpreter_shutdown(error: BaseException) -> bool:
         return False
     text = str(error)
     return text.endswith("interpreter shutdown") or (
-        text.startswith("cannot schedule new futures") and cpython.thread_pools_are_shut_down()
+        text.startswith("cannot schedule new futures") and pools_are_shut_down
     )

@@ -1,0 +1,114 @@
+"""Decides what happens to a job whose run has ended with an exception.
+
+`verdict_on` has all the rules, and changes nothing. `Executor._end_with_error` sends its verdict.
+"""
+
+from __future__ import annotations
+
+from typing import Literal, NamedTuple
+
+from bunqueue_py.errors import DelayJob, JobInterrupted, RateLimited, WaitForChildren
+from bunqueue_py.job import Job
+from bunqueue_py.model.failure import members_of, plain_attribute, retry_answer_of, undecodable_of
+from bunqueue_py.model.handler_options import RetryRules
+from bunqueue_py.model.steps import Suspension
+from bunqueue_py.workers.retries import is_retryable
+from bunqueue_py.workers.stop_errors import is_caused_by_stop, is_interpreter_shutdown
+
+EXIT_DELAY_MS = 1_000
+"""The delay of a job that is requeued because the interpreter is shutting down."""
+
+Action = Literal[
+    # Postpone the job, because its handler has asked for a later run.
+    "delay",
+    "cool_down",
+    "wait_for_children",
+    "suspend",
+    # Requeue the job, because the error is not its fault.
+    "requeue",
+    "requeue_for_stop",
+    "requeue_for_exit",
+    # Fail the run. Only these two count as an attempt. After `retry`, the engine still fails the
+    # job permanently if no attempt is left.
+    "retry",
+    "fail_permanently",
+]
+
+
+class Verdict(NamedTuple):
+    action: Action
+    #: the exception to report, which may be one member of an exception group
+    error: BaseException
+    #: how long the job waits, or its queue or group after `cool_down`
+    delay_ms: int = 0
+
+
+class Circumstances(NamedTuple):
+    """What a verdict depends on, besides the exception."""
+
+    rules: RetryRules
+    #: whether the functions in `rules` may be called
+    may_ask: bool = True
+    #: The handler has returned, but its result cannot be stored. A retry would repeat the work
+    work_done: bool = False
+    #: whether the worker is shutting down
+    is_stopping: bool = False
+    #: see `Run.was_interrupted`
+    was_interrupted: bool = False
+    #: whether Python has shut down all thread pools, because the main thread has ended
+    pools_are_shut_down: bool = False
+    #: see `Extensions.delay_of_unknown`
+    delay_of_unknown_ms: int | None = None
+
+
+def verdict_on(error: BaseException, run: Circumstances) -> Verdict:
+    """Returns the verdict of the first rule that applies."""
+    deciding = _deciding_member(error)
+    if not run.work_done:
+        # `isinstance` could call the user's code, because `__class__` can be a property.
+        cls = type(deciding)
+        # `delay_ms` is missing if the user's subclass does not call the base class's `__init__`.
+        delay_ms = plain_attribute(deciding, "delay_ms")
+        if issubclass(cls, DelayJob) and delay_ms is not None:
+            return Verdict("delay", deciding, delay_ms)
+        if issubclass(cls, RateLimited) and delay_ms is not None:
+            return Verdict("cool_down", deciding, delay_ms)
+        if run.is_stopping and is_caused_by_stop(deciding):
+            return Verdict("requeue_for_stop", deciding)
+        if issubclass(cls, WaitForChildren):
+            return Verdict("wait_for_children", deciding)
+        if cls is Suspension:
+            return Verdict("suspend", deciding)
+        if is_interpreter_shutdown(deciding, run.pools_are_shut_down):
+            return Verdict("requeue_for_exit", deciding, EXIT_DELAY_MS)
+    if run.was_interrupted:  # The handler may have turned `JobInterrupted` into another error.
+        return Verdict("requeue", deciding)
+    if run.delay_of_unknown_ms is not None:
+        return Verdict("requeue", deciding, run.delay_of_unknown_ms)
+    if run.work_done:
+        return Verdict("fail_permanently", error)
+    may_retry = retry_answer_of(error)
+    if may_retry is None:
+        may_retry = is_retryable(run.rules, error, may_ask=run.may_ask)
+    return Verdict("retry" if may_retry else "fail_permanently", error)
+
+
+def _deciding_member(error: BaseException) -> BaseException:
+    """If all members of an exception group ask for a later run, returns the member that decides:
+    `RateLimited` before the others, and then the longest delay. Otherwise returns the error."""
+    members = members_of(error)
+    kinds = (DelayJob, RateLimited, WaitForChildren, JobInterrupted)
+    if not members or not all(issubclass(type(member), kinds) for member in members):
+        return error
+    return max(
+        members,
+        key=lambda m: (issubclass(type(m), RateLimited), plain_attribute(m, "delay_ms") or 0),
+    )
+
+
+def expects_retry(job: Job, error: BaseException | None = None) -> bool:
+    """Whether the engine retries the job after a timeout, or after the verdict `retry` on that
+    error. The engine's reply to `fail` says so itself; this is for a worker that has no reply."""
+    if error is not None and undecodable_of(error) == job.id:
+        return False
+    return job.attempts_made + 1 < job.max_attempts
