@@ -143,6 +143,7 @@ nav:
       - internals/storage.md
       - internals/postgres.md
       - internals/operations.md
+      - internals/workers.md
       - internals/recipes.md
       - Decisions:
           - internals/decisions/README.md

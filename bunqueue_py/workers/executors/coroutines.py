@@ -104,6 +104,10 @@ class AsyncExecutor(Executor):
     `beat`, `stop`, `shut_down`, `pause` and `resume` are called on any thread, everything else on
     the loop. Calls that may wait for a disk or for the owner of a shared file are made
     on other threads.
+
+    `_serve` repeats `_round`, which claims jobs and starts a task with `_run` for each. The acks of
+    one iteration of the loop gather in `_unacked`, and `_flush_and_claim` sends them with the next
+    claim if it can. Otherwise `_ack_soon` sends them: in one call, or on PostgreSQL one by one.
     """
 
     def __init__(
