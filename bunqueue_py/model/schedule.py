@@ -88,6 +88,11 @@ class ScheduledJob:
     state: JobState
 
 
+ScheduleFlags = tuple[bool, bool, bool, bool]
+"""`immediately`, `catch_up`, `skip_if_no_worker` and `prevent_overlap`. This is a plain tuple
+because it is sent to the owner of a shared file, and an older owner refuses an unknown class."""
+
+
 class Definition(NamedTuple):
     """The checked arguments of `upsert`. `options` are those of the job, as `option_parts` returns
     them."""

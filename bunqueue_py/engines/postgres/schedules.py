@@ -29,6 +29,7 @@ from bunqueue_py.model.schedule import (
     Definition,
     Progress,
     ScheduledJob,
+    ScheduleFlags,
     Scheduler,
     definition_body,
     definition_from,
@@ -111,7 +112,7 @@ def upsert_schedule(
     schedule_id: str,
     timing: Timing,
     limit: int | None,
-    flags: tuple[bool, bool, bool, bool],
+    flags: ScheduleFlags,
     job: JobSpec,
 ) -> Scheduler:
     definition, _ = define_schedule(engine.context, timing, limit, flags, job)

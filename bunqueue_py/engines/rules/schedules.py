@@ -16,7 +16,7 @@ from bunqueue_py.model.options import (
     PerJobOptions,
     StoredTags,
 )
-from bunqueue_py.model.schedule import Definition, Progress, option_parts, options_of
+from bunqueue_py.model.schedule import Definition, Progress, ScheduleFlags, option_parts, options_of
 from bunqueue_py.model.timing import Timing
 
 LATE_MS = 60_000
@@ -45,12 +45,12 @@ def define_schedule(
     context: Context,
     timing: Timing,
     limit: int | None,
-    flags: tuple[bool, bool, bool, bool],
+    flags: ScheduleFlags,
     job: JobSpec,
     bound: int | None = None,
 ) -> tuple[Definition, Template]:
-    """The checked definition, and the template of its jobs. `flags`: see `Definition`. `bound`: a
-    lower limit than `max_data_bytes` for the job's data. Raises `ValidationError` or
+    """Returns the checked definition, and the template of its jobs. `bound` limits the size of the
+    job's data if the storage allows less than `max_data_bytes`. Raises `ValidationError` or
     `SerializationError`."""
     if not isinstance(job, JobSpec):
         raise ValidationError(f"job must be a JobSpec, not {shown(job)}")
@@ -63,7 +63,19 @@ def define_schedule(
         raise ValidationError(f"job: {error}") from error
     except SerializationError as error:
         raise SerializationError(f"job: {error}", path=error.path) from error
-    return Definition(timing, limit, *flags, name, data, parts), Template(name, data, *resolved)
+    immediately, catch_up, skip_if_no_worker, prevent_overlap = flags
+    definition = Definition(
+        timing=timing,
+        limit=limit,
+        immediately=immediately,
+        catch_up=catch_up,
+        skip_if_no_worker=skip_if_no_worker,
+        prevent_overlap=prevent_overlap,
+        name=name,
+        data=data,
+        options=parts,
+    )
+    return definition, Template(name, data, *resolved)
 
 
 def template_of(context: Context, definition: Definition) -> Template:
@@ -161,9 +173,9 @@ def plan_firing(
     begin = planned if resume is None else resume
     first = planned if missed else timing.next_ms(begin)
     if not missed and (first is None or first > clock):
-        # in time, which is the usual case: `first` is the next scheduled time
-        return tuple.__new__(Firing, (planned, 0, True, first))
+        # The scheduler is on time, which is the usual case. `first` is its next scheduled time.
+        return Firing(planned, missed=0, fires=True, next_ms=first)
     assert first is not None
     count = timing.count(first, clock, max_counted)
     next_ms = timing.following(begin, clock)
-    return Firing(planned, count, not missed or definition.catch_up, next_ms)
+    return Firing(planned, missed=count, fires=not missed or definition.catch_up, next_ms=next_ms)
