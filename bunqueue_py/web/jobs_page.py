@@ -32,14 +32,13 @@ JOBS_FOR_NAMES = 200
 def jobs_page(request: PageRequest) -> Values:
     job_list = JobList(request.manager, request.query, request.hider)
     terms = job_list.terms
-    is_by_label = not terms["text"] and any(map(terms.get, ("name", "tag", "group")))
-    # a job that matches only in a hidden value is dropped below, so any match may be on the page
+    # A job that matches only in a hidden value is dropped below, so any match may be on the page.
     may_drop = request.hider.affects(terms)
     skipped = 0 if may_drop else request.offset
     result = job_list.find(
         offset=skipped,
         limit=min(request.offset + LOOK_AT, LOOK_AT_BY_LABEL) if may_drop else ROWS + 1,
-        look_at=LOOK_AT_BY_LABEL if is_by_label else LOOK_AT,
+        look_at=_search_depth(job_list),
     )
     by_id = request.find(terms["text"])
     if by_id:
@@ -48,7 +47,7 @@ def jobs_page(request: PageRequest) -> Values:
         jobs = (RedactedJob(job, request.hider) for job in result.jobs)
         visible = (job for job in jobs if job.matches(terms))
         rows, pager = request.paged(visible, ROWS, skipped=skipped)
-    on_selected = [a for a in bulk.BULK_ACTIONS if any(a.applies_to(job._job) for job in rows)]
+    on_selected = _actions_for(rows)
     on_matching = on_selected
     if by_id:
         on_matching = []  # This job is shown whether or not it matches the other filters.
@@ -70,6 +69,20 @@ def jobs_page(request: PageRequest) -> Values:
         "looked_at": result.looked_at,
         "total": result.total,
     }
+
+
+def _search_depth(job_list: JobList) -> int:
+    """Returns how many jobs the search may look at."""
+    terms = job_list.terms
+    is_by_label = not terms["text"] and any(map(terms.get, ("name", "tag", "group")))
+    return LOOK_AT_BY_LABEL if is_by_label else LOOK_AT
+
+
+def _actions_for(rows: list[RedactedJob]) -> list[bulk.BulkAction]:
+    """Returns the bulk actions that apply to at least one of these jobs."""
+    return [
+        action for action in bulk.BULK_ACTIONS if any(action.applies_to(job._job) for job in rows)
+    ]
 
 
 def _tabs(request: PageRequest) -> dict[str, str]:
