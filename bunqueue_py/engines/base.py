@@ -16,7 +16,12 @@ from bunqueue_py.clock import Clock
 from bunqueue_py.engines.interface import Engine, ManagedWorker, WaitHandle
 from bunqueue_py.engines.runtime.alarms import Alarm
 from bunqueue_py.engines.runtime.context import Context, encode, encode_data
-from bunqueue_py.engines.runtime.loop import MaintenanceTask, PassResult, RetryPolicy, TaskLoop
+from bunqueue_py.engines.runtime.loop import (
+    MaintenanceLoop,
+    MaintenanceTask,
+    PassResult,
+    RetryPolicy,
+)
 from bunqueue_py.engines.runtime.waiters import LoopWaiter, Waiter
 from bunqueue_py.engines.runtime.worker_registry import WorkerEntry, WorkerStatus
 from bunqueue_py.model.mailbox import Mailbox
@@ -34,7 +39,7 @@ class EngineThreads(Engine):
 
     def __init__(self, clock: Clock, beat_alarm: Alarm, *, threaded: bool) -> None:
         self.beat_alarm = beat_alarm
-        self.beats = TaskLoop("beat", clock, beat_alarm, threaded=threaded)
+        self.beats = MaintenanceLoop("beat", clock, beat_alarm, threaded=threaded)
         #: the thread that wakes event loops, since a thread that holds a lock may not do that
         self._loop_waker = Mailbox("loop-waker", lambda call: call(), clock.timeline_ms)
         self._loop_waker_runs = False
@@ -73,14 +78,14 @@ class EngineBase(EngineThreads):
     def __init__(self, context: Context, *, threaded: bool) -> None:
         super().__init__(context.clock, context.beat_alarm, threaded=threaded)
         self.context = context
-        self.loop = TaskLoop("scheduler", context.clock, context.alarm, threaded=threaded)
+        self.loop = MaintenanceLoop("scheduler", context.clock, context.alarm, threaded=threaded)
         self._attached: dict[int, tuple[ManagedWorker, MaintenanceTask, WorkerEntry]] = {}
         self._worker_ids = count(1)
         self.serializer = context.config.serializer
         self.decode = context.loads
 
     @abstractmethod
-    def _run_tasks(self) -> int:
+    def _run_maintenance(self) -> int:
         """Does the background work that is due; returns how much that was."""
 
     @abstractmethod
@@ -97,7 +102,7 @@ class EngineBase(EngineThreads):
 
     def run_pending(self) -> int:
         self.check_open()
-        return self._run_tasks() + self.deliver_events() + self._send_webhooks()
+        return self._run_maintenance() + self.deliver_events() + self._send_webhooks()
 
     def _close_listeners(self, timeout: float | None) -> bool:
         """Delivers the buffered events, then ends the listeners' threads."""
@@ -156,7 +161,7 @@ class EngineBase(EngineThreads):
         task = MaintenanceTask(
             f"beat of {entry.id}",
             lambda: PassResult(*beat()),
-            registry=context.tasks,
+            registry=context.maintenance_stats,
             retry=self.retry,
         )
         self._attached[id(worker)] = (worker, task, entry)

@@ -245,7 +245,7 @@ class SteppedPostgresEngine(SteppedEngine, PostgresEngine):
             engine.beats.run_pass()
         self.time_passed()
         # a pass handles a limited number of jobs, and skips those that a transaction has locked
-        while self._is_overdue() and self._run_tasks():
+        while self._is_overdue() and self._run_maintenance():
             pass
         for engine in engines:
             if engine.context.alarm.due_ms <= now:
@@ -271,16 +271,16 @@ class SteppedPostgresEngine(SteppedEngine, PostgresEngine):
         """Runs one maintenance pass at each stop of the clock, instead of one every second."""
         if self._last_pass_ms != self.context.now() and not self.is_closed:
             self._last_pass_ms = self.context.now()
-            self._run_tasks()
+            self._run_maintenance()
             for engine in self._processes.engines:
                 engine.signals.wake_all()  # their timeouts may have passed
 
-    def _run_tasks(self) -> int:
+    def _run_maintenance(self) -> int:
         # after a jump of the clock, the other processes would be considered dead
         for engine in self._processes.engines:
             if engine is not self:
                 engine.session.report()
-        return super()._run_tasks()
+        return super()._run_maintenance()
 
     # -- other processes and simulated faults --------------------------------------------------
 
@@ -298,7 +298,7 @@ class SteppedPostgresEngine(SteppedEngine, PostgresEngine):
             [job_id],
         )
         # before the heartbeats, which would renew it
-        self._run_tasks()
+        self._run_maintenance()
         return bool(expired)
 
     def crash(self) -> None:

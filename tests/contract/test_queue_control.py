@@ -534,7 +534,7 @@ def test_deadlines_of_an_obliterated_job_have_no_effect(
     queue.obliterate(force=True)
     clock.advance(minutes=5)
     manager.run_pending()
-    assert caplog.records == [], "no background task has failed over it"
+    assert caplog.records == [], "no maintenance task has failed over it"
     assert queue.counts() == JobCounts()
 
 

@@ -24,7 +24,7 @@ from bunqueue_py import (
 )
 from bunqueue_py.engines.memory.maintenance import LatePasses, check_deadlines
 from bunqueue_py.engines.runtime.alarms import Alarm
-from bunqueue_py.engines.runtime.loop import MaintenanceTask, PassResult, TaskLoop
+from bunqueue_py.engines.runtime.loop import MaintenanceLoop, MaintenanceTask, PassResult
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import check
 from tests.support.internals import memory_engine
@@ -607,7 +607,7 @@ def test_run_pending_is_never_late(
 
 def test_the_background_thread_knows_how_late_its_pass_is(clock: VirtualClock) -> None:
     alarm = Alarm()
-    loop = TaskLoop("test", clock, alarm, threaded=True)
+    loop = MaintenanceLoop("test", clock, alarm, threaded=True)
     seen: list[int] = []
 
     def tick() -> PassResult:
@@ -813,7 +813,7 @@ def test_a_short_freeze_extends_neither_timeouts_nor_runs_without_a_lock(
 
 def test_the_background_thread_knows_how_long_a_pass_is_overdue(clock: VirtualClock) -> None:
     alarm = Alarm()
-    loop = TaskLoop("test", clock, alarm, threaded=True)
+    loop = MaintenanceLoop("test", clock, alarm, threaded=True)
     seen: list[int] = []
 
     def tick() -> PassResult:

@@ -86,7 +86,7 @@ class OnPostgres:
     def no_task_has_failed(self) -> None:
         assert [
             task.error
-            for task in postgres_engine(self.manager).context.tasks.all()
+            for task in postgres_engine(self.manager).context.maintenance_stats.all()
             if task.failures
         ] == []
 

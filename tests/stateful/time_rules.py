@@ -1,4 +1,4 @@
-"""Rules of the state machine: time passes, the wall clock jumps, background tasks run, and
+"""Rules of the state machine: time passes, the wall clock jumps, maintenance tasks run, and
 `health()` is read."""
 
 from __future__ import annotations
@@ -97,7 +97,7 @@ ROUNDS = 12
 
 
 class WatchRules(Base):
-    """The background tasks."""
+    """The maintenance tasks."""
 
     @needs(1)
     @rule(sweep=st.booleans())

@@ -200,7 +200,7 @@ def test_jobs_of_a_killed_process_are_finished_by_one_worker_in_the_next_process
 def test_after_a_kill_during_a_sweep_the_next_process_runs_every_job(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    # the background tasks hold memory only, and begin anew with the process
+    # the maintenance tasks hold memory only, and begin anew with the process
     clock = VirtualClock()
     manager = stepped(tmp_path / "a.db", clock)
     manager.push_batch("q", [JobSpec("n", i, backoff=Backoff.fixed(0)) for i in range(20)])

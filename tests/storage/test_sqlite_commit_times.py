@@ -14,16 +14,16 @@ def coordinator() -> CommitCoordinator:
 
 
 def test_nothing_is_due_without_marks(coordinator: CommitCoordinator) -> None:
-    assert coordinator.next_task(5.0) == (TIDY, None)
+    assert coordinator.next_action(5.0) == (TIDY, None)
 
 
 def test_a_mark_is_written_after_the_interval(coordinator: CommitCoordinator) -> None:
     coordinator.marked(5.0)
     coordinator.marked(5.005)
-    assert coordinator.next_task(5.004) == (WRITE, pytest.approx(0.006))
-    assert coordinator.next_task(5.02) == (WRITE, 0.0)
+    assert coordinator.next_action(5.004) == (WRITE, pytest.approx(0.006))
+    assert coordinator.next_action(5.02) == (WRITE, 0.0)
     coordinator.commit_now()
-    assert coordinator.next_task(5.004) == (WRITE, 0.0)
+    assert coordinator.next_action(5.004) == (WRITE, 0.0)
 
 
 def test_the_lag_is_the_age_of_the_oldest_mark_including_those_being_written(
@@ -48,11 +48,11 @@ def test_after_a_commit_for_one_durable_job_the_next_commit_starts_at_once(
     coordinator: CommitCoordinator,
 ) -> None:
     coordinator.wait_for(1, tell, force=False)
-    assert coordinator.next_task(5.0) == (WRITE, 0.0)
+    assert coordinator.next_action(5.0) == (WRITE, 0.0)
     coordinator.begin_commit()
     coordinator.succeeded(1, 1, 5.0, 5.1)
     coordinator.wait_for(2, tell, force=False)
-    assert coordinator.next_task(5.1) == (WRITE, 0.0)
+    assert coordinator.next_action(5.1) == (WRITE, 0.0)
 
 
 def test_after_a_group_commit_the_next_commit_waits_briefly_for_as_many_durable_jobs(
@@ -64,10 +64,10 @@ def test_after_a_group_commit_the_next_commit_waits_briefly_for_as_many_durable_
     coordinator.wait_for(2, tell, force=False)  # came while it was under way
     assert len(coordinator.succeeded(1, 3, 5.0, 5.1)) == 3
     coordinator.wait_for(2, tell, force=False)
-    assert coordinator.next_task(5.1) == (WRITE, pytest.approx(GROUP_WAIT))
+    assert coordinator.next_action(5.1) == (WRITE, pytest.approx(GROUP_WAIT))
     coordinator.wait_for(2, tell, force=False)
     coordinator.wait_for(2, tell, force=False)
-    assert coordinator.next_task(5.1) == (WRITE, 0.0)
+    assert coordinator.next_action(5.1) == (WRITE, 0.0)
 
 
 def test_the_wait_for_more_durable_jobs_is_bounded(coordinator: CommitCoordinator) -> None:
@@ -76,7 +76,7 @@ def test_the_wait_for_more_durable_jobs_is_bounded(coordinator: CommitCoordinato
     coordinator.begin_commit()
     coordinator.succeeded(1, 3, 5.0, 5.1)
     coordinator.wait_for(2, tell, force=False)
-    assert coordinator.next_task(5.1 + 2 * GROUP_WAIT) == (WRITE, 0.0)
+    assert coordinator.next_action(5.1 + 2 * GROUP_WAIT) == (WRITE, 0.0)
 
 
 def test_a_commit_waits_for_durable_jobs_as_soon_as_one_is_marked(
@@ -87,9 +87,9 @@ def test_a_commit_waits_for_durable_jobs_as_soon_as_one_is_marked(
     coordinator.begin_commit()
     coordinator.succeeded(1, 3, 5.0, 5.1)
     coordinator.marked(5.1)  # the first one is back; in a moment it will wait
-    assert coordinator.next_task(5.1) == (WRITE, pytest.approx(GROUP_WAIT))
+    assert coordinator.next_action(5.1) == (WRITE, pytest.approx(GROUP_WAIT))
     # no durable job came
-    assert coordinator.next_task(5.1 + GROUP_WAIT) == (WRITE, pytest.approx(0.01 - GROUP_WAIT))
+    assert coordinator.next_action(5.1 + GROUP_WAIT) == (WRITE, pytest.approx(0.01 - GROUP_WAIT))
 
 
 def test_the_writer_wakes_up_when_the_last_expected_durable_job_waits(
@@ -102,14 +102,14 @@ def test_the_writer_wakes_up_when_the_last_expected_durable_job_waits(
     coordinator.begin_commit()
     coordinator.succeeded(1, 3, 5.0, 5.1)
     coordinator.marked(5.1)
-    coordinator.next_task(5.1)
+    coordinator.next_action(5.1)
     coordinator.wait_for(2, tell, force=False)
     coordinator.sleep(clock, GROUP_WAIT)  # by time: two more are waited for
     assert clock.now == pytest.approx(1000 + GROUP_WAIT)
     coordinator.begin_commit()
     coordinator.succeeded(2, 1, 5.1, 5.2)
     coordinator.marked(5.2)
-    coordinator.next_task(5.2)
+    coordinator.next_action(5.2)
     coordinator.wait_for(3, tell, force=False)
     coordinator.sleep(clock, 10)  # by the bell
     assert clock.now == pytest.approx(1000 + GROUP_WAIT)
@@ -125,7 +125,7 @@ def test_a_single_durable_job_wakes_the_writer_long_after_a_shared_commit(
     coordinator.begin_commit()
     coordinator.succeeded(1, 3, 5.0, 5.1)
     coordinator.marked(6.0)
-    coordinator.next_task(6.0)
+    coordinator.next_action(6.0)
     coordinator.wait_for(2, tell, force=False)
     coordinator.sleep(clock, 10)
     assert clock.now == 1000
@@ -143,10 +143,10 @@ def test_a_forced_commit_is_not_satisfied_by_an_earlier_commit(
     assert forced is not None
     assert forced not in refused
     assert len(refused) == 1
-    assert coordinator.next_task(5.1) == (WRITE, 0.0)
+    assert coordinator.next_action(5.1) == (WRITE, 0.0)
     coordinator.begin_attempt()
     assert coordinator.failed(StorageError("no"), 5.2) == [forced]
-    assert coordinator.next_task(5.2) == (
+    assert coordinator.next_action(5.2) == (
         WRITE,
         pytest.approx(2 * coordinator_module.FIRST_DISK_RETRY),
     )
@@ -156,7 +156,7 @@ def test_the_first_retry_after_a_success_comes_soon(coordinator: CommitCoordinat
     for _ in range(5):
         coordinator.begin_commit()
         coordinator.failed(StorageError("no"), 5.0)
-    assert coordinator.next_task(5.0) == (
+    assert coordinator.next_action(5.0) == (
         WRITE,
         pytest.approx(16 * coordinator_module.FIRST_DISK_RETRY),
     )
@@ -164,7 +164,10 @@ def test_the_first_retry_after_a_success_comes_soon(coordinator: CommitCoordinat
     coordinator.succeeded(6, 1, 5.0, 5.1)
     coordinator.begin_commit()
     coordinator.failed(StorageError("no"), 6.0)
-    assert coordinator.next_task(6.0) == (WRITE, pytest.approx(coordinator_module.FIRST_DISK_RETRY))
+    assert coordinator.next_action(6.0) == (
+        WRITE,
+        pytest.approx(coordinator_module.FIRST_DISK_RETRY),
+    )
 
 
 def test_the_unwritten_row_limit_follows_the_speed_of_the_disk(
@@ -226,7 +229,7 @@ def test_after_backpressure_the_writer_collects_changes_for_an_interval(
     coordinator.succeeded(1, 4000, 5.0, 5.02)
     assert bell.acquire(blocking=False)
     # what they mark now gathers
-    assert coordinator.next_task(5.02) == (WRITE, pytest.approx(0.01))
+    assert coordinator.next_action(5.02) == (WRITE, pytest.approx(0.01))
 
 
 def test_under_load_the_writer_collects_for_an_interval_after_each_commit(
@@ -236,9 +239,9 @@ def test_under_load_the_writer_collects_for_an_interval_after_each_commit(
     coordinator.begin_commit()
     coordinator.marked(5.001)
     coordinator.succeeded(1, 500, 5.0, 5.02)
-    assert coordinator.next_task(5.02) == (WRITE, pytest.approx(0.01))
+    assert coordinator.next_action(5.02) == (WRITE, pytest.approx(0.01))
     coordinator.commit_now()
-    assert coordinator.next_task(5.02) == (WRITE, 0.0)
+    assert coordinator.next_action(5.02) == (WRITE, 0.0)
 
 
 def test_a_long_interval_is_not_waited_for_again_after_a_commit() -> None:
@@ -246,7 +249,7 @@ def test_a_long_interval_is_not_waited_for_again_after_a_commit() -> None:
     coordinator.begin_commit()
     coordinator.marked(5.0)
     coordinator.succeeded(1, 500, 5.98, 5.99)
-    assert coordinator.next_task(5.99) == (WRITE, pytest.approx(0.025))
+    assert coordinator.next_action(5.99) == (WRITE, pytest.approx(0.025))
 
 
 def test_a_durable_job_is_written_without_collecting_more(coordinator: CommitCoordinator) -> None:
@@ -254,11 +257,11 @@ def test_a_durable_job_is_written_without_collecting_more(coordinator: CommitCoo
     coordinator.marked(5.001)
     coordinator.succeeded(1, 500, 5.0, 5.02)
     coordinator.wait_for(2, lambda: None, force=False)
-    assert coordinator.next_task(5.02) == (WRITE, 0.0)
+    assert coordinator.next_action(5.02) == (WRITE, 0.0)
 
 
 def test_a_slow_writer_does_not_wait_to_collect(coordinator: CommitCoordinator) -> None:
     coordinator.begin_commit()
     coordinator.marked(5.001)
     coordinator.succeeded(1, 500, 5.0, 5.03)
-    assert coordinator.next_task(5.03) == (WRITE, 0.0)
+    assert coordinator.next_action(5.03) == (WRITE, 0.0)

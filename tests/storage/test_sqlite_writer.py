@@ -915,11 +915,11 @@ def test_marks_being_written_do_not_shorten_the_interval(bench: Bench) -> None:
     writer._merged = Marks(dict.fromkeys(map(str, range(coordinator.COMMIT_ROWS))), {}, {}, {})
     bench.add("a")
     writer.wait_for_writer()
-    assert writer._coordinator.next_task(bench.clock.now) == (WRITE, pytest.approx(0.01))
+    assert writer._coordinator.next_action(bench.clock.now) == (WRITE, pytest.approx(0.01))
     bench.add_many(coordinator.COMMIT_ROWS)
     bench.clock.now += 0.001  # so often it is looked at
     writer.wait_for_writer()
-    assert writer._coordinator.next_task(bench.clock.now) == (WRITE, 0.0)
+    assert writer._coordinator.next_action(bench.clock.now) == (WRITE, 0.0)
 
 
 # -- the log and the space -------------------------------------------------------------------------

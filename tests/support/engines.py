@@ -162,7 +162,9 @@ def use_postgres(patch, address, schemas):
         if postgres_engine(manager) is not None:
             check(manager)
             assert [
-                t.error for t in postgres_engine(manager).context.tasks.all() if t.failures
+                t.error
+                for t in postgres_engine(manager).context.maintenance_stats.all()
+                if t.failures
             ] == []
 
     patch.setattr(QueueManager, "__init__", open_manager)

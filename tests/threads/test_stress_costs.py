@@ -1,4 +1,4 @@
-"""The cost of background tasks: bounded steps under a lock, and none without work.
+"""The cost of maintenance tasks: bounded steps under a lock, and none without work.
 
 Each test has a short form (BUNQUEUE_SLOW=short), with fewer jobs and less time.
 """

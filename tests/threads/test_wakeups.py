@@ -14,7 +14,7 @@ import pytest
 from bunqueue_py._util.threads import spawn
 from bunqueue_py.clock import SystemClock
 from bunqueue_py.engines.runtime.alarms import Alarm
-from bunqueue_py.engines.runtime.loop import MaintenanceTask, PassResult, TaskLoop
+from bunqueue_py.engines.runtime.loop import MaintenanceLoop, MaintenanceTask, PassResult
 from bunqueue_py.model.mailbox import Mailbox
 from bunqueue_py.storage.sqlite.coordinator import CommitCoordinator
 
@@ -104,7 +104,7 @@ def test_an_interrupted_event_does_not_block_the_next_ones() -> None:
 def test_an_interrupted_mark_still_wakes_the_writer() -> None:
     def make() -> tuple[CommitCoordinator, Callable[[], object]]:
         coordinator = CommitCoordinator(0.01, 0.1)
-        coordinator.next_task(0.0)
+        coordinator.next_action(0.0)
         assert coordinator._idle
         return coordinator, lambda: coordinator.marked(1.0)
 
@@ -140,7 +140,7 @@ def test_a_thread_whose_start_was_interrupted_does_nothing(interrupted: None) ->
 
 def test_a_loop_whose_start_was_interrupted_ends_up_with_one_thread(interrupted: None) -> None:
     clock, alarm = SystemClock(), Alarm()
-    loop = TaskLoop("loop", clock, alarm, threaded=True)
+    loop = MaintenanceLoop("loop", clock, alarm, threaded=True)
     ran = threading.Event()
     loop.add(MaintenanceTask("t", lambda: (ran.set(), PassResult(0, None))[1]))
     alarm.set(clock.timeline_ms())

@@ -97,13 +97,16 @@ class Maintenance:
 
         due = due or DueTime(self._context.alarm)
         self._engine.loop.add(
-            MaintenanceTask(name, run, due, registry=self._context.tasks, retry=self._engine.retry)
+            MaintenanceTask(
+                name, run, due, registry=self._context.maintenance_stats, retry=self._engine.retry
+            )
         )
         return due
 
     def _running_ms(self) -> int:
-        """For how long this process has run without being frozen. Every task calls this, also one
-        that fails, so neither a backlog nor an outage of the server counts as downtime."""
+        """For how long this process has run without being frozen. Every maintenance task calls
+        this, even if it fails, so neither a backlog nor an outage of the server counts as
+        downtime."""
         now = self._context.now()
         if now - self._awake_ms > LATE_MS:
             self._running_since = now

@@ -77,7 +77,7 @@ def read_metrics(engine: PostgresEngine) -> MetricsSnapshot:
     context = engine.context
     times = engine.runs.distributions()
     return MetricsSnapshot(
-        manager_stats(engine), times, context.tasks.all(), len(context.workers), []
+        manager_stats(engine), times, context.maintenance_stats.all(), len(context.workers), []
     )
 
 

@@ -15,7 +15,7 @@ from bunqueue_py.engines.postgres.replies import Pulse, WorkerRow
 from bunqueue_py.engines.rules.errors import closed_error
 from bunqueue_py.engines.rules.health import overdue_of
 from bunqueue_py.engines.runtime.alarms import Alarm
-from bunqueue_py.engines.runtime.loop import MaintenanceTask, PassResult, TaskLoop
+from bunqueue_py.engines.runtime.loop import MaintenanceLoop, MaintenanceTask, PassResult
 from bunqueue_py.engines.runtime.subscriptions import Subscription
 from bunqueue_py.engines.runtime.worker_registry import WorkerEntry
 from bunqueue_py.errors import BunqueueError
@@ -168,11 +168,13 @@ class EventFeed:
         self._latest_ms = 0
         self._read_ms = 0
         self._alarm = Alarm()
-        self.loop = TaskLoop(
+        self.loop = MaintenanceLoop(
             "postgres-events", engine.clock, self._alarm, threaded=engine.runs_threads
         )
         self.loop.add(
-            MaintenanceTask("events", self._tick, registry=engine.context.tasks, retry=engine.retry)
+            MaintenanceTask(
+                "events", self._tick, registry=engine.context.maintenance_stats, retry=engine.retry
+            )
         )
 
     def listen(

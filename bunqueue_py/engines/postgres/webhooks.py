@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING
 
 from bunqueue_py.engines.postgres.replies import ClaimedDelivery
 from bunqueue_py.engines.runtime.alarms import Alarm
-from bunqueue_py.engines.runtime.loop import MaintenanceTask, PassResult, TaskLoop
+from bunqueue_py.engines.runtime.loop import MaintenanceLoop, MaintenanceTask, PassResult
 from bunqueue_py.engines.runtime.subscriptions import MAX_FAILURES, Hook
 from bunqueue_py.engines.runtime.webhooks import (
     CLOSE_MS,
@@ -47,7 +47,7 @@ class StoredWebhooks(SendingWebhooks):
         self._busy: dict[int, str] = {}
         self._alarms = [Alarm() for _ in range(SENDERS)]
         self._senders = [
-            TaskLoop("webhooks", engine.clock, alarm, threaded=engine.runs_threads)
+            MaintenanceLoop("webhooks", engine.clock, alarm, threaded=engine.runs_threads)
             for alarm in self._alarms
         ]
         for i, sender in enumerate(self._senders):

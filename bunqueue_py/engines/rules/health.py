@@ -76,7 +76,7 @@ def report_from(
     known: Iterable[str],
 ) -> HealthReport:
     """Builds the report from an engine's findings. `known`: further problems, as texts."""
-    tasks = tuple(map(_task_health, context.tasks.all()))
+    tasks = tuple(map(_task_health, context.maintenance_stats.all()))
     late = tuple(
         OverdueHandler(
             run.job_id,
@@ -220,7 +220,7 @@ class Checks(ABC):
                 notes.clear()
         return events.has_health_listener
 
-    # -- calls from the task loop ------------------------------------------------------------
+    # -- calls from the maintenance loop -----------------------------------------------------
 
     def pass_began(self, late_ms: int) -> None:
         """A maintenance pass begins, `late_ms` after it was due."""
@@ -234,7 +234,7 @@ class Checks(ABC):
         elif self.open:
             self._end("scheduler_late", "")
 
-    def task_changed(self, name: str, error: str | None) -> None:
+    def circuit_changed(self, name: str, error: str | None) -> None:
         """The circuit of a maintenance task has opened, with its last error, or closed (`None`)."""
         if not self._has_listener():
             return

@@ -10,7 +10,7 @@ from bunqueue_py._util.log_calls import LogThrottle
 from bunqueue_py._util.reprs import shown
 from bunqueue_py.clock import Clock, Ids
 from bunqueue_py.config import ManagerConfig, Periods
-from bunqueue_py.engines.runtime.alarms import Alarm, DueTime, TaskRegistry
+from bunqueue_py.engines.runtime.alarms import Alarm, DueTime, MaintenanceRegistry
 from bunqueue_py.engines.runtime.diagnostics import FailureLog, Timings
 from bunqueue_py.engines.runtime.faults import Faults
 from bunqueue_py.engines.runtime.subscriptions import Subscriptions
@@ -54,7 +54,7 @@ class Context(_WeaklyReferable):
 
     events: Subscriptions
     workers: WorkerRegistry
-    tasks: TaskRegistry
+    maintenance_stats: MaintenanceRegistry
     alarm: Alarm
     """Wakes the thread of the maintenance tasks."""
     beat_alarm: Alarm
@@ -100,7 +100,7 @@ def build_context(
         max_data_bytes=max_data_bytes,
         events=Subscriptions(),
         workers=WorkerRegistry(),
-        tasks=TaskRegistry(config.circuit_failures),
+        maintenance_stats=MaintenanceRegistry(config.circuit_failures),
         alarm=alarm,
         beat_alarm=Alarm(),
         timings=Timings(clock.elapsed_ns) if config.measure_times else None,

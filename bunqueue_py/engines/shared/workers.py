@@ -11,7 +11,7 @@ from bunqueue_py.engines.base import EngineThreads
 from bunqueue_py.engines.interface import (
     ManagedWorker,
 )
-from bunqueue_py.engines.runtime.alarms import TaskRegistry
+from bunqueue_py.engines.runtime.alarms import MaintenanceRegistry
 from bunqueue_py.engines.runtime.loop import MaintenanceTask, PassResult
 from bunqueue_py.engines.runtime.worker_registry import WorkerStatus
 from bunqueue_py.engines.shared.calls import Link, OwnerCalls
@@ -66,7 +66,7 @@ class Workers:
         self._engine = engine
         self._calls = calls
         self._numbers = numbers
-        self._tasks = TaskRegistry(5)
+        self._maintenance_stats = MaintenanceRegistry(5)
         #: by the `id` of the worker
         self._attached: dict[int, _AttachedWorker] = {}
         #: when the workers were last checked for changes to report
@@ -95,7 +95,9 @@ class Workers:
             self._report_hung(attached)
             return PassResult(renewed, due)
 
-        task = MaintenanceTask(f"beat of {status.name}", beat_and_report, registry=self._tasks)
+        task = MaintenanceTask(
+            f"beat of {status.name}", beat_and_report, registry=self._maintenance_stats
+        )
         attached = _AttachedWorker(worker, next(self._numbers), queue, status, task)
         self._calls.repeatable(attached.request(self._engine.clock.timeline_ms()))
         self._attached[id(worker)] = attached
@@ -167,7 +169,7 @@ class Workers:
     def heartbeat_problems(self) -> list[str]:
         return [
             f"maintenance task {task.name!r} fails: {task.error}"
-            for task in self._tasks.all()
+            for task in self._maintenance_stats.all()
             if task.in_a_row
         ]
 

@@ -173,7 +173,7 @@ class CommitCoordinator:
 
     # -- for the writer ----------------------------------------------------------------------
 
-    def next_task(self, now: float) -> tuple[int, float | None]:
+    def next_action(self, now: float) -> tuple[int, float | None]:
         """Returns what the writer does next, WRITE or TIDY, and in how many seconds. With `None`
         seconds, the writer sleeps until it is woken."""
         with self._lock:

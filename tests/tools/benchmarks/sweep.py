@@ -1,4 +1,4 @@
-"""What the background tasks cost the callers: push and pull while 100,000 runs are judged.
+"""What the maintenance tasks cost the callers: push and pull while 100,000 runs are judged.
 
 Unit: microseconds, the median and the 99th percentile of single calls on one
 thread, with the scheduler's passes on its own and without; the ratio of the
@@ -50,7 +50,7 @@ class Bench:
         self.state.alarm.ring()
 
     def runs(self, name: str) -> int:
-        return next(line.runs for line in self.state.tasks.all() if line.name == name)
+        return next(line.runs for line in self.state.maintenance_stats.all() if line.name == name)
 
 
 Act = Callable[[Bench], Callable[[], bool]]
