@@ -213,6 +213,7 @@ class Simulation:
         return len(self.off_loop.callers_loops) if self._is_called_by_handler() else 0
 
     def _is_called_by_handler(self) -> bool:
+        # A coroutine that a handler has started keeps the current job after the handler has ended.
         return bool(self.handlers_running) and CURRENT_JOB.get() is not None
 
     def _warn_of_real_time(self, job: Job) -> None:

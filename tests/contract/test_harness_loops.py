@@ -228,3 +228,28 @@ def test_each_of_many_immediate_adds_returns_when_its_job_has_run():
 def test_app_loop_must_be_a_bool():
     with pytest.raises(ValidationError, match="app_loop"):
         Harness(app_loop="yes")
+
+
+def test_a_coroutine_that_outlives_its_handler_adds_jobs_as_the_application_does():
+    """It has inherited the handler's current job, but must not block the loop while a job runs."""
+
+    async def test(app):
+        handler_has_ended = asyncio.Event()
+        started = []
+
+        async def add_later():
+            await handler_has_ended.wait()
+            return await app.double.aio.delay(21)
+
+        @app.tasks.task
+        async def start_coroutine():
+            started.append(asyncio.create_task(add_later()))
+
+        async with app.tasks.workers():
+            await start_coroutine.aio.delay()
+            handler_has_ended.set()
+            job = await started[0]
+            assert await job == 42
+
+    with Harness(app_loop=True, immediate=True, raise_errors=True) as h:
+        asyncio.run(test(App(h)))
