@@ -1,4 +1,9 @@
-"""The buffers between an engine that records events and the listeners that get them."""
+"""Passes events and other items from an engine to their readers, without blocking the engine.
+
+An engine offers events to an `Inbox`. A `Mailbox` buffers items and delivers them, on its own
+thread or when it is drained. An `EventMailbox` delivers raw events as `JobEvent`s. A
+`DirectMailbox` has no buffer, and calls its reader at once.
+"""
 
 from __future__ import annotations
 
@@ -66,7 +71,8 @@ class Mailbox:
     of a mailbox.
     """
 
-    #: if set, does the same as `offer` and may be called instead: the append of an unbounded buffer
+    #: A mailbox with an unbounded buffer sets this to the buffer's `append`, which callers may use
+    #: in place of `offer`.
     keep: Callable[[Any], object] | None = None
 
     def __init__(
@@ -103,7 +109,7 @@ class Mailbox:
 
     @property
     def buffer(self) -> Inbox | None:
-        """Itself."""
+        """A mailbox is its own buffer."""
         return self
 
     @property
