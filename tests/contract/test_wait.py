@@ -70,7 +70,7 @@ def clock() -> HeldClock:
 
 @pytest.fixture
 def held(clock: HeldClock) -> Iterator[QueueManager]:
-    """One on that clock, without threads of its own."""
+    """A manager that uses the `HeldClock` and has no background threads."""
     with QueueManager(clock=clock, background=False, config=ManagerConfig(shards=1)) as manager:
         yield manager
         check(manager)

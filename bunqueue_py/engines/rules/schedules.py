@@ -138,7 +138,7 @@ def changed_progress(
 
 
 def paused_progress(definition: Definition, progress: Progress, paused: bool, now: int) -> Progress:
-    """The progress of a scheduler that is paused, or goes on from now."""
+    """Returns the progress of a scheduler after it is paused, or resumed at the time `now`."""
     planned = None if paused else definition.timing.next_ms(now)
     return _unless_stopped(definition, progress._replace(paused=paused, planned_ms=planned))
 
@@ -163,7 +163,8 @@ class Firing(NamedTuple):
 def plan_firing(
     definition: Definition, progress: Progress, clock: int, missed_until: int, max_counted: int
 ) -> Firing | None:
-    """What the scheduler does at that time of its clock; `None` if its time has not come."""
+    """Returns what the scheduler does when its clock shows the time `clock`, or `None` if it is
+    not due. A run that was scheduled before `missed_until` counts as missed."""
     timing = definition.timing
     planned = progress.planned_ms
     resume = progress.resume_ms
