@@ -32,6 +32,14 @@ def test_a_queue_wins_over_the_call_which_wins_over_the_general_options(h, given
     assert found == {"gpu": 2, "mail": of_mail}
 
 
+def test_only_an_executor_that_is_given_wins_over_the_general_options(h):
+    tasks, _ = application(h.manager)
+    tasks.worker_options(executor="process")
+    tasks.workers(recycle=Recycle(jobs=1))
+    with pytest.raises(ValidationError, match="only to worker processes"):
+        tasks.workers(executor="thread", recycle=Recycle(jobs=1))
+
+
 def test_the_retry_rules_of_a_queue_replace_both_general_rules(h):
     tasks = Tasks(h.manager, attempts=2, backoff=0)
     tasks.worker_options(no_retry_on=Exception)

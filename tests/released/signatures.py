@@ -35,6 +35,11 @@ ALIASES = {
 }
 """Former names of parameters, which still work as keywords, and their present names."""
 
+EQUIVALENT_DEFAULTS = {
+    ("bunqueue_py.Tasks.workers", "executor", "'thread'"): "None",
+}
+"""Former defaults of parameters, and the present defaults that have the same effect on a call."""
+
 SPECIAL_METHODS = {
     f"__{name}__"
     for name in "aenter aexit aiter anext await bool call contains enter exit getitem iter len "
@@ -243,9 +248,10 @@ def call_breaks(function, then, now):
         elif found != name:
             yield f"{name} is no longer argument {position + 1}"
     for name, default in old.defaults.items():
+        accepted = (default, EQUIVALENT_DEFAULTS.get((function, name, default), default))
         if name in old.keywords and name not in new.keywords:
             yield f"{name} is no longer a keyword"
-        elif default is not None and new.defaults.get(present[name]) != default:
+        elif default is not None and new.defaults.get(present[name]) not in accepted:
             yield f"the default of {name} was {default}, and is {new.defaults.get(present[name])}"
     for name, default in new.defaults.items():
         if default is None and name not in present.values():
