@@ -10,8 +10,8 @@ from typing import Any
 from bunqueue_py._util.display import counted
 from bunqueue_py._util.json_tags import for_display
 from bunqueue_py.cli.app import App
-from bunqueue_py.cli.commands import job_fields
 from bunqueue_py.cli.inputs import parse_json, read_text, similar_name, some_of
+from bunqueue_py.cli.jobs import job_fields
 from bunqueue_py.cli.location import find_location, known_queues
 from bunqueue_py.cli.output import EXIT_OK, command_line, print_json, print_lines, say
 from bunqueue_py.cli.task_arguments import build_arguments

@@ -8,8 +8,8 @@ from datetime import datetime
 from typing import Any
 
 from bunqueue_py._util.display import time_span
-from bunqueue_py.cli.commands import job_fields, search_terms
 from bunqueue_py.cli.inputs import require_queues
+from bunqueue_py.cli.jobs import job_fields, search_terms
 from bunqueue_py.cli.location import find_location
 from bunqueue_py.cli.output import (
     EXIT_NEGATIVE,

@@ -9,7 +9,8 @@ from functools import partial
 import pytest
 
 from bunqueue_py import JobState, ManagerConfig, PostgresStorage, QueueManager
-from bunqueue_py.cli import bulk, commands, progress
+from bunqueue_py.cli import bulk, progress
+from bunqueue_py.cli import jobs as job_commands
 from bunqueue_py.engines.memory.engine import MemoryEngine
 from bunqueue_py.model.failure_calls import ON_FAILURE_TAG
 from tests.support.commands import clock_in_the_past, run_command
@@ -119,7 +120,7 @@ def test_jobs_that_change_during_the_confirmation_are_kept(run, opened, monkeypa
             jobs.append(manager.push("q"))
         return True
 
-    monkeypatch.setattr(commands, "confirm", confirm)
+    monkeypatch.setattr(job_commands, "confirm", confirm)
     assert run(command, "--all", "q", "--state", "waiting")[2].endswith("ed 1 job\n")
     assert states(opened, jobs) == ["completed", "delayed", "unknown", end, "waiting"]
 
@@ -133,7 +134,7 @@ def test_remove_all_exits_with_1_only_if_a_job_has_vanished(run, opened, monkeyp
         with opened() as manager:
             return getattr(manager, change)(jobs[1])
 
-    monkeypatch.setattr(commands, "confirm", confirm)
+    monkeypatch.setattr(job_commands, "confirm", confirm)
     answer = run("remove", "--all", "q", "--state", "waiting", "--json")
     assert answer[:2] == (code, '{"removed": 2}\n')
     assert ("1 job no longer existed" in answer[2]) == bool(code)

@@ -56,7 +56,7 @@ BULK_MUTATIONS = (
     ),
     Mutation(
         "bulk: later dead letters are included",
-        "cli/commands.py",
+        "cli/jobs.py",
         r"until or newest\.newest",
         "until",
         SELECTION,
