@@ -30,7 +30,7 @@ from bunqueue_py.engines.shared.engine import SharedEngine
 from bunqueue_py.errors import ManagerClosedError, StorageError, WaitTimeoutError
 from bunqueue_py.workers.executors.hung import StuckWorkerError
 from bunqueue_py.workers.processes.open_pools import open_pools_have_tasks
-from bunqueue_py.workers.running import by_close_timeout
+from bunqueue_py.workers.supervisor import by_close_timeout
 from bunqueue_py.workers.worker import Ending, Worker
 
 _log = logging.getLogger("bunqueue_py.worker")

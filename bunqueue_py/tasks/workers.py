@@ -103,7 +103,7 @@ class TaskWorkers:
     def close(self, timeout: Duration | None = None, force: bool = False) -> bool:
         """Closes all workers; see `Worker.close`. Then runs the rest of the lifespan functions, and
         raises the first error of these."""
-        from bunqueue_py.workers.running import close_together
+        from bunqueue_py.workers.supervisor import close_together
 
         returned = close_together(self._workers, timeout, force)
         self._raise_lifespans_error()
@@ -112,7 +112,7 @@ class TaskWorkers:
     def run(self) -> None:
         """Starts the workers, and blocks until SIGINT or SIGTERM, or until one of them has ended;
         see `Worker.run`."""
-        from bunqueue_py.workers.running import run_until_closed
+        from bunqueue_py.workers.supervisor import run_until_closed
 
         run_until_closed(self._workers, self.start, self._begin_lifespan)
         self._raise_lifespans_error()
@@ -143,7 +143,7 @@ class TaskWorkers:
     async def __aexit__(self, *error: object) -> None:
         import asyncio
 
-        from bunqueue_py.workers.running import by_close_timeout
+        from bunqueue_py.workers.supervisor import by_close_timeout
 
         if self._workers[0]._engine.executor_class is not None:
             self.close()  # The Harness never waits for handlers.

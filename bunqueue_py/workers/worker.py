@@ -60,7 +60,6 @@ from bunqueue_py.workers.options import (
     checked_handler,
     parse_paths,
 )
-from bunqueue_py.workers.running import LISTENERS_S, run_until_closed
 from bunqueue_py.workers.signatures import (
     JobHandler,
     TakesBatchOrJob,
@@ -69,6 +68,7 @@ from bunqueue_py.workers.signatures import (
     WorkerKeywords,
 )
 from bunqueue_py.workers.signatures import WorkerEvent as WorkerEvent
+from bunqueue_py.workers.supervisor import LISTENERS_S, run_until_closed
 
 if TYPE_CHECKING:
     from bunqueue_py.workers.event_loop import SharedLoop

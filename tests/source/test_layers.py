@@ -35,7 +35,7 @@ LAYERS = [
     "__init__",
     "tasks  _lazy",
     "steps",
-    "workers.worker+workers.lifespan+workers.running",  # a worker and the groups that it runs in
+    "workers.worker+workers.lifespan+workers.supervisor",  # a worker and the groups that it runs in
     "workers.processes",
     "workers.executors",
     "workers.observers",

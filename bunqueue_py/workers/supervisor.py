@@ -1,4 +1,5 @@
-"""Runs the workers of a manager together until they are told to stop, and logs the stop."""
+"""Supervises the workers of a manager: starts them, waits for a signal or for the end of one of
+them, and then closes all of them. `Worker.run` and `TaskWorkers` use this."""
 
 from __future__ import annotations
 
@@ -65,13 +66,13 @@ def run_until_closed(
         check_process(engine)
         # Catch signals before the workers start, because the first handler may already send one.
         with stop_requests() as requests:
-            _RunningWorkers(workers, begin_lifespan(), requests).run(start)
+            _Supervisor(workers, begin_lifespan(), requests).run(start)
     for worker in workers:
         if worker._fatal_error is not None:
             raise worker._fatal_error
 
 
-class _RunningWorkers:
+class _Supervisor:
     """The thread that calls `run` only waits, so that it can always react to a signal."""
 
     def __init__(
