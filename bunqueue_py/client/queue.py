@@ -452,7 +452,7 @@ class Queue:
         if self._defaults:
             check_defaults(self._defaults)
         redirection.warn_of_global_queue(name, manager)
-        self._predates_suite = redirection.manager_for is None
+        self._predates_suite = not redirection.running_suites
         self._manager = manager
         self._name = name
         # A worker process may import modules that create queues, before it can reach a storage.
@@ -578,7 +578,7 @@ class Queue:
         Raises `ValidationError`, `SerializationError`, and `TypeError` for an unknown option. In
         these cases, nothing is changed.
         """
-        if redirection.manager_for is not None and self._predates_suite:
+        if redirection.running_suites and self._predates_suite:
             redirection.warn_of_real_queue(self._name, self._manager)
         if options or self._defaults:
             job_options: dict[str, Any] = {**options}
@@ -601,7 +601,7 @@ class Queue:
     def add_bulk(self, jobs: Iterable[JobSpec | tuple[str, Any]]) -> list[Job]:
         """Adds up to 100,000 jobs at once, each a `JobSpec` or (name, data), and returns them in
         order. If one is invalid, none is added; the error names it as `jobs[i]`."""
-        if redirection.manager_for is not None and self._predates_suite:
+        if redirection.running_suites and self._predates_suite:
             redirection.warn_of_real_queue(self._name, self._manager)
         if self._defaults:
             jobs = map(self._with_defaults, checked_iterable(jobs, "jobs"))

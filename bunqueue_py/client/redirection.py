@@ -26,9 +26,9 @@ class Application(NamedTuple):
     make_workers: Callable[..., Any] = list
 
 
-manager_for: Callable[[Application], lazy_types.QueueManager] | None = None
-"""Set while a suite runs. An application then asks it for each use of its manager."""
-
+running_suites: list[Callable[[Application], lazy_types.QueueManager]] = []
+"""For each test suite that is running, the function that finds an application's manager. The
+innermost suite is last. Every add checks this list, which is cheaper than calling a function."""
 
 replaced: WeakKeyDictionary[object, Hashable] = WeakKeyDictionary()
 """The storage that each manager of a suite stands for. An application may keep such a manager
@@ -39,9 +39,14 @@ real_managers: WeakSet[object] = WeakSet()
 gets one on the real storage, because it is imported before the suite begins."""
 
 
+def manager_for(application: Application) -> lazy_types.QueueManager:
+    """Returns the manager that the running suite gives the application in place of its own."""
+    return running_suites[-1](application)
+
+
 def warn_of_global_queue(name: str, manager: object) -> None:
     """A `Queue` keeps its manager, so a global one would miss the harness of each test."""
-    if manager_for is None or manager not in replaced:
+    if not running_suites or manager not in replaced:
         return
     caller = sys._getframe(2)  # the caller of `Queue`
     # A doctest, or a script that a test runs, is top-level code too, but it ends with its test.

@@ -118,7 +118,7 @@ class Backend(BaseTaskBackend):
     def manager(self) -> QueueManager:
         """The manager that stores the jobs. It is opened on first use in each process."""
         source = self._manager_source()
-        if redirection.manager_for is not None:
+        if redirection.running_suites:
             return redirection.manager_for(self._as_application())
         manager = source.get() if isinstance(source, LazyManager) else source
         redirection.real_managers.add(manager)

@@ -37,7 +37,7 @@ def check_old_key(backend: Backend) -> list[checks.Warning]:
 
 def check_alias(backend: Backend) -> None:
     """Raises `ValidationError` if `PostgresStorage.from_django` names no PostgreSQL database."""
-    if redirection.manager_for is not None:
+    if redirection.running_suites:
         return  # The test suite replaces the storage, so its settings may use SQLite.
     if isinstance(storage := backend.options.get("path"), AliasStorage):
         storage._database()
@@ -76,7 +76,7 @@ def _storage_key(options: Mapping[str, Any]) -> object:
 
 def warn_if_testing(backend: Backend) -> None:
     """Warns if a test is about to add a job to the storage that the project's settings name."""
-    if not in_django_test() or redirection.manager_for is not None:
+    if not in_django_test() or redirection.running_suites:
         return
     project = settings
     while hasattr(inner := getattr(project, "default_settings", None), "is_overridden"):

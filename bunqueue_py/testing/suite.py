@@ -73,14 +73,15 @@ class Suite:
     @contextmanager
     def running(self) -> Iterator[None]:
         global _active
-        before = _active, redirection.manager_for
+        before = _active
         _active = self
-        redirection.manager_for = lambda application: self.scope.manager_for(application)
+        redirection.running_suites.append(lambda application: self.scope.manager_for(application))
         try:
             with self.scope.closers:
                 yield
         finally:
-            _active, redirection.manager_for = before
+            redirection.running_suites.pop()
+            _active = before
 
     @contextmanager
     def test(self) -> Iterator[None]:
