@@ -17,6 +17,16 @@ any wait, the handler would call the service in a tight loop while their clocks 
 class BunqueueError(Exception):
     """Base class of all errors of bunqueue_py."""
 
+    _batch_index: int | None = None
+    """The position of the invalid job, if this error has refused a whole batch because of it."""
+
+
+def _with_batch_index(index: int, error: Exception) -> Exception:
+    # An attribute survives pickling, and an older process on a shared file ignores it.
+    if isinstance(error, BunqueueError):
+        error._batch_index = index
+    return error
+
 
 class ValidationError(BunqueueError, ValueError):
     """An argument is invalid or out of range; nothing has been changed."""

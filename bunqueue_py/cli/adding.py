@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from argparse import Namespace
 from contextlib import suppress
 from typing import Any
@@ -80,7 +79,7 @@ def _mention_attempts(args: Namespace, job: Job, *, has_app: bool) -> None:
 
 
 def _add(args: Namespace, manager: QueueManager, specs: dict[int, JobSpec]) -> list[Job]:
-    """`specs` are by line number."""
+    """Adds the jobs. The keys of `specs` are line numbers, which the messages name."""
     if not args.lines:
         job = manager.push(args.queue, specs[1].data, name=args.name, **specs[1].options)
         if job.duplicate:
@@ -90,11 +89,13 @@ def _add(args: Namespace, manager: QueueManager, specs: dict[int, JobSpec]) -> l
     try:
         jobs = manager.push_batch(args.queue, list(specs.values()))
     except BunqueueError as error:
+        index, outcome = error._batch_index, "; nothing was added"
         if isinstance(error, BulkAddError):
             say("the jobs of the lines before the refused one were added")
-        if entry := re.match(r"jobs\[(\d+)\]", str(error)):
-            outcome = "" if isinstance(error, BulkAddError) else "; nothing was added"
-            error.args = (f"line {numbers[int(entry[1])]}{str(error)[entry.end() :]}{outcome}",)
+            index, outcome = error.index, ""
+        if index is not None:
+            reason = str(error).removeprefix(f"jobs[{index}]: ")
+            error.args = (f"line {numbers[index]}: {reason}{outcome}",)
         raise
     if duplicates := [str(n) for n, job in zip(numbers, jobs, strict=True) if job.duplicate]:
         say(

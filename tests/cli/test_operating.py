@@ -231,6 +231,15 @@ def test_add_warns_of_typos_and_says_how_many_attempts_the_job_gets(run, owner):
     assert run("add", "reports", "a", "--attempts", "1")[::2] == (0, "")
 
 
+def test_add_lines_names_the_line_that_the_owner_refuses(run, path):
+    with QueueManager(path, share=True, config=ManagerConfig(max_data_bytes=2000)) as owner:
+        code, _, err = run("add", "q", "a", "--lines", stdin=b'1\n\n"%s"' % (b"x" * 3000))
+        assert (code, owner.counts().total) == (2, 0)
+    assert "bunqueue-py: line 3: " in err
+    assert "jobs[" not in err
+    assert err.endswith("; nothing was added\n")
+
+
 def test_add_lines_adds_a_job_for_each_line_or_none(run, owner, tmp_path):
     code, _, err = run("add", "q", "a", "--lines", stdin=b"1\n\n{oops\n")
     assert (code, "line 3" in err, owner.counts().total) == (2, True, 0)
