@@ -5,17 +5,16 @@ from __future__ import annotations
 import logging
 import os
 from collections.abc import Callable, Sequence
-from typing import cast
 
 from bunqueue_py._util import logs
 from bunqueue_py._util.durations import to_ms
 from bunqueue_py.cli.location import describe_storage
 from bunqueue_py.cli.schedules import describe_timing
-from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.errors import StorageError
 from bunqueue_py.model.handler_options import Errors, name_of_function
 from bunqueue_py.storage.choice import checked_storage
 from bunqueue_py.tasks.registry import PERIODIC_PREFIX
+from bunqueue_py.workers.control import WorkerControl
 from bunqueue_py.workers.extensions import Extensions
 from bunqueue_py.workers.options import WorkerOptions
 from bunqueue_py.workers.worker import Worker
@@ -30,7 +29,7 @@ class Announcement:
 
     def __init__(self, workers: Sequence[Worker], say: Callable[[str], None]) -> None:
         self._workers = workers
-        self._manager = cast(QueueManager, workers[0]._manager)
+        self._manager = WorkerControl(workers[0]).manager
         self._say = say
 
     def begin(self) -> None:
@@ -44,21 +43,21 @@ class Announcement:
                 level=logging.WARNING,
             )
         for worker in self._workers:
-            worker._extend(Extensions(is_announced=True))
+            WorkerControl(worker).extend(Extensions(is_announced=True))
         self._workers[-1].on("ready", self._print_queues)
 
     def _print_queues(self) -> None:
         schedules = self._schedules_by_queue()
-        for worker in self._workers:
-            queue = f"queue {worker._queue!r}"
-            concurrency = f"concurrency {worker._options.concurrency} {_where(worker)}"
-            names = worker._extensions.announced_names or worker._handler_names
+        for worker in map(WorkerControl, self._workers):
+            queue = f"queue {worker.queue!r}"
+            concurrency = f"concurrency {worker.options.concurrency} {_where(worker)}"
+            names = worker.extensions.announced_names or worker.handler_names
             self._print(f"{queue}, {concurrency}: {_listed(names)}")
-            if options := _changed_options(worker._options):
+            if options := _changed_options(worker.options):
                 self._print(f"{queue}, options: {', '.join(options)}")
-            self._print_limits(worker._queue)
-            if worker._queue in schedules:
-                self._print(f"{queue}, schedules: {_listed(schedules[worker._queue])}")
+            self._print_limits(worker.queue)
+            if worker.queue in schedules:
+                self._print(f"{queue}, schedules: {_listed(schedules[worker.queue])}")
         self._say(runs_until_line())
 
     def _print_limits(self, queue: str) -> None:
@@ -137,10 +136,10 @@ def _names(errors: Errors | None) -> str | None:
     return f"({', '.join(names)})"
 
 
-def _where(worker: Worker) -> str:
-    if worker._options.executor == "process":
+def _where(worker: WorkerControl) -> str:
+    if worker.options.executor == "process":
         return "in processes"
-    return "on the event loop" if worker._has_coroutines else "on threads"
+    return "on the event loop" if worker.has_coroutines else "on threads"
 
 
 def _listed(names: Sequence[str]) -> str:

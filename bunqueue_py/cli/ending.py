@@ -28,10 +28,11 @@ from bunqueue_py.client.at_exit import EXIT_TIMEOUT, find_activity
 from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.engines.shared.engine import SharedEngine
 from bunqueue_py.errors import ManagerClosedError, StorageError, WaitTimeoutError
+from bunqueue_py.workers.control import Ending, WorkerControl
 from bunqueue_py.workers.executors.hung import StuckWorkerError
 from bunqueue_py.workers.processes.open_pools import open_pools_have_tasks
 from bunqueue_py.workers.supervisor import by_close_timeout
-from bunqueue_py.workers.worker import Ending, Worker
+from bunqueue_py.workers.worker import Worker
 
 _log = logging.getLogger("bunqueue_py.worker")
 
@@ -74,12 +75,13 @@ def end_abandoned_work(workers: Sequence[Worker], error: Exception | None) -> No
     work of the job's next run. Returns unless only a hard exit can end them. `error` is what the
     command is about to raise."""
     seconds = _seconds_for_abandoned_work(
-        [worker._ending() for worker in by_close_timeout(workers)]
+        [WorkerControl(worker).ending() for worker in by_close_timeout(workers)]
     )
     if seconds is None:
         return
     for worker in workers:
-        worker._finish()  # Otherwise the manager's close would wait for the handlers again.
+        # Otherwise the manager's close would wait for the handlers again.
+        WorkerControl(worker).abandon_handlers()
     if _pools_stay_busy(seconds):
         _limit_exit_of_multiprocessing(0)
         _hard_exit(error)

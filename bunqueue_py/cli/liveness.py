@@ -15,7 +15,7 @@ from pathlib import Path
 
 from bunqueue_py._util.threads import spawn
 from bunqueue_py.errors import ValidationError
-from bunqueue_py.workers.executors.hung import HUNG_AFTER_MS
+from bunqueue_py.workers.control import WorkerControl
 from bunqueue_py.workers.worker import Worker
 
 _log = logging.getLogger("bunqueue_py.worker")
@@ -68,22 +68,13 @@ def _why_stuck(worker: Worker) -> str | None:
         return None  # The shutdown has its own time limit.
     if not worker.is_running:
         return "the workers have not started yet"
-    status = worker._executor.status
-    if status.loop is not None:
+    control = WorkerControl(worker)
+    if (loop := control.event_loop) is not None:
         has_run = threading.Event()
         with suppress(RuntimeError):  # The loop is closed.
-            status.loop.call_soon_threadsafe(has_run.set)
+            loop.call_soon_threadsafe(has_run.set)
         if not has_run.wait(LOOP_S) and worker.is_running:
             return "a task blocks the event loop"
-    now = worker._engine.clock.timeline_ms()
-    hanging = [
-        run
-        for run in status.running()
-        if run.started_ms is not None
-        and run.timeout_ms is not None
-        and now > run.started_ms + run.timeout_ms + HUNG_AFTER_MS
-    ]
-    slots = status.concurrency + (worker._options.max_hung or 0)
-    if len(hanging) >= max(slots, len(status.running())):
-        return f"all handlers of queue {worker._queue!r} still run after their timeouts"
+    if control.all_handlers_hang():
+        return f"all handlers of queue {control.queue!r} still run after their timeouts"
     return None

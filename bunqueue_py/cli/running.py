@@ -7,7 +7,7 @@ import sys
 from collections.abc import Callable, Mapping
 from contextlib import ExitStack
 from importlib import import_module
-from typing import Any, NamedTuple, cast
+from typing import Any, NamedTuple
 
 from bunqueue_py._util import logs
 from bunqueue_py._util.reprs import shown
@@ -17,9 +17,9 @@ from bunqueue_py.cli.app import import_from_here, search_current_folder
 from bunqueue_py.cli.ending import end_abandoned_work, explain_slow_exit, save
 from bunqueue_py.cli.liveness import AliveFile
 from bunqueue_py.cli.metrics_server import MetricsServer, parse_address
-from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.tasks import Tasks, TaskWorkers
+from bunqueue_py.workers.control import WorkerControl
 from bunqueue_py.workers.django_support import set_up_django
 from bunqueue_py.workers.extensions import Extensions
 from bunqueue_py.workers.worker import Worker
@@ -78,9 +78,9 @@ class Service(NamedTuple):
             try:
                 self.target.run()
             finally:
-                save(cast(QueueManager, self.workers[0]._manager))
+                save(WorkerControl(self.workers[0]).manager)
         for worker in self.workers:
-            if (error := worker._ending().unsaved_error) is not None:
+            if (error := WorkerControl(worker).ending().unsaved_error) is not None:
                 raise error
 
 
@@ -108,9 +108,9 @@ def load_service(path: str | None, arguments: Mapping[str, Any]) -> Service:
             )
     workers = [source] if isinstance(source, Worker) else list(source)
     for worker in workers:
-        worker._extend(Extensions(closes_when_stuck=True, modules=modules))
+        WorkerControl(worker).extend(Extensions(closes_when_stuck=True, modules=modules))
     alive_file = AliveFile(arguments["alive_file"], workers)
-    metrics = cast(QueueManager, workers[0]._manager).metrics
+    metrics = WorkerControl(workers[0]).manager.metrics
     server = None if address is None else MetricsServer(address, metrics)
     return Service(source, workers, alive_file, server)
 
@@ -132,7 +132,7 @@ def _workers_of_backend(backend: Any, queues: list[str], options: dict[str, Any]
     except TypeError as error:  # The settings name an unknown worker option.
         raise ValidationError(str(error)) from error
     for worker in workers:
-        worker._extend(Extensions(announced_names=["any Django task"]))
+        WorkerControl(worker).extend(Extensions(announced_names=["any Django task"]))
     return workers
 
 

@@ -28,6 +28,7 @@ from bunqueue_py.errors import ManagerClosedError
 from bunqueue_py.model.fail_fast import fail_fast
 from bunqueue_py.model.options import JobSpec
 from bunqueue_py.model.schedule import Scheduler, option_parts
+from bunqueue_py.workers.control import WorkerControl
 from bunqueue_py.workers.extensions import Extensions
 
 if TYPE_CHECKING:
@@ -66,17 +67,18 @@ class Declarations(NamedTuple):
 def keep_schedules(declared: Declarations, workers: Sequence[Worker], *, all_queues: bool) -> None:
     """Stores the schedules of the workers' queues, and keeps them stored while the workers run.
     Called before the workers start. `all_queues`: the application has no other queues."""
-    if workers[0]._engine.is_inert or workers[0]._extensions.upkeep is not None:
+    first = WorkerControl(workers[0])
+    if first.is_inert or first.extensions.upkeep is not None:
         return
     upkeep = ScheduleUpkeep(declared, workers, all_queues)
     upkeep.update(at_start=True)
-    for worker in workers:
+    for worker in map(WorkerControl, workers):
         extensions = Extensions(
             upkeep=upkeep,
-            id_suffix=upkeep.suffixes[worker._queue],
+            id_suffix=upkeep.suffixes[worker.queue],
             delay_of_unknown=upkeep.delay_of_unknown,
         )
-        worker._extend(extensions)
+        worker.extend(extensions)
 
 
 class ScheduleUpkeep:
@@ -86,12 +88,12 @@ class ScheduleUpkeep:
 
     def __init__(self, declared: Declarations, workers: Sequence[Worker], all_queues: bool) -> None:
         self._declared = declared
-        self._workers = workers
+        self._workers = [WorkerControl(worker) for worker in workers]
         self._all_queues = all_queues
-        self._manager = workers[0]._manager
+        self._manager = self._workers[0].manager
         #: how the suffixes of all workers with the same prefix begin
         self._family = f"@{_digest(declared.prefix)[:4]}"
-        self.suffixes = {each._queue: self._suffix(each._queue) for each in workers}
+        self.suffixes = {each.queue: self._suffix(each.queue) for each in self._workers}
         #: the schedulers as these workers have last stored them
         self._stored: dict[Key, Scheduler] = {}
         #: the schedulers that no other release needed at the last update
@@ -118,11 +120,11 @@ class ScheduleUpkeep:
         if self._thread is None and self._manager.backend.runs_threads:
             self._thread = spawn("schedule-upkeep", self._run)
             for worker in self._workers:
-                worker._when_ended(self._stop_after_last_worker)
+                worker.when_ended(self._stop_after_last_worker)
 
     def _stop_after_last_worker(self) -> None:
         # When workers close together, one can end before it is marked as closed.
-        if not any(each.is_running and not each._ended.is_set() for each in self._workers):
+        if not any(each.worker.is_running and not each.has_ended for each in self._workers):
             self._stopped.set()
             assert self._thread is not None
             join_thread(self._thread, 1)
@@ -148,7 +150,7 @@ class ScheduleUpkeep:
             raise
 
     def _update(self, at_start: bool) -> None:
-        queues = {each._queue for each in self._workers if at_start or each.is_running}
+        queues = {each.queue for each in self._workers if at_start or each.worker.is_running}
         if not queues:
             return
         stored = self._list_own(queues)

@@ -9,12 +9,14 @@ from typing import TYPE_CHECKING, Any
 from typing_extensions import Self
 
 from bunqueue_py import _lazy_types as lazy_types
+from bunqueue_py._util import forks
 from bunqueue_py.model.handler_options import CommonWorkerOptions
 from bunqueue_py.types import Duration
 
 if TYPE_CHECKING:
     import asyncio
 
+    from bunqueue_py.workers.control import WorkerControl
     from bunqueue_py.workers.lifespan import Lifespan
 
 
@@ -69,7 +71,8 @@ class TaskWorkers:
     def _begin_lifespan(self, loop: asyncio.AbstractEventLoop | None = None) -> Lifespan | None:
         # The workers of an inert manager never start: a worker process has imported their module.
         # Closed workers refuse to start.
-        may_start = not self._workers[0]._engine.is_inert and not any(w.is_closed for w in self)
+        is_inert = _control(self._workers[0]).is_inert
+        may_start = not is_inert and not any(w.is_closed for w in self)
         if self._lifespan is None and may_start:
             from bunqueue_py.workers.lifespan import Lifespan
 
@@ -132,7 +135,7 @@ class TaskWorkers:
         try:
             if lifespan is not None:
                 await asyncio.wait([awaitable(lifespan.opened)])
-            self._start_workers(lambda worker: worker._start_on_loop())
+            self._start_workers(lambda worker: _control(worker).start_on_running_loop())
         except BaseException:
             self._abort_lifespan()
             if lifespan is not None:
@@ -145,14 +148,22 @@ class TaskWorkers:
 
         from bunqueue_py.workers.supervisor import by_close_timeout
 
-        if self._workers[0]._engine.executor_class is not None:
+        if _control(self._workers[0]).is_in_harness:
             self.close()  # The Harness never waits for handlers.
         else:
             await asyncio.gather(*(worker.__aexit__(*error) for worker in self))
         if self._lifespan is not None and not self._lifespan.ended.done():
-            timeout_ms = by_close_timeout(self._workers)[-1]._options.close_timeout_ms
+            timeout_ms = _control(by_close_timeout(self._workers)[-1]).options.close_timeout_ms
             await _end_of(self._lifespan, None if timeout_ms is None else timeout_ms / 1000)
         self._raise_lifespans_error()
+
+
+def _control(worker: lazy_types.Worker) -> WorkerControl:
+    # Importing `Tasks` must not load `workers/`, and a forked child could never finish the import.
+    with forks.barrier:
+        from bunqueue_py.workers.control import WorkerControl
+
+    return WorkerControl(worker)
 
 
 async def _end_of(lifespan: Lifespan, timeout_s: float | None) -> None:

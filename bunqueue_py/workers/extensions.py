@@ -23,7 +23,7 @@ class Upkeep(Protocol):
 
 
 class Extensions(NamedTuple):
-    """The settings of a worker that are not arguments of `Worker`; see `Worker._extend`."""
+    """The settings of a worker that are not arguments of `Worker`; see `WorkerControl.extend`."""
 
     #: returns the retry rules for a job name, or `None` if the worker's own rules apply
     retry_rules_of: Callable[[str], RetryRules | None] | None = None

@@ -6,7 +6,7 @@ import contextlib
 import logging
 import threading
 from collections.abc import Callable, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Literal, NamedTuple, cast, get_args, overload
+from typing import TYPE_CHECKING, Any, Literal, cast, get_args, overload
 
 from typing_extensions import Self, Unpack
 
@@ -19,7 +19,7 @@ from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.client.listeners import Listeners, check_process
 from bunqueue_py.client.queue import Queue
 from bunqueue_py.engines.interface import Engine
-from bunqueue_py.errors import BunqueueError, ManagerClosedError, StorageError, ValidationError
+from bunqueue_py.errors import BunqueueError, ManagerClosedError, ValidationError
 from bunqueue_py.job import Job
 from bunqueue_py.model.fail_fast import fail_fast
 from bunqueue_py.model.handler_options import (
@@ -78,19 +78,6 @@ if TYPE_CHECKING:
 _log = logging.getLogger("bunqueue_py.worker")
 
 EVENTS: tuple[str, ...] = get_args(WorkerEvent)
-
-
-class Ending(NamedTuple):
-    """How a worker has ended. A command decides from this how its process exits."""
-
-    #: whether a handler or the lifespan still runs
-    is_still_busy: bool
-    #: whether the worker has cancelled a coroutine, whose call of `to_thread` may go on
-    has_cancelled_coroutine: bool
-    #: what remains of the timeout of the last close; `None` if it had no timeout
-    seconds_left: float | None
-    #: set if the worker has closed before it could save all outcomes
-    unsaved_error: StorageError | None
 
 
 class Worker(WorkerEmitter):
@@ -221,6 +208,7 @@ class Worker(WorkerEmitter):
             )
         self.name = name or engine.new_worker_name()
         self._queue = queue.name
+        #: `WorkerControl.extend` adds to these before the start.
         self._extensions = Extensions()
         self._lock = make_lock(f"worker {self.name}", WORKER)
         self._listeners = Listeners(
@@ -271,12 +259,6 @@ class Worker(WorkerEmitter):
         )
         engine.worker_created(self, self._queue)
         queue.manager._add_engine_user(self, engine)
-
-    def _extend(self, added: Extensions) -> None:
-        """Adds settings before the start. Only this method and `_join_lifespan` configure a worker
-        after its constructor. The constructor cannot take these settings: schedules are read at the
-        start, and a command may run a worker that the application has created."""
-        self._extensions = self._extensions.merged_with(added)
 
     def _join_lifespan(self, lifespan: Lifespan, loop: SharedLoop | None) -> None:
         """Called before the start, if the worker belongs to a `TaskWorkers`."""
@@ -559,19 +541,6 @@ class Worker(WorkerEmitter):
             # Wake `run` and `serve` now, or a handler that never returns would block them.
             self._call_at_end()
         return returned
-
-    def _ending(self) -> Ending:
-        """Called after the worker was closed."""
-        executor = self._executor
-        deadline = self._close_deadline
-        now = self._engine.clock.timeline_ms
-        lifespan_runs = self._lifespan is not None and not self._lifespan.ended.done()
-        return Ending(
-            is_still_busy=bool(executor.status.running() or lifespan_runs),
-            has_cancelled_coroutine=executor.has_cancelled_coroutine,
-            seconds_left=None if deadline is None else max(0, deadline - now()) / 1000,
-            unsaved_error=executor.unsaved_error,
-        )
 
     def _close_with_manager(self, timeout: float | None) -> bool:
         """See `ManagedWorker`. Without a `timeout`, this does not wait again for handlers that an

@@ -35,7 +35,8 @@ LAYERS = [
     "__init__",
     "tasks  _lazy",
     "steps",
-    "workers.worker+workers.lifespan+workers.supervisor",  # a worker and the groups that it runs in
+    # Only these modules of `workers` use the private members of a `Worker`.
+    "workers.worker+workers.control+workers.lifespan+workers.supervisor",
     "workers.processes",
     "workers.executors",
     "workers.observers",
@@ -278,6 +279,17 @@ def test_third_party_packages_are_imported_only_where_allowed() -> None:
 def test_clocks_and_randomness_are_read_only_in_their_two_modules() -> None:
     banned = banned_names()
     found = [line for source in read_package() for line in time_and_dice(source, banned)]
+    assert not found, report(found)
+
+
+def test_commands_and_tasks_use_no_private_member_of_a_worker() -> None:
+    private_use = re.compile(r"\b_?(worker|workers\[-?\d\])\._[a-z]\w*")
+    found = [
+        f"{source.name}: {match[0]}; use WorkerControl"
+        for source in read_package()
+        if layer_of(source.name) in ("cli", "tasks", "django")
+        for match in private_use.finditer(source.text)
+    ]
     assert not found, report(found)
 
 

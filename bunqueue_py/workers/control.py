@@ -1,0 +1,136 @@
+"""`WorkerControl`: what the commands, `Tasks` and the Django backend need of a `Worker`, beyond its
+public methods. Those packages use no private member of a worker themselves."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, NamedTuple, cast
+
+from bunqueue_py.errors import StorageError
+from bunqueue_py.workers.executors.hung import HUNG_AFTER_MS
+
+if TYPE_CHECKING:
+    import asyncio
+
+    from bunqueue_py.client.manager import QueueManager
+    from bunqueue_py.workers.extensions import Extensions
+    from bunqueue_py.workers.options import WorkerOptions
+    from bunqueue_py.workers.worker import Worker
+
+
+class Ending(NamedTuple):
+    """How a worker has ended. A command decides from this how its process exits."""
+
+    #: whether a handler or the lifespan still runs
+    is_still_busy: bool
+    #: whether the worker has cancelled a coroutine, whose call of `to_thread` may go on
+    has_cancelled_coroutine: bool
+    #: what remains of the timeout of the last close; `None` if it had no timeout
+    seconds_left: float | None
+    #: set if the worker has closed before it could save all outcomes
+    unsaved_error: StorageError | None
+
+
+class WorkerControl:
+    """Inspects and manages a worker. It has no state of its own, so create one where needed."""
+
+    def __init__(self, worker: Worker) -> None:
+        self.worker = worker
+
+    # -- how the worker is configured ----------------------------------------------------------
+
+    @property
+    def manager(self) -> QueueManager:
+        return cast("QueueManager", self.worker._manager)
+
+    @property
+    def queue(self) -> str:
+        return self.worker._queue
+
+    @property
+    def options(self) -> WorkerOptions:
+        return self.worker._options
+
+    @property
+    def handler_names(self) -> Sequence[str]:
+        """The job names that the worker has handlers for, or the name of its only function."""
+        return self.worker._handler_names
+
+    @property
+    def has_coroutines(self) -> bool:
+        """Whether the handlers run on an event loop of this process."""
+        return self.worker._has_coroutines
+
+    @property
+    def is_inert(self) -> bool:
+        """Whether the worker will never start, because its module was imported by a worker process
+        or by a command that only inspects the application."""
+        return self.worker._engine.is_inert
+
+    @property
+    def is_in_harness(self) -> bool:
+        return self.worker._engine.executor_class is not None
+
+    @property
+    def extensions(self) -> Extensions:
+        return self.worker._extensions
+
+    def extend(self, added: Extensions) -> None:
+        """Adds settings before the start. The worker's constructor cannot take them: schedules are
+        read at the start, and a command may run a worker that the application has created."""
+        self.worker._extensions = self.extensions.merged_with(added)
+
+    # -- while it runs -------------------------------------------------------------------------
+
+    def start_on_running_loop(self) -> None:
+        """Starts the worker as `async with` does."""
+        self.worker._start_on_loop()
+
+    @property
+    def event_loop(self) -> asyncio.AbstractEventLoop | None:
+        """The loop that runs the worker's coroutine handlers, if it has any."""
+        return self.worker._executor.status.loop
+
+    def all_handlers_hang(self) -> bool:
+        """Whether handlers that have outlasted their timeouts fill all slots, including the
+        additional slots of `max_hung`."""
+        status = self.worker._executor.status
+        now = self.worker._engine.clock.timeline_ms()
+        hanging = [
+            run
+            for run in status.running()
+            if run.started_ms is not None
+            and run.timeout_ms is not None
+            and now > run.started_ms + run.timeout_ms + HUNG_AFTER_MS
+        ]
+        slots = status.concurrency + (self.options.max_hung or 0)
+        return len(hanging) >= max(slots, len(status.running()))
+
+    # -- its end -------------------------------------------------------------------------------
+
+    @property
+    def has_ended(self) -> bool:
+        """Whether the worker has stopped its heartbeats and is detached from the engine."""
+        return self.worker._ended.is_set()
+
+    def when_ended(self, fn: Callable[[], None]) -> None:
+        """Calls `fn` when the worker has ended, or a close has stopped waiting for its handlers."""
+        self.worker._when_ended(fn)
+
+    def ending(self) -> Ending:
+        """Describes how the worker has ended. Call this only after the worker was closed."""
+        worker = self.worker
+        executor = worker._executor
+        deadline = worker._close_deadline
+        now = worker._engine.clock.timeline_ms
+        lifespan_runs = worker._lifespan is not None and not worker._lifespan.ended.done()
+        return Ending(
+            is_still_busy=bool(executor.status.running() or lifespan_runs),
+            has_cancelled_coroutine=executor.has_cancelled_coroutine,
+            seconds_left=None if deadline is None else max(0, deadline - now()) / 1000,
+            unsaved_error=executor.unsaved_error,
+        )
+
+    def abandon_handlers(self) -> None:
+        """Ends a closed worker although some of its handlers still run."""
+        self.worker._finish()
