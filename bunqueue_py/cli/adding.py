@@ -137,7 +137,8 @@ def _warn_of_typos(args: Namespace, queues: list[str]) -> None:
 
 
 def _find_task(args: Namespace, app: App | None) -> Task[..., Any] | None:
-    """Returns `None` for a queue without tasks, which may have a worker of another kind."""
+    """Returns the task that the arguments name. Returns `None` if the queue has no tasks, since a
+    plain `Worker` may run its jobs."""
     by_queue = {} if app is None or app.tasks is None else app.tasks._by_queue
     if args.name in by_queue.get(args.queue, ()):
         return by_queue[args.queue][args.name]
@@ -158,7 +159,8 @@ def _read_one(args: Namespace, task: Task[..., Any] | None) -> Any:
 
 
 def _read_lines(args: Namespace, task: Task[..., Any] | None) -> dict[int, Any]:
-    """The data by line number. Reads all lines first, so that a bad one adds nothing."""
+    """Returns the data of each line, by line number. All lines are read before any job is added, so
+    that an invalid line adds nothing."""
     text = read_text(args.data or "-")
     payloads = {}
     line_end = "\r" if "\r" in text.strip() and "\n" not in text.strip() else "\n"

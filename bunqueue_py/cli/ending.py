@@ -71,9 +71,9 @@ def save(manager: QueueManager) -> None:
 
 
 def end_abandoned_work(workers: Sequence[Worker], error: Exception | None) -> None:
-    """Keeps the pools of handlers that were given up from delaying the exit. They would repeat the
-    work of the job's next run. Returns unless only a hard exit can end them. `error` is what the
-    command is about to raise."""
+    """A handler that outlasted the close timeout may have left work in a thread pool or a process
+    pool. That work would delay the exit, and duplicate the job's next run. If it does not end soon,
+    this function ends the process. `error` is what the command is about to raise."""
     seconds = _seconds_for_abandoned_work(
         [WorkerControl(worker).ending() for worker in by_close_timeout(workers)]
     )
@@ -114,7 +114,8 @@ def _awaited_at_exit() -> list[str]:
 
 
 def _seconds_for_abandoned_work(endings: Sequence[Ending]) -> float | None:
-    """How much longer such work may run. `None`: there is none, or the close has no timeout."""
+    """Returns how much longer the work of abandoned handlers may run. Returns `None` if there is no
+    such work, or if the close has no timeout."""
     if any(each.is_still_busy for each in endings):
         return _LAST_WAIT_S
     seconds_left = endings[-1].seconds_left
@@ -125,8 +126,8 @@ def _seconds_for_abandoned_work(endings: Sequence[Ending]) -> float | None:
 
 
 def _pools_stay_busy(seconds: float) -> bool:
-    """Whether a pool has tasks for that long. Python's regular exit, or an `atexit` function that
-    joins the pool, would wait for the tasks."""
+    """Whether a pool still has tasks after `seconds`. Python's regular exit, or an `atexit`
+    function that joins the pool, would wait for the tasks."""
     for _ in range(round(seconds / _POLL_S)):
         _, busy_pool_threads = find_activity(with_pools_of_handlers=True)
         if not (busy_pool_threads or open_pools_have_tasks()):

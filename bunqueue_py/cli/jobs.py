@@ -410,8 +410,8 @@ def _named_jobs(args: Namespace) -> list[str]:
 def _select_dead_letters(
     args: Namespace, *, skip_cancelled: bool = False
 ) -> tuple[dict[str, Any], list[DlqCause]]:
-    """Prints which dead letters the options select. Returns filters that find those and no later
-    ones, and their causes."""
+    """Prints which dead letters the options select. Returns the filters that match those dead
+    letters but none that fail later, and the causes of their failures."""
     filters: dict[str, Any] = {**search_terms(args)}
     with find_location(args).open_for_reading() as manager:
         bulk.selected_queues(args, manager)

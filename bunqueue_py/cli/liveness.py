@@ -63,7 +63,7 @@ class AliveFile:
 
 
 def _why_stuck(worker: Worker) -> str | None:
-    """Says why the worker cannot start another job, however long one waits."""
+    """Returns the reason why the worker cannot start another job, or `None` if it is not stuck."""
     if worker.is_closed:
         return None  # The shutdown has its own time limit.
     if not worker.is_running:

@@ -45,7 +45,8 @@ def manager_for(application: Application) -> lazy_types.QueueManager:
 
 
 def warn_of_global_queue(name: str, manager: object) -> None:
-    """A `Queue` keeps its manager, so a global one would miss the harness of each test."""
+    """Warns of a `Queue` that a module creates at its import while a suite runs. A `Queue` keeps
+    its manager, so it could not use the harness of each test."""
     if not running_suites or manager not in replaced:
         return
     caller = sys._getframe(2)  # the caller of `Queue`

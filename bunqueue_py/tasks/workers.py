@@ -59,8 +59,9 @@ class TaskWorkers:
     def _start_without_declarations(
         self, loop: asyncio.AbstractEventLoop | None, open_lifespan: Lifespan | None
     ) -> None:
-        """For the Harness: stores no limits or schedules. With `open_lifespan`, the workers use
-        what that lifespan has opened, and run no lifespan functions of their own."""
+        """Starts the workers for the Harness, without storing limits or schedules. With
+        `open_lifespan`, the workers use what that lifespan has opened, and run no lifespan
+        functions of their own."""
         self._sync_schedules = lambda: None
         if open_lifespan is None:
             self._begin_lifespan(loop)

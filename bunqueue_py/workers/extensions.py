@@ -10,7 +10,7 @@ from bunqueue_py.model.handler_options import RetryRules
 
 
 class Upkeep(Protocol):
-    """Work that is repeated while some workers run, apart from their jobs and heartbeats."""
+    """Periodic work that accompanies a set of workers, such as keeping their schedules stored."""
 
     interval_ms: int
 

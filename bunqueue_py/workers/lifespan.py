@@ -37,7 +37,7 @@ _log = logging.getLogger("bunqueue_py.worker")
 CLEAN_UP_S = 5.0
 """How long a close waits for the lifespan functions, even if its own timeout has passed."""
 FORCED_S = 1.0
-"""How long a forced close waits for them."""
+"""How long a forced close waits for the lifespan functions."""
 LOOP_S = 0.25
 """Replaces `CLEAN_UP_S` if there are no lifespan functions, and only the loop has to end."""
 
@@ -45,8 +45,8 @@ LOOP_S = 0.25
 class Lifespan:
     """Opens when `begin` is called, and closes when all workers have ended or after `abort`.
 
-    `opened` gets the error of a function that raises before its `yield`. `error` is that of a
-    function that raises after it.
+    If a lifespan function raises before its `yield`, the future `opened` gets the exception. If it
+    raises after its `yield`, the exception is stored in `error`.
     """
 
     def __init__(self, workers: Sequence[Worker], functions: Sequence[Callable[[], Any]]) -> None:
@@ -64,7 +64,8 @@ class Lifespan:
         self.error: BaseException | None = None
 
     def begin(self, applications_loop: asyncio.AbstractEventLoop | None = None) -> None:
-        """Starts to open. Without `applications_loop`, the workers get a new event loop."""
+        """Begins to run the lifespan functions up to their `yield`. Without `applications_loop`,
+        coroutines run on a new event loop."""
         check_process(self._workers[0]._engine)
         self._loop = self._new_loop(applications_loop)
         self.share_with(self._workers)
@@ -99,18 +100,20 @@ class Lifespan:
         return LoopThread("tasks-loop", concurrencies, first._report)
 
     def share_with(self, workers: Iterable[Worker]) -> None:
-        """Lets these workers use the loop. The lifespan still ends with its own workers."""
+        """Lets these workers use the lifespan's event loop. The lifespan still ends when the
+        workers that were passed to its constructor have ended."""
         for worker in workers:
             worker._join_lifespan(self, self._loop)
 
     def wait_until_open(self) -> None:
-        """Raises the error of a function that has failed before its `yield`."""
+        """Waits until all functions have reached their `yield`, or raises the error of the function
+        that has failed before it."""
         wait_in_steps(lambda seconds: bool(futures.wait([self.opened], seconds).done), None)
         self.opened.result()
 
     def abort(self) -> None:
-        """Closes, and cancels an async function that has not reached its `yield`. Called when all
-        workers have ended, or some of them cannot start."""
+        """Closes the lifespan, and cancels an async function that has not reached its `yield`. This
+        is called when all workers have ended, or when some of them cannot start."""
         _set_done(self._all_ended)
         if self._thread is None:
             self._close()
@@ -125,7 +128,8 @@ class Lifespan:
         return None if timeout_s is None else max(least_s, timeout_s)
 
     def wait_for_end(self, timeout_s: float | None, *, force: bool = False) -> None:
-        """Waits for the clean-up if it is due, and if the caller would not block it."""
+        """Waits until the functions have cleaned up. Returns at once if a worker still runs, or if
+        the clean-up needs the caller's own thread or event loop."""
         if self._thread in (None, threading.current_thread()) or not self._all_ended.done():
             return
         if self._has_timed_out or (self._loop is not None and running_loop() is self._loop.loop):
@@ -139,7 +143,8 @@ class Lifespan:
             log(_log, logging.WARNING, text)
 
     def worker_ended(self, worker: Worker) -> None:
-        """May be called several times for one worker, on any thread."""
+        """Closes the lifespan if this was its last running worker. Any thread may call this, also
+        several times for one worker."""
         self._running.discard(worker)
         if not self._running:
             self.abort()
@@ -176,7 +181,8 @@ class Lifespan:
         return partial(run, block.__exit__, None, None, None)
 
     def _close_workers(self, error: BaseException) -> None:
-        """Jobs would otherwise run without what the function had opened."""
+        """Closes the workers after a lifespan function has failed at its `yield`. Otherwise jobs
+        would run without the resources that the function had opened."""
         if not self._is_harness:  # The Harness has no thread that could close them.
             for worker in self._workers:
                 worker._close_for_error(error)
@@ -217,7 +223,7 @@ class _HeldOpen:
         self._error: BaseException | None = None
 
     def open(self, aborted: futures.Future[None]) -> None:
-        """Cancels the function if `aborted` is done before the function reaches its `yield`."""
+        """Runs the function up to its `yield`, and cancels it if `aborted` is done before then."""
         if self._loop.run(self._open(aborted)):
             return
         if aborted.done():
@@ -266,7 +272,7 @@ class _HeldOpen:
 
 
 def awaitable(future: futures.Future[None]) -> asyncio.Future[None]:
-    """An asyncio future that is done when this one is, and never has an error."""
+    """Returns an asyncio future that is done when `future` is done, and never has an error."""
     import asyncio
 
     loop = asyncio.get_running_loop()
@@ -286,7 +292,8 @@ def _set_done(future: futures.Future[None]) -> None:
 
 
 def _uncancellable_future() -> futures.Future[None]:
-    """A cancelled coroutine would otherwise cancel the future that it awaits."""
+    """Returns a future that cannot be cancelled. A cancelled coroutine would cancel an ordinary
+    future that it awaits."""
     future: futures.Future[None] = futures.Future()
     future.set_running_or_notify_cancel()
     return future

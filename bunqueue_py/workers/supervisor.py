@@ -30,12 +30,13 @@ LISTENERS_S = 1.0
 
 
 def by_close_timeout(workers: Sequence[Worker]) -> list[Worker]:
-    """Sorts the workers, so that the last one may wait longest for its handlers."""
+    """Sorts the workers by their `close_timeout`. A worker without a timeout comes last."""
     return sorted(workers, key=lambda w: inf if (ms := w._options.close_timeout_ms) is None else ms)
 
 
 def close_together(workers: Sequence[Worker], timeout: Duration | None, force: bool) -> bool:
-    """`Worker.close` for several workers of a manager. All stop at once, and share the timeout."""
+    """Closes several workers of one manager as `Worker.close` does. All of them stop taking jobs at
+    once, and their timeouts count from the start of this call."""
     now = workers[0]._engine.clock.timeline_ms
     timeout_ms = timeout_to_ms(timeout)
     began = now()
@@ -57,8 +58,8 @@ def run_until_closed(
     start: Callable[[], object],
     begin_lifespan: Callable[[], Lifespan | None] = lambda: None,
 ) -> None:
-    """`Worker.run` for several workers of a manager. If one of them ends, all do. `start` starts
-    them, and is called once the lifespan has opened or failed."""
+    """Runs several workers of one manager as `Worker.run` does. If one of them ends, all are
+    closed. `start` starts the workers, and is called once the lifespan has opened or failed."""
     engine = workers[0]._engine
     if engine.executor_class is not None:
         raise BunqueueError(workers[0]._endless_wait_message("run()"))
@@ -73,7 +74,8 @@ def run_until_closed(
 
 
 class _Supervisor:
-    """The thread that calls `run` only waits, so that it can always react to a signal."""
+    """Starts the workers, and closes them after a signal or when one of them has ended. The
+    graceful close runs on another thread, so that the caller can react to a second signal."""
 
     def __init__(
         self, workers: Sequence[Worker], lifespan: Lifespan | None, requests: StopRequests

@@ -261,14 +261,15 @@ class Worker(WorkerEmitter):
         queue.manager._add_engine_user(self, engine)
 
     def _join_lifespan(self, lifespan: Lifespan, loop: SharedLoop | None) -> None:
-        """Called before the start, if the worker belongs to a `TaskWorkers`."""
+        """Makes the worker share the lifespan and the event loop of its `TaskWorkers`. This is
+        called before the start."""
         self._lifespan = lifespan
         if self._has_coroutines:
             cast("AsyncExecutor", self._executor).shared_loop = loop
 
     @property
     def _id_suffix(self) -> str:
-        """See `ManagedWorker`."""
+        """The end of the worker's id, which tells other workers which schedules it declares."""
         return self._extensions.id_suffix
 
     def _switch_engine(self, engine: Engine) -> None:
@@ -378,7 +379,7 @@ class Worker(WorkerEmitter):
             raise self._fatal_error
 
     async def _close_on_loop(self) -> bool:
-        """`close` as a coroutine."""
+        """Closes the worker as `close` does, without blocking the caller's event loop."""
         from bunqueue_py.workers.executors.coroutines import AsyncExecutor
 
         executor = self._executor
@@ -429,7 +430,8 @@ class Worker(WorkerEmitter):
 
     @property
     def _needs_restart(self) -> bool:
-        """Whether this is the worker of a command, and all its slots hang despite `max_hung`."""
+        """Whether a command runs this worker, and hung handlers fill all its slots, including the
+        additional slots of `max_hung`. Only a restart of the process can end those handlers."""
         is_wanted = self._extensions.closes_when_stuck and self._options.max_hung is not None
         return is_wanted and self._executor.hung.is_stuck
 
@@ -543,8 +545,8 @@ class Worker(WorkerEmitter):
         return returned
 
     def _close_with_manager(self, timeout: float | None) -> bool:
-        """See `ManagedWorker`. Without a `timeout`, this does not wait again for handlers that an
-        earlier close has given up."""
+        """Closes the worker because its manager closes. Without a `timeout`, this does not wait
+        again for handlers that have outlasted the timeout of an earlier close."""
         return self.close(0 if timeout is None and self._close_timed_out else timeout)
 
     def _set_stopping(self) -> bool:
