@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from argparse import Namespace
 from contextlib import suppress
 from typing import Any
@@ -10,8 +9,8 @@ from typing import Any
 from bunqueue_py._util.display import counted
 from bunqueue_py._util.json_tags import for_display
 from bunqueue_py.cli.app import App
-from bunqueue_py.cli.commands import job_fields
 from bunqueue_py.cli.inputs import parse_json, read_text, similar_name, some_of
+from bunqueue_py.cli.jobs import job_fields
 from bunqueue_py.cli.location import find_location, known_queues
 from bunqueue_py.cli.output import EXIT_OK, command_line, print_json, print_lines, say
 from bunqueue_py.cli.task_arguments import build_arguments
@@ -80,7 +79,7 @@ def _mention_attempts(args: Namespace, job: Job, *, has_app: bool) -> None:
 
 
 def _add(args: Namespace, manager: QueueManager, specs: dict[int, JobSpec]) -> list[Job]:
-    """`specs` are by line number."""
+    """Adds the jobs. The keys of `specs` are line numbers, which the messages name."""
     if not args.lines:
         job = manager.push(args.queue, specs[1].data, name=args.name, **specs[1].options)
         if job.duplicate:
@@ -90,11 +89,13 @@ def _add(args: Namespace, manager: QueueManager, specs: dict[int, JobSpec]) -> l
     try:
         jobs = manager.push_batch(args.queue, list(specs.values()))
     except BunqueueError as error:
+        index, outcome = error._batch_index, "; nothing was added"
         if isinstance(error, BulkAddError):
             say("the jobs of the lines before the refused one were added")
-        if entry := re.match(r"jobs\[(\d+)\]", str(error)):
-            outcome = "" if isinstance(error, BulkAddError) else "; nothing was added"
-            error.args = (f"line {numbers[int(entry[1])]}{str(error)[entry.end() :]}{outcome}",)
+            index, outcome = error.index, ""
+        if index is not None:
+            reason = str(error).removeprefix(f"jobs[{index}]: ")
+            error.args = (f"line {numbers[index]}: {reason}{outcome}",)
         raise
     if duplicates := [str(n) for n, job in zip(numbers, jobs, strict=True) if job.duplicate]:
         say(
@@ -136,7 +137,8 @@ def _warn_of_typos(args: Namespace, queues: list[str]) -> None:
 
 
 def _find_task(args: Namespace, app: App | None) -> Task[..., Any] | None:
-    """Returns `None` for a queue without tasks, which may have a worker of another kind."""
+    """Returns the task that the arguments name. Returns `None` if the queue has no tasks, since a
+    plain `Worker` may run its jobs."""
     by_queue = {} if app is None or app.tasks is None else app.tasks._by_queue
     if args.name in by_queue.get(args.queue, ()):
         return by_queue[args.queue][args.name]
@@ -157,7 +159,8 @@ def _read_one(args: Namespace, task: Task[..., Any] | None) -> Any:
 
 
 def _read_lines(args: Namespace, task: Task[..., Any] | None) -> dict[int, Any]:
-    """The data by line number. Reads all lines first, so that a bad one adds nothing."""
+    """Returns the data of each line, by line number. All lines are read before any job is added, so
+    that an invalid line adds nothing."""
     text = read_text(args.data or "-")
     payloads = {}
     line_end = "\r" if "\r" in text.strip() and "\n" not in text.strip() else "\n"

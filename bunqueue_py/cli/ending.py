@@ -28,10 +28,11 @@ from bunqueue_py.client.at_exit import EXIT_TIMEOUT, find_activity
 from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.engines.shared.engine import SharedEngine
 from bunqueue_py.errors import ManagerClosedError, StorageError, WaitTimeoutError
+from bunqueue_py.workers.control import Ending, WorkerControl
 from bunqueue_py.workers.executors.hung import StuckWorkerError
 from bunqueue_py.workers.processes.open_pools import open_pools_have_tasks
-from bunqueue_py.workers.running import by_close_timeout
-from bunqueue_py.workers.worker import Ending, Worker
+from bunqueue_py.workers.supervisor import by_close_timeout
+from bunqueue_py.workers.worker import Worker
 
 _log = logging.getLogger("bunqueue_py.worker")
 
@@ -70,16 +71,17 @@ def save(manager: QueueManager) -> None:
 
 
 def end_abandoned_work(workers: Sequence[Worker], error: Exception | None) -> None:
-    """Keeps the pools of handlers that were given up from delaying the exit. They would repeat the
-    work of the job's next run. Returns unless only a hard exit can end them. `error` is what the
-    command is about to raise."""
+    """A handler that outlasted the close timeout may have left work in a thread pool or a process
+    pool. That work would delay the exit, and duplicate the job's next run. If it does not end soon,
+    this function ends the process. `error` is what the command is about to raise."""
     seconds = _seconds_for_abandoned_work(
-        [worker._ending() for worker in by_close_timeout(workers)]
+        [WorkerControl(worker).ending() for worker in by_close_timeout(workers)]
     )
     if seconds is None:
         return
     for worker in workers:
-        worker._finish()  # Otherwise the manager's close would wait for the handlers again.
+        # Otherwise the manager's close would wait for the handlers again.
+        WorkerControl(worker).abandon_handlers()
     if _pools_stay_busy(seconds):
         _limit_exit_of_multiprocessing(0)
         _hard_exit(error)
@@ -112,7 +114,8 @@ def _awaited_at_exit() -> list[str]:
 
 
 def _seconds_for_abandoned_work(endings: Sequence[Ending]) -> float | None:
-    """How much longer such work may run. `None`: there is none, or the close has no timeout."""
+    """Returns how much longer the work of abandoned handlers may run. Returns `None` if there is no
+    such work, or if the close has no timeout."""
     if any(each.is_still_busy for each in endings):
         return _LAST_WAIT_S
     seconds_left = endings[-1].seconds_left
@@ -123,8 +126,8 @@ def _seconds_for_abandoned_work(endings: Sequence[Ending]) -> float | None:
 
 
 def _pools_stay_busy(seconds: float) -> bool:
-    """Whether a pool has tasks for that long. Python's regular exit, or an `atexit` function that
-    joins the pool, would wait for the tasks."""
+    """Whether a pool still has tasks after `seconds`. Python's regular exit, or an `atexit`
+    function that joins the pool, would wait for the tasks."""
     for _ in range(round(seconds / _POLL_S)):
         _, busy_pool_threads = find_activity(with_pools_of_handlers=True)
         if not (busy_pool_threads or open_pools_have_tasks()):

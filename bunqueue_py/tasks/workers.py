@@ -9,12 +9,14 @@ from typing import TYPE_CHECKING, Any
 from typing_extensions import Self
 
 from bunqueue_py import _lazy_types as lazy_types
+from bunqueue_py._util import forks
 from bunqueue_py.model.handler_options import CommonWorkerOptions
 from bunqueue_py.types import Duration
 
 if TYPE_CHECKING:
     import asyncio
 
+    from bunqueue_py.workers.control import WorkerControl
     from bunqueue_py.workers.lifespan import Lifespan
 
 
@@ -57,8 +59,9 @@ class TaskWorkers:
     def _start_without_declarations(
         self, loop: asyncio.AbstractEventLoop | None, open_lifespan: Lifespan | None
     ) -> None:
-        """For the Harness: stores no limits or schedules. With `open_lifespan`, the workers use
-        what that lifespan has opened, and run no lifespan functions of their own."""
+        """Starts the workers for the Harness, without storing limits or schedules. With
+        `open_lifespan`, the workers use what that lifespan has opened, and run no lifespan
+        functions of their own."""
         self._sync_schedules = lambda: None
         if open_lifespan is None:
             self._begin_lifespan(loop)
@@ -69,7 +72,8 @@ class TaskWorkers:
     def _begin_lifespan(self, loop: asyncio.AbstractEventLoop | None = None) -> Lifespan | None:
         # The workers of an inert manager never start: a worker process has imported their module.
         # Closed workers refuse to start.
-        may_start = not self._workers[0]._engine.is_inert and not any(w.is_closed for w in self)
+        is_inert = _control(self._workers[0]).is_inert
+        may_start = not is_inert and not any(w.is_closed for w in self)
         if self._lifespan is None and may_start:
             from bunqueue_py.workers.lifespan import Lifespan
 
@@ -103,7 +107,7 @@ class TaskWorkers:
     def close(self, timeout: Duration | None = None, force: bool = False) -> bool:
         """Closes all workers; see `Worker.close`. Then runs the rest of the lifespan functions, and
         raises the first error of these."""
-        from bunqueue_py.workers.running import close_together
+        from bunqueue_py.workers.supervisor import close_together
 
         returned = close_together(self._workers, timeout, force)
         self._raise_lifespans_error()
@@ -112,7 +116,7 @@ class TaskWorkers:
     def run(self) -> None:
         """Starts the workers, and blocks until SIGINT or SIGTERM, or until one of them has ended;
         see `Worker.run`."""
-        from bunqueue_py.workers.running import run_until_closed
+        from bunqueue_py.workers.supervisor import run_until_closed
 
         run_until_closed(self._workers, self.start, self._begin_lifespan)
         self._raise_lifespans_error()
@@ -132,7 +136,7 @@ class TaskWorkers:
         try:
             if lifespan is not None:
                 await asyncio.wait([awaitable(lifespan.opened)])
-            self._start_workers(lambda worker: worker._start_on_loop())
+            self._start_workers(lambda worker: _control(worker).start_on_running_loop())
         except BaseException:
             self._abort_lifespan()
             if lifespan is not None:
@@ -143,16 +147,24 @@ class TaskWorkers:
     async def __aexit__(self, *error: object) -> None:
         import asyncio
 
-        from bunqueue_py.workers.running import by_close_timeout
+        from bunqueue_py.workers.supervisor import by_close_timeout
 
-        if self._workers[0]._engine.executor_class is not None:
+        if _control(self._workers[0]).is_in_harness:
             self.close()  # The Harness never waits for handlers.
         else:
             await asyncio.gather(*(worker.__aexit__(*error) for worker in self))
         if self._lifespan is not None and not self._lifespan.ended.done():
-            timeout_ms = by_close_timeout(self._workers)[-1]._options.close_timeout_ms
+            timeout_ms = _control(by_close_timeout(self._workers)[-1]).options.close_timeout_ms
             await _end_of(self._lifespan, None if timeout_ms is None else timeout_ms / 1000)
         self._raise_lifespans_error()
+
+
+def _control(worker: lazy_types.Worker) -> WorkerControl:
+    # Importing `Tasks` must not load `workers/`, and a forked child could never finish the import.
+    with forks.barrier:
+        from bunqueue_py.workers.control import WorkerControl
+
+    return WorkerControl(worker)
 
 
 async def _end_of(lifespan: Lifespan, timeout_s: float | None) -> None:

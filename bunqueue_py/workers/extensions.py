@@ -10,7 +10,7 @@ from bunqueue_py.model.handler_options import RetryRules
 
 
 class Upkeep(Protocol):
-    """Work that is repeated while some workers run, apart from their jobs and heartbeats."""
+    """Periodic work that accompanies a set of workers, such as keeping their schedules stored."""
 
     interval_ms: int
 
@@ -23,7 +23,7 @@ class Upkeep(Protocol):
 
 
 class Extensions(NamedTuple):
-    """The settings of a worker that are not arguments of `Worker`; see `Worker._extend`."""
+    """The settings of a worker that are not arguments of `Worker`; see `WorkerControl.extend`."""
 
     #: returns the retry rules for a job name, or `None` if the worker's own rules apply
     retry_rules_of: Callable[[str], RetryRules | None] | None = None
