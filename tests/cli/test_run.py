@@ -27,7 +27,6 @@ import asyncio
 from bunqueue_py.cli import liveness
 
 liveness.INTERVAL_S = liveness.LOOP_S = 0.2
-liveness.OVERDUE_MS = 0
 tasks = Tasks("jobs.db", attempts=1)
 
 def wait_for(name):

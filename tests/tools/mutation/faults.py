@@ -49,7 +49,7 @@ BULK_MUTATIONS = (
     ),
     Mutation(
         "bulk: running jobs are cancelled first",
-        "cli/bulk.py",
+        "client/cancel_order.py",
         r"fromkeys\(running, 1\)",
         "fromkeys(running, 0)",
         SELECTION,
@@ -640,14 +640,14 @@ MUTATIONS = (
     Mutation(
         "how a failure left an edge is not written",
         "engines/memory/ops/dependents.py",
-        r"if dirty is None or status_of\(links\.edges\[job_id\]\) == UNMET:",
+        r"if dirty is None or status == UNMET:",
         "if True:",
         (f"{FLOWS}::test_the_first_outcome_of_a_child_counts_after_a_crash_even_if_it_runs_again",),
     ),
     Mutation(
         "of many edges those that changed are not in the cut",
         "engines/memory/ops/dependents.py",
-        r"mark_edges\(record\.queue, record, links\)(\n +# afterwards)",
+        r"mark_edges\(queue, record, links\)(\n +return same_shard)",
         r"pass\1",
         (f"{FLOWS}::test_the_first_outcome_of_a_child_counts_after_a_crash_even_if_it_runs_again",),
     ),
