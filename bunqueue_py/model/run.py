@@ -43,4 +43,4 @@ class _NoRun(Run):
 
 
 NO_RUN: Run = _NoRun()
-"""Shared by all snapshots without a token, so that adding or listing jobs creates no runs."""
+"""Shared by snapshots that are made without a token, so that adding a job creates no run."""

@@ -93,7 +93,7 @@ class WorkerControl:
 
     def all_handlers_hang(self) -> bool:
         """Whether handlers that have outlasted their timeouts fill all slots, including the
-        additional slots of `max_hung`."""
+        additional slots of `max_hung`. Unlike `HungHandlers`, this needs no heartbeat thread."""
         status = self.worker._executor.status
         now = self.worker._engine.clock.timeline_ms()
         hanging = [

@@ -1,6 +1,7 @@
 """Decides what happens to a job whose run has ended with an exception.
 
-`verdict_on` has all the rules, and changes nothing. `Executor._end_with_error` sends its verdict.
+`verdict_on` changes no job, although it may call the application's functions in `retry_on` and
+`no_retry_on`. `Executor._end_with_error` sends its verdict. The engine counts the attempts.
 """
 
 from __future__ import annotations
@@ -61,10 +62,10 @@ class Circumstances(NamedTuple):
     delay_of_unknown_ms: int | None = None
 
 
-def verdict_on(error: BaseException, run: Circumstances) -> Verdict:
+def verdict_on(error: BaseException, facts: Circumstances) -> Verdict:
     """Returns the verdict of the first rule that applies."""
     deciding = _deciding_member(error)
-    if not run.work_done:
+    if not facts.work_done:
         # `isinstance` could call the user's code, because `__class__` can be a property.
         cls = type(deciding)
         # `delay_ms` is missing if the user's subclass does not call the base class's `__init__`.
@@ -73,23 +74,23 @@ def verdict_on(error: BaseException, run: Circumstances) -> Verdict:
             return Verdict("delay", deciding, delay_ms)
         if issubclass(cls, RateLimited) and delay_ms is not None:
             return Verdict("cool_down", deciding, delay_ms)
-        if run.is_stopping and is_caused_by_stop(deciding):
+        if facts.is_stopping and is_caused_by_stop(deciding):
             return Verdict("requeue_for_stop", deciding)
         if issubclass(cls, WaitForChildren):
             return Verdict("wait_for_children", deciding)
         if cls is Suspension:
             return Verdict("suspend", deciding)
-        if is_interpreter_shutdown(deciding, run.pools_are_shut_down):
+        if is_interpreter_shutdown(deciding, facts.pools_are_shut_down):
             return Verdict("requeue_for_exit", deciding, EXIT_DELAY_MS)
-    if run.was_interrupted:  # The handler may have turned `JobInterrupted` into another error.
+    if facts.was_interrupted:  # The handler may have turned `JobInterrupted` into another error.
         return Verdict("requeue", deciding)
-    if run.delay_of_unknown_ms is not None:
-        return Verdict("requeue", deciding, run.delay_of_unknown_ms)
-    if run.work_done:
+    if facts.delay_of_unknown_ms is not None:
+        return Verdict("requeue", deciding, facts.delay_of_unknown_ms)
+    if facts.work_done:
         return Verdict("fail_permanently", error)
     may_retry = retry_answer_of(error)
     if may_retry is None:
-        may_retry = is_retryable(run.rules, error, may_ask=run.may_ask)
+        may_retry = is_retryable(facts.rules, error, may_ask=facts.may_ask)
     return Verdict("retry" if may_retry else "fail_permanently", error)
 
 

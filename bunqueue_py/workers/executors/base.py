@@ -44,9 +44,7 @@ from bunqueue_py.workers.executors.stacks import Stack, stack_lines
 from bunqueue_py.workers.extensions import Extensions
 from bunqueue_py.workers.observers.runs import COMPLETED, RunEnd, RunReporter
 from bunqueue_py.workers.options import WorkerOptions
-from bunqueue_py.workers.stop_errors import (
-    BrokenPools,
-)
+from bunqueue_py.workers.stop_errors import BrokenPools
 from bunqueue_py.workers.verdicts import Circumstances, Verdict, expects_retry, verdict_on
 
 if TYPE_CHECKING:

@@ -18,7 +18,7 @@ HUNG_AFTER_MS = 1_000
 
 
 class StuckWorkerError(BunqueueError):
-    """Ends a command whose worker has no slot left, so that its supervisor restarts it."""
+    """Ends a command whose worker has no slot left, so that a service manager restarts it."""
 
 
 class Runners(Protocol):
