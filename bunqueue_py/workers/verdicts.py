@@ -88,7 +88,8 @@ def verdict_on(error: BaseException, facts: Circumstances) -> Verdict:
         return Verdict("requeue", deciding, facts.delay_of_unknown_ms)
     if facts.work_done:
         return Verdict("fail_permanently", error)
-    may_retry = retry_answer_of(error)
+    # A handler in this process may raise an error again that has the answer for another job.
+    may_retry = None if facts.may_ask else retry_answer_of(error)
     if may_retry is None:
         may_retry = is_retryable(facts.rules, error, may_ask=facts.may_ask)
     return Verdict("retry" if may_retry else "fail_permanently", error)

@@ -3,6 +3,7 @@
 import asyncio
 import builtins
 import os
+from concurrent.futures import Future
 from typing import Union
 
 import pytest
@@ -159,6 +160,19 @@ def test_the_rules_of_a_task_replace_those_of_the_worker_in_a_process(manager):
         list(as_completed(jobs, TIMEOUT))
     assert [job.refresh().attempts_made for job in jobs] == [1, 3, 3, 3]
     assert jobs[-1].refresh().error_type is None
+
+
+@pytest.mark.slow
+@pytest.mark.threads
+def test_the_answer_of_a_process_does_not_follow_its_error_to_another_job(manager):
+    failure = Future()
+    with Worker("q", throw, manager=manager, executor="process", no_retry_on=is_permanent) as inner:
+        inner.on("failed", lambda job, error, will_retry: failure.set_exception(error))
+        manager.push("q", 404)
+        job = manager.push("outer", None, backoff=0)
+        with Worker("outer", lambda job: failure.result(TIMEOUT), manager=manager):
+            list(as_completed([job], TIMEOUT))
+    assert (job.refresh().attempts_made, job.error_type) == (3, f"{__name__}.HttpError")
 
 
 @pytest.mark.threads
