@@ -2,29 +2,27 @@
 
 from __future__ import annotations
 
-from typing import Any, NoReturn
+from typing import Any
 
 from bunqueue_py.model.cancel import Cancellation
 from bunqueue_py.model.steps import RunNote
 
 
 class Run:
-    """The state of one run. A snapshot that has a token keeps it in `Job._run`.
+    """The state of one run. A snapshot that has a token keeps it in `Job._run`."""
 
-    The defaults belong to the class, because every claim creates a run, and an `__init__` would
-    slow empty jobs down.
-    """
+    __slots__ = ("cancellation", "handler_ns", "handler_since_ns", "notes", "steps")
 
     #: set when the run uses steps
-    steps: RunNote | None = None
+    steps: RunNote | None
     #: set by the first read of `Job.cancelled`
-    cancellation: Cancellation | None = None
+    cancellation: Cancellation | None
     #: when the handler started; `None` before that, and after the handler has ended
-    handler_since_ns: int | None = None
+    handler_since_ns: int | None
     #: how long the handler ran, without the time that the job was prefetched or its ack held
-    handler_ns = 0
+    handler_ns: int
     #: where observers keep their state for one call of a handler. The runs of a batch share it
-    notes: dict[str, Any] | None = None
+    notes: dict[str, Any] | None
 
     @property
     def is_in_handler(self) -> bool:
@@ -37,10 +35,13 @@ class Run:
         return self.cancellation is not None and bool(self.cancellation._interruptions)
 
 
-class _NoRun(Run):
-    def __setattr__(self, name: str, value: object) -> NoReturn:
-        raise AttributeError("a job that was only looked up has no run")
+def new_run() -> Run:
+    """Every claim creates a run, and this function costs less than an `__init__`."""
+    run = Run()
+    run.steps = run.cancellation = run.handler_since_ns = run.notes = None
+    run.handler_ns = 0
+    return run
 
 
-NO_RUN: Run = _NoRun()
+NO_RUN = new_run()
 """Shared by snapshots that are made without a token, so that adding a job creates no run."""

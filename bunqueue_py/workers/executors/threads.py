@@ -517,7 +517,7 @@ class ThreadExecutor(Executor):
             try:
                 result = context.run(self._handler, job)
             finally:
-                self._runs.handler_ended(job)
+                self._runs.handler_ended(run)
             if run.steps is not None:
                 run.steps.raise_ending()
             if self.stopping and run.was_interrupted:

@@ -13,6 +13,7 @@ from bunqueue_py.clock import Clock
 from bunqueue_py.job import Job
 from bunqueue_py.model.failure import Failure
 from bunqueue_py.model.rows import CURRENT_JOB
+from bunqueue_py.model.run import Run
 
 
 class RunEnd(NamedTuple):
@@ -128,16 +129,15 @@ class RunReporter:
             self.start(job)
         CURRENT_JOB.set(jobs[0])
 
-    def handler_ended(self, job: Job) -> None:
+    def handler_ended(self, run: Run) -> None:
         """Called as soon as the handler has returned or raised."""
-        run = job._run
         since_ns = run.handler_since_ns
         run.handler_ns = 0 if since_ns is None else self._now_ns() - since_ns
         run.handler_since_ns = None
 
     def all_handlers_ended(self, jobs: Sequence[Job]) -> None:
         for job in jobs:
-            self.handler_ended(job)
+            self.handler_ended(job._run)
 
     def end(self, jobs: Sequence[Job], end: RunEnd) -> None:
         """Reports the outcome of handlers that have ended."""
