@@ -647,8 +647,8 @@ MUTATIONS = (
     Mutation(
         "of many edges those that changed are not in the cut",
         "engines/memory/ops/dependents.py",
-        r"mark_edges\(queue, record, links\)(\n +return same_shard)",
-        r"pass\1",
+        r"(chunk_with\(job_id\)\n +)dirty\.mark_metadata\(.*\)",
+        r"\1pass",
         (f"{FLOWS}::test_the_first_outcome_of_a_child_counts_after_a_crash_even_if_it_runs_again",),
     ),
     Mutation(
