@@ -8,7 +8,7 @@ from tests.support.waiting import TIMEOUT, until
 
 def handler_on_the_page(name):
     page = {}
-    for block in blocks_of((ROOT / "docs" / "workers.md").read_text(encoding="utf-8")):
+    for block in blocks_of((ROOT / "docs" / "deployment.md").read_text(encoding="utf-8")):
         if "def import_rows" in block.code:
             exec(block.code, page)
     return page[name]
