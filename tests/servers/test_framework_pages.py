@@ -1,4 +1,5 @@
-"""The programs in docs/with/ do what their pages say. Django has a file of its own."""
+"""The programs in docs/with/ and docs/observability.md do what their pages say. Django has a file
+of its own."""
 
 import http.client
 import json
@@ -16,6 +17,8 @@ from bunqueue_py import QueueManager
 from tests.servers.programs import needs, python, write_page
 from tests.support import ROOT
 from tests.support.keeper_processes import kill_all, processes_in
+from tests.support.manual import blocks_of
+from tests.support.old_releases import read_page
 from tests.support.servers import ask, serve
 from tests.support.waiting import TIMEOUT, until
 
@@ -173,9 +176,22 @@ def test_sentry(manual: Path, tmp_path: Path) -> None:
     assert "vars" not in frame
 
 
+def write_observability_example(manual: Path, library: str, folder: Path) -> None:
+    """Earlier releases had a page for each library."""
+    if (manual / "with" / f"{library}.md").exists():
+        write_page(manual, library, folder)
+        return
+    blocks = blocks_of(read_page(manual, "observability.md"))
+    codes = [block.code for block in blocks if block.language == "python" and library in block.code]
+    if not codes and manual != ROOT / "docs":
+        pytest.skip(f"this release has no new code for {library}")
+    (code,) = codes
+    (folder / "shop.py").write_text(code, encoding="utf-8")
+
+
 @needs("structlog")
 def test_structlog(manual: Path, tmp_path: Path) -> None:
-    write_page(manual, "structlog", tmp_path)
+    write_observability_example(manual, "structlog", tmp_path)
     lines = [json.loads(line) for line in python(tmp_path, "shop.py").splitlines()]
     own = [line for line in lines if "account" in line]
     assert [(line["queue"], line["job"], line["attempt"]) for line in own] == [
@@ -190,7 +206,7 @@ def test_structlog(manual: Path, tmp_path: Path) -> None:
 
 @needs("opentelemetry", "opentelemetry.sdk")
 def test_opentelemetry(manual: Path, tmp_path: Path) -> None:
-    write_page(manual, "opentelemetry", tmp_path)
+    write_observability_example(manual, "opentelemetry", tmp_path)
     printed = re.findall(r"^\{.*?^\}", python(tmp_path, "shop.py"), flags=re.M | re.S)
     spans = {span["name"]: span for span in map(json.loads, printed)}
     assert len(printed) == 4
