@@ -2,6 +2,7 @@
 user replaced."""
 
 import getpass
+import re
 import shutil
 import subprocess
 import sys
@@ -47,6 +48,15 @@ def recipe(section: str, command: str = "run") -> str:
     return code + "\n"
 
 
+def unit_for(command: str) -> str:
+    """The page has the unit for `keep`, and links to the example's unit for `run`."""
+    if command == "keep":
+        return recipe("Service", command)
+    page = (ROOT / "docs/deployment.md").read_text(encoding="utf-8")
+    (link,) = re.findall(r"\]\((\S+\.service)\)", page)
+    return (ROOT / "docs" / link).read_text(encoding="utf-8")
+
+
 def run(*command: str) -> str:
     done = subprocess.run(command, capture_output=True, text=True, timeout=TIMEOUT)
     assert done.returncode == 0, done.stdout + done.stderr
@@ -58,7 +68,7 @@ def run(*command: str) -> str:
 def test_systemd_accepts_and_enables_the_unit(tmp_path, command):
     unit = tmp_path / f"etc/systemd/system/shop-{command}.service"
     unit.parent.mkdir(parents=True)
-    unit.write_text(recipe("Service", command).replace("/srv/shop/.venv", sys.prefix))
+    unit.write_text(unit_for(command).replace("/srv/shop/.venv", sys.prefix))
     # A misspelled setting causes only a warning, which names the unit.
     assert unit.name not in run("systemd-analyze", "verify", str(unit))
     run("systemctl", f"--root={tmp_path}", "enable", unit.stem)
@@ -75,7 +85,7 @@ def test_systemd_accepts_the_units_of_the_example(name, tmp_path):
 
 def test_the_unit_waits_for_jobs_and_never_reaches_the_start_limit():
     unit = ConfigParser()
-    unit.read_string(recipe("Service"))
+    unit.read_string(unit_for("run"))
     assert unit.getint("Service", "TimeoutStopSec") > DEFAULT_CLOSE_TIMEOUT
     # By default, systemd allows five starts in ten seconds.
     assert unit.getint("Service", "RestartSec") * 5 > 10
