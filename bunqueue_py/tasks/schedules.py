@@ -166,7 +166,11 @@ class ScheduleUpkeep:
         self._uncontested = uncontested
         for queue, scheduler_id in sorted(confirmed - declared):
             if self._manager.schedulers.remove(queue, scheduler_id):
-                text = "scheduler %r of %r is removed: no running worker declares it"
+                text = (
+                    "scheduler %r of %r is removed: no running worker declares it. If it belongs "
+                    "to another service whose Tasks object has the same import path, rename one "
+                    "of the objects, or run each service with --queue"
+                )
                 _log.warning(text, scheduler_id, queue)
         for key in self._declared.schedules:
             if key in declared and (key in confirmed or key not in stored):

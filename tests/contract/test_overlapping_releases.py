@@ -116,6 +116,19 @@ def test_workers_for_named_queues_leave_other_queues_alone(h):
 
 
 @pytest.mark.not_on("shared", reason="a connected worker stays listed after lose_worker")
+@pytest.mark.parametrize(
+    ("file", "queues", "is_kept"),
+    [("shop.py", (), False), ("mailer.py", (), True), ("shop.py", ("q",), True)],
+)
+def test_a_service_with_the_same_import_path_is_told_why_a_schedule_is_removed(
+    h, caplog, file, queues, is_kept
+):
+    release(h, digest={**HOUR, "queue": "mail"}, file=file).close()
+    release(h, *queues)
+    assert ("digest" in stored(h)) is is_kept
+    assert ("same import path" in caplog.text) is not is_kept
+
+
 def test_the_schedules_of_a_killed_worker_are_replaced_within_30_seconds(h):
     (old,) = release(h, manager=h.manager, removed=HOUR, changed=HOUR)
     release(h, changed={"every": 600})
