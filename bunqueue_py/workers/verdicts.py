@@ -52,6 +52,8 @@ class Circumstances(NamedTuple):
     may_ask: bool = True
     #: The handler has returned, but its result cannot be stored. A retry would repeat the work
     work_done: bool = False
+    #: whether the handler's process has died. The error then only describes that death
+    process_died: bool = False
     #: whether the worker is shutting down
     is_stopping: bool = False
     #: see `Run.was_interrupted`
@@ -88,6 +90,8 @@ def verdict_on(error: BaseException, facts: Circumstances) -> Verdict:
         return Verdict("requeue", deciding, facts.delay_of_unknown_ms)
     if facts.work_done:
         return Verdict("fail_permanently", error)
+    if facts.process_died:
+        return Verdict("retry", error)
     # A handler in this process may raise an error again that has the answer for another job.
     may_retry = None if facts.may_ask else retry_answer_of(error)
     if may_retry is None:

@@ -137,8 +137,9 @@ def test_a_handler_in_a_process_can_report_progress_update_data_and_extend_its_l
 
 
 @pytest.mark.slow
-def test_a_process_that_dies_fails_that_attempt_and_is_replaced(queue: Queue) -> None:
-    with worker(queue):
+@pytest.mark.parametrize("rules", [{}, {"retry_on": OSError}, {"no_retry_on": Exception}])
+def test_a_process_that_dies_fails_that_attempt_and_is_replaced(queue: Queue, rules) -> None:
+    with worker(queue, **rules):
         job = queue.add("die", attempts=2)
         assert job.result(timeout=TIMEOUT) == "second life"
         assert job.refresh().attempts_made == 1

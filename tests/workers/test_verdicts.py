@@ -77,6 +77,7 @@ CASES = [
     (TimeoutError(), run(retry_on=OSError), "retry", 0),
     (TimeoutError(), run(retry_on=OSError, no_retry_on=TimeoutError), "fail_permanently", 0),
     (group(OSError(), TimeoutError()), run(retry_on=OSError), "retry", 0),
+    (Exception("signal 9"), run(no_retry_on=Exception, process_died=True), "retry", 0),
     (ValueError(), run(retry_on=never), "fail_permanently", 0),
     (ValueError(), run(retry_on=never, may_ask=False), "retry", 0),
     (answered_by_process(False), run(retry_on=never, may_ask=False), "fail_permanently", 0),

@@ -501,7 +501,7 @@ class Executor:
 
         # A resend gets a new verdict, because the worker may have begun to stop meanwhile.
         def send() -> None:
-            verdict = verdict_on(error, self._circumstances_of(job, work_done))
+            verdict = verdict_on(error, self._circumstances_of(job, work_done, cause))
             if verdict.action in ("retry", "fail_permanently"):
                 self._send_failure(job, verdict, work_done, cause)
             else:
@@ -509,7 +509,9 @@ class Executor:
 
         self._send_or_keep([job], send)
 
-    def _circumstances_of(self, job: Job, work_done: bool) -> Circumstances:
+    def _circumstances_of(
+        self, job: Job, work_done: bool, cause: FailureReason | None
+    ) -> Circumstances:
         delay_of_unknown = self._extensions().delay_of_unknown
         return Circumstances(
             self._retry_rules_of(job.name),
@@ -517,6 +519,7 @@ class Executor:
             # A worker process calls the functions itself; see `retries.py`.
             may_ask=not (job.token in self._end_reasons or self._uses_processes),
             work_done=work_done,
+            process_died=cause is FailureReason.WORKER_LOST,
             is_stopping=self.stopping,
             was_interrupted=job._run.was_interrupted,
             pools_are_shut_down=cpython.thread_pools_are_shut_down(),
