@@ -15,7 +15,8 @@ def tell_support(job: Job) -> None:
 
 
 # The waits between the attempts double, and add up to about 40 minutes.
-@tasks.task(attempts=10, backoff=5, timeout=20, on_failure=tell_support)
+# With unique_by, a second request for an order returns the job that is still unfinished.
+@tasks.task(attempts=10, backoff=5, timeout=20, on_failure=tell_support, unique_by="order")
 def send_receipt(order: int, to: str) -> str:
     # A job can run twice, for example after a kill. The key allows one mail for each order.
     mail.send(f"receipt-{order}", to, f"Thank you for order {order}.")

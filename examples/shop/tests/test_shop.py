@@ -23,6 +23,21 @@ def test_the_status_follows_the_receipt(bunqueue, sent):
     assert client.get("/receipts/unknown").status_code == 404
 
 
+def test_a_repeated_request_adds_no_second_job(bunqueue):
+    first = send_receipt.delay(7, "ada@example.com")
+    assert send_receipt.delay(7, "ada@example.com").id == first.id
+    assert send_receipt.delay(8, "ada@example.com").id != first.id
+
+
+def test_the_statement_adds_up_all_months(bunqueue, sent):
+    client = app.test_client()
+    progress = f"/statements/{client.post('/statements/2030').json['id']}/progress"
+    assert client.get(progress).json["completed"] == 0
+    bunqueue.run_until_idle()
+    assert client.get(progress).json == {"state": "completed", "completed": 13, "total": 13}
+    assert list(sent.values()) == ["Sales in 2030: 7800"]
+
+
 def test_a_receipt_outlasts_a_short_outage(bunqueue, sent):
     bunqueue.fail_next("default", ConnectionError("no answer"), times=3)
     send_receipt.delay(7, "ada@example.com")
