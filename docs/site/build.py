@@ -9,6 +9,7 @@ leads nowhere, and on a script, style or picture from another host.
 """
 
 import argparse
+import json
 import os
 import re
 import shutil
@@ -81,6 +82,21 @@ def draw(diagram: re.Match[str]) -> str:
     return f"```{{.text .diagram}}\n{termaid.render(diagram[1])}\n```"
 
 
+def rank_the_guide_first(site: Path) -> None:
+    """Gives the API's search results their full names, such as `bunqueue_py.Repeat.cron`.
+
+    Zensical has no weights for pages. It prefers the titles in which the word comes early, so a
+    bare `cron` would come before the guide's "Cron expressions".
+    """
+    file = site / "search.json"
+    index = json.loads(file.read_bytes())
+    for item in index["items"]:
+        anchor = urlsplit(item["location"]).fragment
+        if anchor.startswith("bunqueue_py."):
+            item["title"] = anchor
+    file.write_text(json.dumps(index), encoding="utf-8")
+
+
 class Page(HTMLParser):
     """The anchors of a built page, and the addresses that it links to or loads."""
 
@@ -137,6 +153,7 @@ def main() -> None:
             sys.exit(status)
         if problems := "\n".join(problems_of(work / "site")):
             sys.exit(problems)
+        rank_the_guide_first(work / "site")
         shutil.rmtree(SITE, ignore_errors=True)
         shutil.copytree(work / "site", SITE)
     print(f"To read it: python -m http.server -b 127.0.0.1 -d {SITE}")
