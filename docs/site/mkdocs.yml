@@ -54,6 +54,7 @@ nav:
       - limits.md
       - benchmarks.md
       - install.md
+      - upgrading.md
   - Guide:
       - tasks.md
       - failures.md
