@@ -50,7 +50,6 @@ nav:
       - Overview: index.md
       - quickstart.md
       - concepts.md
-      - choosing_a_queue.md
       - limits.md
       - benchmarks.md
       - install.md
