@@ -125,11 +125,12 @@ def test_a_framework_page_leaves_the_keeper_to_the_production_page(framework: st
     assert "BUNQUEUE_KEEPER" not in text
 
 
-def test_the_api_reference_has_every_public_name() -> None:
+def test_the_api_reference_has_every_public_name_once() -> None:
     text = "".join(text_of(page) for page in DOCS.glob("reference/*.md"))
     testing = {f"testing.{name}" for name, _ in getmembers(bunqueue_py.testing, callable)}
     public = {*bunqueue_py.__all__, *testing, "web.Dashboard"}
-    assert public - set(re.findall(r"^::: bunqueue_py\.(.+)$", text, flags=re.M)) == set()
+    entries = re.findall(r"^::: bunqueue_py\.(.+)$", text, flags=re.M)
+    assert sorted(name for name in entries if name in public) == sorted(public)
 
 
 def members_in_the_reference() -> dict[str, set[str] | None]:
@@ -183,28 +184,32 @@ def test_a_member_that_the_reference_omits_is_noticed() -> None:
 def test_a_member_of_the_manager_is_in_the_reference_or_in_the_table_of_mirrors() -> None:
     members = re.search(r"members:\s+\[(.*?)\]", text_of(DOCS / "reference/manager.md"), re.S)
     own = members[1].replace(",", " ").split()
-    assert sorted(own) == sorted(listed("api.md", "member"))
     unlisted = ["add_flows", "backend", "decode", "group_view", "known_queue", "wait_for_async"]
     with QueueManager() as manager:
         public = [name for name in dir(manager) if name[0] != "_"]
-    assert sorted([*own, *listed("api.md", "on the manager"), *unlisted]) == public
+    mirrors = listed("reference/manager.md", "on the manager")
+    assert sorted([*own, *mirrors, *unlisted]) == public
 
 
-def test_every_public_name_is_listed_once() -> None:
+def test_every_public_exception_is_listed_once() -> None:
     found = [
-        name.removesuffix("()")
-        for page in ("api.md", "errors.md")
-        for table in tables(page)
+        name
+        for table in tables("errors.md")
         for row in table
-        for column in ("name", "exception")
-        for name in names(row.get(column, ""))
+        for name in names(row.get("exception", ""))
     ]
     handlers_raise = re.search(
         r"^## Raised by handlers\n\n(.*?)\n\n", text_of(DOCS / "errors.md"), re.M | re.S
     )
     assert handlers_raise is not None
     found += names(handlers_raise[1].partition(":")[0])
-    assert sorted([*found, "BunqueueError"]) == sorted(bunqueue_py.__all__)
+    public = {name: getattr(bunqueue_py, name) for name in bunqueue_py.__all__}
+    exceptions = [
+        name
+        for name, value in public.items()
+        if isinstance(value, type) and issubclass(value, BaseException)
+    ]
+    assert sorted([*found, "BunqueueError", "StepFailedError"]) == sorted(exceptions)
 
 
 def attributes(kind: type) -> set[str]:
@@ -231,7 +236,8 @@ def test_every_attribute_and_call_is_in_the_manual() -> None:
         )
         public |= {name for name in dir(manager) if not name.startswith(tuple(theirs.split()))}
     public -= attributes(Backoff) | {"decode", "periods", "shard_count", "wait_for_async"}
-    marked = " ".join(" ".join(names(text_of(page))) for page in MANUAL)
+    pages = [*MANUAL, DOCS / "reference/manager.md"]  # That page has the table of mirrors.
+    marked = " ".join(" ".join(names(text_of(page))) for page in pages)
     assert {name for name in public if name[0] != "_"} - set(re.findall(r"\w+", marked)) == set()
 
 
