@@ -53,12 +53,12 @@ nav:
       - limits.md
       - benchmarks.md
       - install.md
-      - upgrading.md
   - Guide:
       - tasks.md
       - failures.md
       - running.md
       - schedules.md
+      - pipelines.md
       - testing.md
       - watching.md
       - production.md
@@ -71,13 +71,13 @@ nav:
       - recipes/reminders.md
       - recipes/large_batch.md
       - recipes/renaming_a_task.md
-  - More for your tasks:
+  - More features:
       - transactions.md
       - flows.md
       - steps.md
       - groups_and_limits.md
       - deduplication.md
-      - schedulers.md
+      - Schedules created at run time: schedulers.md
       - dead_letters.md
       - events.md
       - webhooks.md
@@ -86,25 +86,24 @@ nav:
       - queues.md
       - workers.md
       - pulling.md
-  - Deploying and monitoring:
+  - Deploying:
       - deployment.md
       - desktop.md
       - shared_files.md
       - postgres.md
       - durability.md
-      - health.md
-      - stalled_jobs.md
-      - observability.md
+      - upgrading.md
+  - Monitoring:
       - dashboard.md
-      - command_line.md
-  - With your framework:
-      - Django: with/django.md
-      - Tasks in Django: with/tasks_in_django.md
+      - health.md
+      - observability.md
+  - Command line: command_line.md
+  - Integrations:
+      - Django: with/tasks_in_django.md
+      - The django.tasks backend: with/django.md
       - Flask: with/flask.md
       - FastAPI: with/fastapi.md
       - Sentry: with/sentry.md
-      - structlog: with/structlog.md
-      - OpenTelemetry: with/opentelemetry.md
   - Coming from:
       - huey: coming_from/huey.md
       - rq: coming_from/rq.md

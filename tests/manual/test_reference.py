@@ -112,7 +112,7 @@ def test_the_index_lists_every_page_of_the_manual() -> None:
 
 def test_the_guide_needs_no_words_of_the_engines_before_its_last_page() -> None:
     *pages, last = re.findall(r"^\d\. .*\((\S+)\)$", text_of(DOCS / "index.md"), flags=re.M)
-    assert (len(pages), last) == (6, "production.md")
+    assert (len(pages), last) == (7, "production.md")
     for page in pages:
         text = (DOCS / page).read_text(encoding="utf-8")
         assert re.findall(r"(?i)\b(?:owner|keeper|claim|prefetch)\w*", text) == [], page
@@ -321,8 +321,8 @@ def settings_below(page: str, heading: str) -> dict[str, Row]:
             parameters(bunqueue_py.client.queue.DeadLetterQueue.configure),
         ),
         (
-            "stalled_jobs.md",
-            "## Settings",
+            "health.md",
+            "## Stall settings",
             parameters(bunqueue_py.client.queue.StallCheck.configure),
         ),
     ],
