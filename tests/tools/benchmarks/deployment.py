@@ -55,14 +55,14 @@ WORK = {
     "keep the GIL": lambda: json.loads(DOCUMENT),
 }
 
-def handle(work, added, end):
+def handle(work, end):
     started = time.monotonic()
-    runs.append((added, started))
+    runs.append(started)
     if started < end:
         WORK[work]()
 
 def count(jobs):
-    runs.append((0, time.monotonic()))
+    runs.append(time.monotonic())
     if len(runs) == jobs:
         pathlib.Path("finished").touch()
 
@@ -91,10 +91,6 @@ LOCKED = sqlite3.OperationalError
 def announce():
     print("consumer started", file=sys.stderr, flush=True)
 """
-ONE_AT_A_TIME = """
-import app
-workers = app.tasks.workers(prefetch=1)
-"""
 WEB = """
 import contextlib, json, random, sys, time
 import app
@@ -102,13 +98,13 @@ import app
 work = sys.argv[1]
 pace = int(sys.argv[2])
 pauses = random.Random(sys.argv[3])
-app.add(work, 0, 0)
+app.add(work, 0)
 print(flush=True)
 begin, end = json.loads(input())
 durations = []
 while (before := time.monotonic()) < end:
     with contextlib.suppress(app.LOCKED):
-        app.add(work, before, end)
+        app.add(work, end)
     after = time.monotonic()
     if after >= begin:
         durations.append(after - before)
@@ -131,31 +127,24 @@ class Traffic:
     work: str
     pace: int
     """The adds per second of each web process, at random times. 0 means full speed."""
-    overloads: bool = False
-    """Whether jobs pile up, so that the time until a handler starts says nothing."""
-    huey_options: str = ""
 
 
-GIL_TRAFFIC = Traffic("keep the GIL", 25, overloads=True)
+GIL_TRAFFIC = Traffic("keep the GIL", 25)
 TRAFFIC = {
-    "waiting": Traffic("wait", 100),
-    "waiting, 1 ms polls": Traffic("wait", 100, huey_options="--delay 0.001 --max-delay 0.001"),
-    "computing": Traffic("compute", 25),
     "keeping the GIL": GIL_TRAFFIC,
-    "full speed, waiting": Traffic("wait", 0, overloads=True),
-    "full speed, computing": Traffic("compute", 0, overloads=True),
+    "full speed, waiting": Traffic("wait", 0),
+    "full speed, computing": Traffic("compute", 0),
 }
 UNITS = {
     "median add": "ms",
     "worst add": "ms",
-    "median start": "ms",
     "added": "jobs/s",
     "run": "jobs/s",
 }
 
 
-def huey_consumer(threads: int, options: str = "") -> Command:
-    module = f"huey.bin.huey_consumer app.tasks --quiet --workers {threads} {options}"
+def huey_consumer(threads: int) -> Command:
+    module = f"huey.bin.huey_consumer app.tasks --quiet --workers {threads}"
     return Command(module, "consumer started")
 
 
@@ -193,8 +182,8 @@ def add_jobs(folder: Path, traffic: Traffic, seconds: int) -> tuple[float, list[
     return begin, durations
 
 
-def saved_runs(folder: Path) -> list[list[float]]:
-    """When each job was added and when it started. The worker saves the list as it exits."""
+def saved_runs(folder: Path) -> list[float]:
+    """When each job started. The worker saves the list as it exits."""
     return json.loads((folder / "runs.json").read_text())
 
 
@@ -203,27 +192,22 @@ def traffic_trial(app: str, command: Command, traffic: Traffic, seconds: int) ->
     with application(app) as folder:
         with worker(folder, command):
             begin, durations = add_jobs(folder, traffic, seconds)
-        runs = saved_runs(folder)
-    waits = [started - added for added, started in runs if begin <= started < begin + seconds]
-    results = {
+        starts = saved_runs(folder)
+    return {
         "median add": median(durations) * 1000,
         "worst add": max(durations) * 1000,
         "added": len(durations) / seconds,
-        "run": len(waits) / seconds,
+        "run": sum(begin <= started < begin + seconds for started in starts) / seconds,
     }
-    if not traffic.overloads:
-        results["median start"] = median(waits) * 1000
-    return results
 
 
 def backlog_trial(app: str, command: Command, jobs: int) -> float:
     """The seconds for one empty job, when all jobs are in the file before the worker starts."""
     with application(app) as folder:
-        (folder / "one_at_a_time.py").write_text(ONE_AT_A_TIME, encoding="utf-8")
         run_script(folder, ADD_BACKLOG, jobs)
         with worker(folder, command) as process:
             wait_until((folder / "finished").exists, process)
-        starts = [started for _, started in saved_runs(folder)]
+        starts = saved_runs(folder)
     return (max(starts) - min(starts)) / (jobs - 1)
 
 
@@ -232,7 +216,7 @@ def traffic_rows(name: str, traffic: Traffic, settings: Settings) -> list[Row]:
     seconds = settings.size(quick=2, full=5)
     libraries = [
         ("bunqueue_py", OUR_APP, bunqueue_run(THREADS)),
-        ("huey", HUEY_APP, huey_consumer(THREADS, traffic.huey_options)),
+        ("huey", HUEY_APP, huey_consumer(THREADS)),
     ]
     values = defaultdict(list)
     for number in rounds(settings, f"deployment, {name}"):
@@ -243,36 +227,15 @@ def traffic_rows(name: str, traffic: Traffic, settings: Settings) -> list[Row]:
         Row(f"{name}: {result}, {library}", unit, values[result, library])
         for result, unit in UNITS.items()
         for library, _, _ in libraries
-        if (result, library) in values
     ]
-
-
-def backlog_rows(settings: Settings) -> list[Row]:
-    """One worker thread on each side. huey always takes one job at a time."""
-    jobs = settings.size(quick=5_000, full=20_000)
-    workers = [
-        ("prefetch", OUR_APP, bunqueue_run(1)),
-        ("one at a time", OUR_APP, Command("bunqueue_py run one_at_a_time:workers", "runs until")),
-        ("huey", HUEY_APP, huey_consumer(1)),
-    ]
-    rates = defaultdict(list)
-    for number in rounds(settings, "deployment, backlog"):
-        for name, app, command in turned(workers, number):
-            rates[name].append(1 / backlog_trial(app, command, jobs))
-    rows = []
-    for name, target in (("prefetch", None), ("one at a time", 0.5)):
-        ratios = [ours / huey for ours, huey in zip(rates[name], rates["huey"], strict=True)]
-        note = f"{median(rates[name]):,.0f}/s; huey {median(rates['huey']):,.0f}/s"
-        rows.append(Row(f"backlog, {name}", "x huey", ratios, "higher", floor=target, note=note))
-    return rows
 
 
 def measure(settings: Settings) -> list[Row]:
-    """The rows of each kind of traffic, and those of a backlog."""
+    """The rows of each kind of traffic."""
     if find_spec("huey") is None:
         print("huey not installed: skipped")
         return []
     rows = []
     for name, traffic in TRAFFIC.items():
         rows += traffic_rows(name, traffic, settings)
-    return rows + backlog_rows(settings)
+    return rows

@@ -1,6 +1,6 @@
 """bunqueue_py against huey on SQLite, with decorated tasks and the same guarantee on both sides.
 
-Unit: our rate in units of huey's. Durable calls face `fsync=True`. Plain and connected adds
+Unit: our rate in units of huey's. Durable calls face `fsync=True`. Plain adds
 face `fsync=False`: on both sides, an add survives a kill of its process, but not a power cut.
 """
 
@@ -25,7 +25,7 @@ from harness import PAYLOAD, ROOT, Row, Settings, Thing, child_environment, inte
 
 from bunqueue_py import Queue, QueueManager, Tasks
 
-FLOORS = {"durable run": 1.2, "connected add": 0.6}
+FLOORS = {"durable run": 1.2}
 CPU_OF_SCRIPT = "CPU of a script that adds one job"
 AIMS = {
     "plain add": 2.5,
@@ -34,12 +34,6 @@ AIMS = {
     CPU_OF_SCRIPT: 0.5,
 }
 
-OWNER = """
-import sys, bunqueue_py
-with bunqueue_py.QueueManager(sys.argv[1], share=True):
-    print(flush=True)
-    sys.stdin.read()
-"""
 OUR_SCRIPT = """
 from bunqueue_py import Tasks
 @Tasks("jobs.db").task
@@ -124,17 +118,6 @@ def durable_run(jobs: int) -> float:
             return (perf_counter() - began) / jobs
 
 
-def connected_add(jobs: int) -> float:
-    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "env": child_environment()}
-    with (
-        new_file() as path,
-        subprocess.Popen([sys.executable, "-c", OWNER, path], **pipes) as owner,
-    ):
-        owner.stdout.readline()
-        with QueueManager(path, share="join") as manager:
-            return each_call(partial(Tasks(manager).task(work).delay, PAYLOAD), jobs)
-
-
 def cpu_time(script: str) -> float:
     def used() -> float:
         return sum(resource.getrusage(resource.RUSAGE_CHILDREN)[:2])
@@ -160,7 +143,6 @@ def measure(settings: Settings) -> list[Row]:
         ("durable add, 1 thread", durable_add, huey_add, (jobs,)),
         ("durable add, 16 threads", durable_add, huey_add, (jobs, 16)),
         ("durable run", durable_run, huey_run, (jobs,)),
-        ("connected add", connected_add, unsynced_add, (3 * jobs,)),
     ]
     things = [Thing(name, partial(a, *args), partial(b, *args)) for name, a, b, args in pairs]
     things.append(

@@ -15,9 +15,8 @@ from contextlib import contextmanager
 from importlib.util import find_spec
 from pathlib import Path
 
-from compare import redis
 from harness import Row, Settings, rounds, turned
-from services import Command, application, bunqueue_run, run_script, worker
+from services import Command, application, bunqueue_run, redis, run_script, worker
 
 from tests.support.postgres_server import Server
 
@@ -51,9 +50,6 @@ CELERY = """
 import os
 import celery
 
-# Celery prefers these to its arguments, and they may name a broker that is in use.
-for name in [name for name in os.environ if name.startswith("CELERY_")]:
-    del os.environ[name]
 url = "redis+socket://" + os.path.abspath("redis")
 app = celery.Celery("app", broker=url, backend=url)
 app.conf.task_acks_late = True

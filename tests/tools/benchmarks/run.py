@@ -22,7 +22,8 @@ from typing import Any
 from harness import ROOT, Row, Settings, progress, table
 
 BENCHMARKS = {
-    "everyday": "everyday",
+    "peers": "peers",
+    "modes": "peer_modes",
     "deployment": "deployment",
     "cycle": "cycle",
     "push": "push",
@@ -50,7 +51,6 @@ BENCHMARKS = {
     "pipelines": "peer_celery",
     "pgqueuer": "peer_pgqueuer",
     "postgres": "postgres_load",
-    "postgres-everyday": "postgres_everyday",
     "network": "postgres_network",
 }
 """Names on the command line, and the modules that do the measuring."""

@@ -3,18 +3,23 @@
 from __future__ import annotations
 
 import compileall
+import signal
 import subprocess
 import sys
 import tempfile
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from time import monotonic, sleep
 from typing import NamedTuple
 
+import psutil
 from harness import ROOT, child_environment
 
 TIMEOUT_S = 120
+
+# The peers prefer such variables to their arguments, and one may name a server that is in use.
+PEER_VARIABLES = ("CELERY_", "RQ_", "PGQUEUER_", "PROCRASTINATE_")
 
 
 class Command(NamedTuple):
@@ -31,8 +36,12 @@ def bunqueue_run(concurrency: int, keeper: str | None = None) -> Command:
 
 
 def environment(keeper: str | None = None) -> dict[str, str]:
-    """The variables of a child, without the user's own choice of a keeper."""
-    variables = child_environment()
+    """The variables of a child, without the user's own choice of a keeper or a server."""
+    variables = {
+        name: value
+        for name, value in child_environment().items()
+        if not name.startswith(PEER_VARIABLES)
+    }
     variables.pop("BUNQUEUE_KEEPER", None)
     if keeper is not None:
         variables["BUNQUEUE_KEEPER"] = keeper
@@ -57,6 +66,36 @@ def wait_until(condition: Callable[[], object], process: subprocess.Popen[bytes]
         sleep(0.05)
 
 
+def kill_all(process: subprocess.Popen[bytes]) -> None:
+    """Sends SIGKILL to the process and its descendants, as the end of a container does.
+
+    Killing the process group would miss our keeper, and the process in which rq runs a job.
+    """
+    if process.poll() is not None:
+        return
+    process.send_signal(signal.SIGSTOP)  # Otherwise a pool could start a process meanwhile.
+    descendants = psutil.Process(process.pid).children(recursive=True)
+    process.kill()
+    for descendant in descendants:
+        with suppress(psutil.NoSuchProcess):
+            descendant.kill()
+    process.wait()
+
+
+@contextmanager
+def redis(folder: Path) -> Iterator[str]:
+    """Runs a Redis server on the Unix socket `redis` in the folder, and yields that path."""
+    socket = folder / "redis"
+    command = ["redis-server", "--port", "0", "--unixsocket", str(socket), "--save", ""]
+    command += ["--appendonly", "yes", "--appendfsync", "everysec"]
+    with subprocess.Popen(command, cwd=folder, stdout=subprocess.DEVNULL) as process:
+        try:
+            wait_until(socket.exists, process)
+            yield str(socket)
+        finally:
+            process.kill()
+
+
 @contextmanager
 def worker(folder: Path, command: Command) -> Iterator[subprocess.Popen[bytes]]:
     """A worker process that is running jobs. It gets SIGTERM at the end of the block."""
@@ -66,6 +105,7 @@ def worker(folder: Path, command: Command) -> Iterator[subprocess.Popen[bytes]]:
             [sys.executable, "-m", *command.module.split()],
             cwd=folder,
             env=environment(command.keeper),
+            stdout=output,
             stderr=output,
         )
     try:
@@ -73,9 +113,11 @@ def worker(folder: Path, command: Command) -> Iterator[subprocess.Popen[bytes]]:
         yield process
         process.terminate()
         process.wait(TIMEOUT_S)
+    except Exception:
+        print(log.read_text(), file=sys.stderr)  # The folder is about to be deleted.
+        raise
     finally:
-        process.kill()
-        process.wait()
+        kill_all(process)
 
 
 def run_script(folder: Path, source: str, *arguments: object) -> str:
