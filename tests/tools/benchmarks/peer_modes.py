@@ -18,7 +18,7 @@ def with_options(side: Side, options: str) -> Side:
 MODES = [
     (
         "no `timeout`, so with prefetch",
-        ON_A_FILE._replace(source=ON_A_FILE.source.replace("timeout=20, ", "")),
+        ON_A_FILE._replace(source=ON_A_FILE.source.replace("timeout=20, ", ""), backlog=15_000),
     ),
     ("polling every ms", with_options(WITH_HUEY, "--delay 0.001 --max-delay 0.001")),
     ("`--pool threads`", with_options(WITH_CELERY, "--pool threads")),

@@ -14,6 +14,7 @@ from contextlib import ExitStack, contextmanager
 from functools import partial
 from importlib.metadata import version
 from importlib.util import find_spec
+from math import ceil
 from pathlib import Path
 from statistics import median
 from subprocess import Popen, check_output
@@ -160,7 +161,8 @@ def after_a_kill(side: Side, server: Server, patience_s: int) -> str:
         with killed_worker(side, folder) as process:
             wait_until(lambda: starts(mark)[1:] or monotonic() > killed + patience_s, process)
             if again := starts(mark)[1:]:
-                return f"runs again after {again[0] - killed:.0f} s"
+                # The back-off has jitter, so the time is rounded up to tens of seconds.
+                return f"runs again within {10 * ceil((again[0] - killed) / 10)} s"
             if not int(run_script(folder, "import app; print(app.unfinished())")):
                 return "is lost"
     return f"waits until {side.recovery}" if side.recovery else f"waits for over {patience_s} s"
