@@ -200,7 +200,7 @@ def test_short_jobs_awaiting_their_ack_keep_their_locks_and_slots(machine, monke
             answered.set()
 
 
-def test_each_job_in_a_chain_costs_a_claim_and_an_ack(machine, monkeypatch):
+def test_each_job_in_a_chain_costs_at_most_a_claim_and_an_ack(machine, monkeypatch):
     manager, callers = machine(real=True), []
     jobs = FlowProducer(manager).chain([FlowNode("q", "link") for _ in range(50)])
     db, send = manager.backend.db, manager.backend.db._send
@@ -211,7 +211,8 @@ def test_each_job_in_a_chain_costs_a_claim_and_an_ack(machine, monkeypatch):
     )
     with Worker(Queue("q", manager), lambda job: None, name="links"):
         jobs[-1].result(TIMEOUT)
-    assert 2 * 50 <= callers.count("bunqueue-links-0") <= 2 * 50 + 5
+    # A worker that finds its jobs slow sends each ack together with the next claim.
+    assert 50 <= callers.count("bunqueue-links-0") <= 2 * 50 + 5
 
 
 def test_a_failure_propagates_through_a_long_chain(machine):
