@@ -96,9 +96,10 @@ class SharedCall(Generic[Request, Reply]):
         with self._lock:
             if mine not in self._callers:  # The thread that made the call has done this.
                 return
-            done = [caller for caller in batch if caller is mine or caller.is_answered]
+            # With list comprehensions here, Ctrl-C can keep the lock (see locking.md).
+            done = list(caller for caller in batch if caller is mine or caller.is_answered)
             was_first = mine is self._callers[0]
-            callers = [caller for caller in self._callers if caller not in done]
+            callers = list(caller for caller in self._callers if caller not in done)
             if len(callers) < self._last_size:
                 self._is_full.clear()
             for caller in (*callers[:was_first], *done):
