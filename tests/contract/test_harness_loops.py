@@ -230,6 +230,7 @@ def test_app_loop_must_be_a_bool():
         Harness(app_loop="yes")
 
 
+@pytest.mark.not_on("shared", reason="the adds of a connected manager run no jobs")
 def test_a_coroutine_that_outlives_its_handler_adds_jobs_as_the_application_does():
     """It has inherited the handler's current job, but must not block the loop while a job runs."""
 

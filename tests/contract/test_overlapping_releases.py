@@ -115,7 +115,6 @@ def test_workers_for_named_queues_leave_other_queues_alone(h):
     assert stored(h) == {"there": 3600}
 
 
-@pytest.mark.not_on("shared", reason="a connected worker stays listed after lose_worker")
 @pytest.mark.parametrize(
     ("file", "queues", "is_kept"),
     [("shop.py", (), False), ("mailer.py", (), True), ("shop.py", ("q",), True)],
@@ -129,6 +128,7 @@ def test_a_service_with_the_same_import_path_is_told_why_a_schedule_is_removed(
     assert ("same import path" in caplog.text) is not is_kept
 
 
+@pytest.mark.not_on("shared", reason="a connected worker stays listed after lose_worker")
 def test_the_schedules_of_a_killed_worker_are_replaced_within_30_seconds(h):
     (old,) = release(h, manager=h.manager, removed=HOUR, changed=HOUR)
     release(h, changed={"every": 600})
