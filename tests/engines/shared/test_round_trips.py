@@ -161,9 +161,10 @@ def test_a_worker_that_is_paused_during_its_ack_starts_no_job(queue, handler):
     worker = Worker(queue, handler, concurrency=1)
 
     def pause_meanwhile(send):
-        reply = send()
-        worker.pause()
-        return reply
+        try:
+            return send()
+        finally:  # On an event loop, `send` raises `OwnerSilent` if the reply takes a millisecond.
+            worker.pause()
 
     instead_of_first_ack(queue, pause_meanwhile)
     with worker:
