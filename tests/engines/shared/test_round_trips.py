@@ -168,8 +168,9 @@ def test_a_worker_that_is_paused_during_its_ack_starts_no_job(queue, handler):
 
     instead_of_first_ack(queue, pause_meanwhile)
     with worker:
+        assert first.result(TIMEOUT) == 1
         until(lambda: worker.is_paused and second.refresh().state == "waiting", "it is requeued")
-        assert (first.refresh().state, second.refresh().attempts_made) == ("completed", 0)
+        assert second.refresh().attempts_made == 0
         worker.resume()
         assert second.result(TIMEOUT) == 2
 
