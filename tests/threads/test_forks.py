@@ -73,7 +73,7 @@ def test_a_child_forked_without_hooks_cannot_use_an_unshared_manager(
 # -- children of multiprocessing -------------------------------------------------------------------
 
 CHILDREN = """
-import multiprocessing, threading
+import multiprocessing, os, threading
 from concurrent.futures import ProcessPoolExecutor
 from bunqueue_py import *
 
@@ -87,6 +87,11 @@ def send(): ...
 
 def add():
     send.delay()
+
+def open_storage():
+    # The writer's first pass would commit the jobs, if it came late.
+    while not tasks.manager.backend.state.storage.writer._guard_at:
+        os.sched_yield()
 
 def add_after_main_thread():
     tasks.manager
@@ -128,11 +133,8 @@ def test_adds_of_a_daemonic_child_survive_its_termination(
     tmp_path: Path, parent_owns: bool
 ) -> None:
     code = f"""
-    import os
     if {parent_owns}:
-        # The writer's first pass would commit the jobs, if it came late.
-        while not tasks.manager.backend.state.storage.writer._guard_at:
-            os.sched_yield()
+        open_storage()
     context = multiprocessing.get_context("fork")
     added = context.Semaphore(0)
 
@@ -158,7 +160,12 @@ def test_adds_of_a_daemonic_child_survive_its_termination(
 
 def test_an_add_in_an_ordinary_child_does_not_wait_for_its_commit(tmp_path: Path) -> None:
     code = """
-    child = multiprocessing.get_context("fork").Process(target=lambda: (add(), print(on_disk())))
+    def add_and_count():
+        open_storage()
+        add()
+        print(on_disk())
+
+    child = multiprocessing.get_context("fork").Process(target=add_and_count)
     child.start()
     child.join()
     """
