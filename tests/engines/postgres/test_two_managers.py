@@ -200,7 +200,7 @@ def test_short_jobs_awaiting_their_ack_keep_their_locks_and_slots(machine, monke
             answered.set()
 
 
-def test_each_job_in_a_chain_costs_at_most_a_claim_and_an_ack(machine, monkeypatch):
+def test_each_job_in_a_chain_costs_a_claim_and_an_ack(machine, monkeypatch):
     manager, callers = machine(real=True), []
     jobs = FlowProducer(manager).chain([FlowNode("q", "link") for _ in range(50)])
     db, send = manager.backend.db, manager.backend.db._send
@@ -209,10 +209,10 @@ def test_each_job_in_a_chain_costs_at_most_a_claim_and_an_ack(machine, monkeypat
         "_send",
         lambda *a, **k: callers.append(threading.current_thread().name) or send(*a, **k),
     )
-    with Worker(Queue("q", manager), lambda job: None, name="links"):
+    # With automatic prefetch, a worker that finds its jobs slow would send each ack with a claim.
+    with Worker(Queue("q", manager), lambda job: None, name="links", prefetch=8):
         jobs[-1].result(TIMEOUT)
-    # A worker that finds its jobs slow sends each ack together with the next claim.
-    assert 50 <= callers.count("bunqueue-links-0") <= 2 * 50 + 5
+    assert 2 * 50 <= callers.count("bunqueue-links-0") <= 2 * 50 + 5
 
 
 def test_a_failure_propagates_through_a_long_chain(machine):
