@@ -1,10 +1,12 @@
 """What happens to a job while the worker still waits for the rest of its batch."""
 
 import threading
+from queue import SimpleQueue
 
 import pytest
 
 from bunqueue_py import BatchOptions, Worker
+from bunqueue_py.workers.executors.coroutines import AsyncExecutor
 from tests.support.process_handlers import data_of_batch
 from tests.support.waiting import TIMEOUT, until
 
@@ -32,3 +34,24 @@ def test_a_cancelled_job_is_left_out(manager, queue, handler, executor):
         assert manager.cancel(unwanted)
         assert heard.wait(TIMEOUT)
         assert queue.add("mail", "kept").result(TIMEOUT) == ["kept"]
+
+
+@pytest.mark.threads
+def test_a_cancelled_job_is_left_out_even_if_the_event_loop_does_not_run_in_between(
+    manager, queue, monkeypatch
+):
+    claim = AsyncExecutor._claim
+    unwanted = queue.add("mail", "unwanted")
+
+    async def cancel_before_the_second_claim(executor, limit, timeout_ms=None):
+        if timeout_ms is not None and manager.cancel(unwanted):
+            queue.add("mail", "kept")
+        return await claim(executor, limit, timeout_ms)
+
+    async def handler(jobs):
+        batches.put([job.data for job in jobs])
+
+    batches = SimpleQueue()
+    monkeypatch.setattr(AsyncExecutor, "_claim", cancel_before_the_second_claim)
+    with Worker(queue, handler, batch=BatchOptions(2, max_wait=TIMEOUT)):
+        assert batches.get(timeout=TIMEOUT) == ["kept"]

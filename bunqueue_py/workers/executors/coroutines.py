@@ -534,7 +534,10 @@ class AsyncExecutor(Executor):
                 self._calls.pop(token, None)
             self._release_unstarted(jobs)
             raise
-        return [job for job in jobs if str(job.token) in waiting.unfinished]
+        for token in list(waiting.unfinished):
+            if token in self._end_reasons:  # `_handle_interrupts` may not have run yet.
+                self._take_unfinished(waiting, token)
+        return list(waiting.unfinished.values())
 
     @without_waiting()
     def _release_unstarted(self, jobs: Sequence[Job]) -> None:
