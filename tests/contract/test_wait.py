@@ -608,6 +608,8 @@ def test_a_blocked_pull_wakes_up_whenever_a_job_becomes_available(
     assert job is not None
     assert job.data == "held"
     assert time.monotonic() - began < TIMEOUT / 2
+    # Otherwise a second timeout could change the job while the fixture compares file and memory.
+    manager.cancel(job)
 
 
 def test_a_batch_wakes_as_many_pulls_as_it_has_jobs(manager: QueueManager) -> None:
