@@ -142,14 +142,14 @@ def test_remove_all_exits_with_1_only_if_a_job_has_vanished(run, opened, monkeyp
 
 def test_cancel_all_cancels_the_matching_jobs_in_every_unfinished_state(run, opened):
     with opened() as manager:
-        push = partial(manager.push, "q", "ada")
+        push = partial(manager.push, "q", "zoe")
         jobs = [push(), push(), push(delay=3600)]
         for _ in range(2):
             jobs.append(push(depends_on=[jobs[-1].id]))
         other = manager.push("q", "bob")
         manager.pull("q")
         assert run("cancel", "--all", "q")[0] == 2
-        answer = run("cancel", "--all", "q", "--find", "ada", "--reason", "left", "-y", "--json")
+        answer = run("cancel", "--all", "q", "--find", "zoe", "--reason", "left", "-y", "--json")
         assert answer[:2] == (0, '{"cancelled": 5}\n')
         assert all(job.refresh().failed_reason == "cancelled" for job in jobs)
         assert all("left" in job.error for job in jobs)
