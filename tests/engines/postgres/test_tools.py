@@ -46,7 +46,7 @@ def test_the_commands_work_on_postgres(run, manager):
     dead = [fail(manager, kind("x"), {"n": 7}) for kind in (OSError, OSError, KeyError, EOFError)]
     code, out, err = run("status", "--json", "--max-failed", "4")
     assert (code, json.loads(out)[0]["dead"], err) == (0, 4, "")
-    assert run("jobs", "q", "--error", "OSError", "--find", "7")[1].count("dead") == 2
+    assert run("jobs", "q", "--error", "OSError", "--find", "7")[1].split().count("dead") == 2
     shown = run("job", dead[0].id)[1]
     assert all(text in shown for text in ("OSError: x", "calling", '{"n": 7}'))
     assert run("retry", dead[0].id)[0] == 0
