@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import signal
+import sys
 import threading
 from collections.abc import Callable, Coroutine, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Protocol
 
-from bunqueue_py._util.threads import join_thread, spawn
+from bunqueue_py._util.threads import join_thread, on_main_thread, spawn
 from bunqueue_py.clock import new_event_loop
 
 GRACE_MS = 250
@@ -56,7 +58,7 @@ class LoopThread(ApplicationsLoop):
         report: Callable[[BaseException], None],
         on_end: Callable[[], None] = lambda: None,
     ) -> None:
-        super().__init__(new_event_loop())
+        super().__init__(_new_loop_for_another_thread())
         # With asyncio's few threads, some jobs in `to_thread` would hold up all others, even their
         # name lookups. The threads start only when they are needed.
         threads = sum(concurrencies) + SPARE_THREADS
@@ -100,6 +102,18 @@ class LoopThread(ApplicationsLoop):
         finally:
             self.loop.close()
             self._on_end()
+
+
+def _new_loop_for_another_thread() -> asyncio.AbstractEventLoop:
+    """On Windows, a loop that the main thread creates takes the socket on which signals wake the
+    program. The application's own loop would then miss Ctrl-C, so this restores the socket."""
+    if sys.platform != "win32" or not on_main_thread():
+        return new_event_loop()
+    earlier_fd = signal.set_wakeup_fd(-1)
+    try:
+        return new_event_loop()
+    finally:
+        signal.set_wakeup_fd(earlier_fd)
 
 
 def end_remaining_work(loop: asyncio.AbstractEventLoop) -> None:

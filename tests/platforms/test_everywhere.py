@@ -101,6 +101,21 @@ def test_ctrl_c_interrupts_a_wait(prepare: Callable[[Queue, ExitStack], Wait]) -
         ctrl_c.join()
 
 
+def test_signals_still_wake_the_application_while_a_worker_has_its_own_loop() -> None:
+    async def handle(job: Job) -> None:
+        pass
+
+    reader, writer = socket.socketpair()
+    writer.setblocking(False)
+    with reader, writer, QueueManager() as manager:
+        earlier_fd = signal.set_wakeup_fd(writer.fileno())  # as an event loop does
+        try:
+            Worker(Queue("q", manager), handle).start().close()
+        finally:
+            final_fd = signal.set_wakeup_fd(earlier_fd)
+        assert final_fd == writer.fileno()
+
+
 # -- paths -----------------------------------------------------------------------------------------
 
 
