@@ -75,6 +75,20 @@ class Commands:
     def enqueue_bulk(self, task, texts):
         return [job.id for job in self.queue.add_bulk([globals()[task].spec(t) for t in texts])]
 
+    def enqueue_pipeline(self, text):
+        shared = echo.result_of(text)
+        return echo.delay([shared, fail.result_of(shared)]).id
+
+    def retry_flow(self, job_id):
+        return self.queue.get_job(job_id).flow().retry()
+
+    def enqueue_unique(self, text):
+        # The task is declared here because releases before 0.8 refuse `unique_by`.
+        @tasks.task(name="unique", unique_by="text")
+        def unique(text): ...
+
+        return unique.delay(text).id
+
     def work(self):
         self.workers.start()
 

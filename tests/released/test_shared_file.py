@@ -33,6 +33,7 @@ OLDEST, *BETWEEN, NEWEST = SHARING_RELEASES
 without_overview_and_filters = pytest.mark.parametrize(
     "released_package", ["0.5", "0.6"], indirect=True
 )
+with_pipelines_and_keys = pytest.mark.parametrize("released_package", ["0.8"], indirect=True)
 
 
 class Process(subprocess.Popen):
@@ -195,6 +196,24 @@ def test_the_task_overview_asks_to_restart_an_older_owner(owner, connected):
     assert list(connected.call("waiting_by_task").values()) == [1]
 
 
+@with_pipelines_and_keys
+def test_one_version_repairs_and_runs_a_pipeline_of_the_other(producer_and_worker):
+    producer, worker = producer_and_worker
+    job_id = producer.call("enqueue_pipeline", LONG)
+    worker.call("work")
+    assert producer.call("result", job_id) == "dependency_failed"
+    worker.call("let_jobs_succeed")
+    assert worker.call("retry_flow", job_id) == 2
+    shared = [worker.pid, LONG]
+    assert producer.call("result", job_id) == [worker.pid, [shared, [worker.pid, shared]]]
+    assert producer.call("final_counts") == {"completed": 3, "failed": 0}
+
+
+@with_pipelines_and_keys
+def test_both_versions_compute_the_same_declared_key(owner, connected):
+    assert owner.call("enqueue_unique", LONG) == connected.call("enqueue_unique", LONG)
+
+
 def test_a_flow_is_cancelled_and_retried_under_an_older_owner(start, released_package, tmp_path):
     start(released_package).call("owner")
     with bunqueue_py.QueueManager(tmp_path / "jobs.db", share="join") as manager:
@@ -255,13 +274,20 @@ def test_an_older_owner_refuses_a_tag_or_a_group(start, released_package, tmp_pa
         assert dlq.purge(name="send", tag=None) == 2
 
 
-def test_the_dashboard_names_a_hung_task_under_an_older_owner(start, released_package, tmp_path):
+@pytest.mark.parametrize(
+    ("released_package", "reports_the_slot"),
+    [("0.5", False), ("0.6", False), ("0.7", False), ("0.8", True)],
+    indirect=["released_package"],
+)
+def test_the_dashboard_names_a_hung_task_under_an_older_owner(
+    start, released_package, reports_the_slot, tmp_path
+):
     job_id = start(released_package).call("start_hung_job")
     with bunqueue_py.QueueManager(tmp_path / "jobs.db", share="join") as manager:
         web = client(manager)
         until(lambda: "preview of media hangs" in web.get().text, "the alert")
         page = web.get(f"?page=job&id={job_id}").text
-    assert ("still runs" in page, "ts slot" in page) == (True, False)
+    assert ("still runs" in page, "ts slot" in page) == (True, reports_the_slot)
 
 
 def test_retrying_jobs_are_listed_and_cancelled_under_an_older_owner(

@@ -19,9 +19,10 @@ COMMITS = {
     "0.5": "3f31529",
     "0.6": "19c7b6c",
     "0.7": "2436b7b",
+    "0.8": "e273b21",
 }
 #: The processes of these releases can share a file with the current code.
-SHARING_RELEASES = ("0.5", "0.6", "0.7")
+SHARING_RELEASES = ("0.5", "0.6", "0.7", "0.8")
 
 
 def export_release(release, folder):

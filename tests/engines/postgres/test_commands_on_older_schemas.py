@@ -26,6 +26,7 @@ LEVELS = {
     "0.5": (2, 6),
     "0.6": (2, 7),
     "0.7": (2, 7),
+    "0.8": (2, 8),
 }
 OLDER_DUMPS = [
     dump for dump in sorted(HERE.glob("*/postgres.sql")) if LEVELS[dump.parent.name] < CURRENT

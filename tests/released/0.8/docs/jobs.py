@@ -1,0 +1,30 @@
+from bunqueue_py import JobSpec, Queue, QueueManager, Worker
+
+manager = QueueManager()
+mail = Queue("mail", manager)
+
+job = mail.add("welcome", {"to": "ada@example.com"}, attempts=5, timeout=30)
+mail.add_bulk([JobSpec("digest", {"user": 1}, priority=1), ("digest", {"user": 2})])
+
+with Worker(mail, lambda job: "sent"):
+    assert job.result(timeout=10) == "sent"
+    mail.wait_until_empty(timeout=10)
+manager.close()
+
+
+from dataclasses import dataclass
+
+from bunqueue_py import JsonSerializer, ManagerConfig
+
+serializer = JsonSerializer()
+
+
+@serializer.register
+@dataclass
+class Address:
+    to: str
+
+
+with QueueManager(config=ManagerConfig(serializer=serializer)) as other:
+    job = other.push("mail", Address("ada@example.com"))
+    assert job.data == Address("ada@example.com")
