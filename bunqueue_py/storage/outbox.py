@@ -3,6 +3,7 @@ connection, read and emptied through connections of the relay."""
 
 from __future__ import annotations
 
+import errno
 import os
 import sys
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
@@ -32,6 +33,15 @@ _INSERT = """INSERT INTO main.bunqueue_outbox (number, id, target, body) VALUES 
 )"""
 _DELETE = "DELETE FROM main.bunqueue_outbox WHERE id = ?"
 _PAGE_BYTES = 2**20
+#: These errors mean that the file system or the process's permissions allow no sync at all.
+_SYNC_UNAVAILABLE = (
+    errno.EACCES,
+    errno.EPERM,
+    errno.EROFS,
+    errno.EINVAL,
+    errno.ENOTSUP,
+    errno.EBADF,
+)
 
 _T = TypeVar("_T")
 
@@ -276,8 +286,26 @@ def _has_table(connection: sqlite3.Connection) -> bool:
     return bool(connection.execute(query).fetchall())
 
 
-def read_rows(database: str, after: int, timeout_s: float) -> list[Row]:
-    """About a megabyte of the committed rows whose number is above `after`."""
+def read_rows(database: str, after: int, timeout_s: float) -> Iterator[Row]:
+    """The committed rows whose number is above `after`. Each row is on disk before it is yielded.
+    Otherwise a power cut could keep the row's job and undo its transaction."""
+    # A busy application commits more rows during each sync, so an empty page might never come.
+    is_full = True
+    while is_full:
+        rows, is_full = _read_page(database, after, timeout_s)
+        if not rows:
+            return
+        try:
+            _sync_commits(database)
+        except OSError as error:
+            if error.errno not in _SYNC_UNAVAILABLE:
+                raise StorageError(f"its commits cannot be synced to disk: {error}") from error
+        yield from rows
+        after = rows[-1].number
+
+
+def _read_page(database: str, after: int, timeout_s: float) -> tuple[list[Row], bool]:
+    """Up to about a megabyte of rows, and whether they have reached that limit."""
     query = "SELECT number, id, target, body FROM bunqueue_outbox WHERE number > ? ORDER BY number"
     rows: list[Row] = []
     size = 0
@@ -287,7 +315,22 @@ def read_rows(database: str, after: int, timeout_s: float) -> list[Row]:
             size += len(rows[-1].body)
             if size > _PAGE_BYTES:
                 break
-    return rows
+    return rows, size > _PAGE_BYTES
+
+
+def _sync_commits(database: str) -> None:
+    """Syncs the last step of the application's commits, which SQLite may leave unsynced.
+
+    Never open the database itself or its `-shm` file here. On POSIX, closing the descriptor would
+    release the locks of all connections in this process. The log and the journal have no locks.
+    """
+    try:
+        sync_file(f"{database}-wal")
+    except FileNotFoundError:
+        # Without a write-ahead log, a commit either truncates the journal or deletes it.
+        with suppress(FileNotFoundError):
+            sync_file(f"{database}-journal")
+        sync_folder(os.path.dirname(database))
 
 
 def deleted_rows(database: str, row_ids: set[str]) -> set[str]:
@@ -297,11 +340,8 @@ def deleted_rows(database: str, row_ids: set[str]) -> set[str]:
         if _has_table(connection):
             rows = connection.execute("SELECT id FROM bunqueue_outbox")
         deleted = row_ids.difference(row_id for (row_id,) in rows)
-    if deleted:  # the application may not sync its commits
-        try:
-            sync_file(f"{database}-wal")
-        except FileNotFoundError:
-            sync_folder(os.path.dirname(database))  # the commit was the removal of a journal
+    if deleted:
+        _sync_commits(database)
     return deleted
 
 

@@ -245,6 +245,30 @@ def test_a_flow_added_in_a_transaction_arrives_complete(manager, shop, width):
     assert list(manager.pull("q").children_values().values()) == list(range(width))
 
 
+def test_a_pipeline_with_a_duplicate_custom_id_runs_later_as_the_log_says(shop, caplog):
+    tasks, published = Tasks(), []
+
+    @tasks.task
+    def render(text):
+        return text.upper()
+
+    @tasks.task
+    def publish(page):
+        published.append(page)
+
+    with Harness() as h, tasks.on(h.manager):
+        for text in ("first", "second"):
+            with shop, h.manager.joining(shop):
+                publish.using(custom_id="home").delay(render.result_of(text))
+        h.advance(seconds=20)
+        assert caplog.text.count("duplicate custom_id will run after") == 1
+        with tasks.workers():
+            h.run_until_idle()
+            assert published == ["FIRST"]
+            h.advance(seconds=10)
+        assert published == ["FIRST", "SECOND"]
+
+
 def test_a_refused_add_leaves_the_transaction_intact(manager, shop):
     parent = manager.push("other")
     with shop, manager.joining(shop):

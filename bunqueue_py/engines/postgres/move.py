@@ -183,13 +183,10 @@ class _Copy:
 
     def _take_outbox(self, state: State, database: str) -> None:
         """Adds jobs that the application has committed, and that have not reached the file."""
-        last = 0
         try:
-            while rows := read_rows(database, last, 2):
-                last = rows[-1].number
-                for row in rows:
-                    if row.target == self._path:
-                        take_row(state, database, row.id, row.body)
+            for row in read_rows(database, 0, 2):
+                if row.target == self._path:
+                    take_row(state, database, row.id, row.body)
         except (DatabaseLocked, BunqueueError) as error:
             raise StorageError(
                 f"nothing was moved: jobs in the outbox in {database!r} cannot be taken: {error}"
