@@ -105,7 +105,8 @@ def add_pipelines_and_die(h):
         h.run_until_idle()
         publish.using(custom_id="existing input").after(later, bq.result_of(existing))
         repaired.flow().retry()
-        add_pipeline("active", "is killed", {"attempts": 2, "priority": 9})
+        backoff = bq.Backoff.fixed(1, jitter=0)  # Every reader must compute the same due time.
+        add_pipeline("active", "is killed", {"attempts": 2, "priority": 9, "backoff": backoff})
         h.run_until_idle()
     raise AssertionError("the last job ends the process")
 
