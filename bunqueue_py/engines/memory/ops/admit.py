@@ -14,6 +14,7 @@ from bunqueue_py.engines.memory.ops.finish import (
     fail_permanently,
     remove_job,
 )
+from bunqueue_py.engines.memory.ops.inputs import NO_INPUTS, CompletedInputs
 from bunqueue_py.engines.memory.ops.locking import after_change, changing, check_open, check_status
 from bunqueue_py.engines.memory.ops.marks import mark, mark_held_key
 from bunqueue_py.engines.memory.ops.notify import emit
@@ -37,7 +38,6 @@ from bunqueue_py.model.links import Links
 from bunqueue_py.model.options import REPLACE, DedupPolicy, PerJobOptions
 from bunqueue_py.types import JobState
 
-NOTHING: frozenset[str] = frozenset()
 _WAITING = JobState.WAITING
 _PRIORITIZED = JobState.PRIORITIZED
 PUSHED = {False: {"state": str(_WAITING)}, True: {"state": str(_PRIORITIZED)}}
@@ -50,7 +50,7 @@ def admit(
     record: JobRecord,
     per_job: PerJobOptions | None,
     now: int,
-    done_on_file: frozenset[str] = NOTHING,
+    done_on_file: CompletedInputs = NO_INPUTS,
     *,
     fresh: bool = False,
 ) -> tuple[JobRecord, JobState]:
@@ -110,7 +110,7 @@ def _place(
     queue: QueueState,
     record: JobRecord,
     now: int,
-    done_on_file: frozenset[str],
+    done_on_file: CompletedInputs,
     *,
     fresh: bool,
 ) -> tuple[bool, Failure | None]:
@@ -139,7 +139,7 @@ def _index_record(state: State, queue: QueueState, record: JobRecord, now: int) 
 
 
 def _register_links(
-    state: State, record: JobRecord, links: Links, done_on_file: frozenset[str], *, fresh: bool
+    state: State, record: JobRecord, links: Links, done_on_file: CompletedInputs, *, fresh: bool
 ) -> Failure | None:
     """Makes a new job wait for its dependencies. Returns the job's failure if a dependency has
     failed already. The arguments are those of `admit`."""
@@ -217,7 +217,7 @@ def admission_error(
     record: JobRecord,
     per_job: PerJobOptions,
     now: int,
-    done_on_file: frozenset[str] = NOTHING,
+    done_on_file: CompletedInputs = NO_INPUTS,
 ) -> BunqueueError | None:
     """Why the job must be refused given the queue's current contents: a full group, an unknown
     dependency, or a job that it cannot replace. Changes nothing."""
@@ -237,7 +237,7 @@ def check_admission(
     record: JobRecord,
     per_job: PerJobOptions,
     now: int,
-    done_on_file: frozenset[str],
+    done_on_file: CompletedInputs,
 ) -> None:
     """Raises the `admission_error`, if there is one."""
     refused = admission_error(state, queue, record, per_job, now, done_on_file)
@@ -317,7 +317,7 @@ def _group_name(record: JobRecord) -> str | None:
 
 
 def unknown_dependency_error(
-    state: State, queue: QueueState, record: JobRecord, now: int, done_on_file: frozenset[str]
+    state: State, queue: QueueState, record: JobRecord, now: int, done_on_file: CompletedInputs
 ) -> FlowError | None:
     """The error of a job that depends on an unknown one. `None` for a duplicate."""
     links = links_of(record)
@@ -327,7 +327,7 @@ def unknown_dependency_error(
 
 
 def first_unknown_error(
-    state: State, job_ids: Iterable[str], done_on_file: frozenset[str]
+    state: State, job_ids: Iterable[str], done_on_file: CompletedInputs
 ) -> FlowError | None:
     """The error for the first id of a job that does not exist; `None` if all do."""
     for job_id in job_ids:

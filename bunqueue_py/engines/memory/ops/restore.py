@@ -18,6 +18,7 @@ from bunqueue_py.engines.memory.ops.dependencies import apply_effects, review_al
 from bunqueue_py.engines.memory.ops.fail import fail_run, wait_before_retry
 from bunqueue_py.engines.memory.ops.failure_calls import admit_own_job
 from bunqueue_py.engines.memory.ops.finish import fail_permanently
+from bunqueue_py.engines.memory.ops.inputs import pin_results
 from bunqueue_py.engines.memory.ops.marks import (
     PREFETCH_KIND,
     QUEUE_KIND,
@@ -105,6 +106,7 @@ def restore(
         hold_keys(part.others, now)
         deferred.attach_edges(state, part.others)
     deferred.keep_tombstones(state)
+    pin_results(state, state.dependencies.dependents)
     _remember_starts(state, parts, now)
     for shard in state.shards.shards:
         with shard.lock:

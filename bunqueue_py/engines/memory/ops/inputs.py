@@ -1,0 +1,53 @@
+"""Loads the results that dependents need from the file into memory.
+
+A job is deleted under its shard's lock, where the disk must not be read. So the result of a job
+with dependents must be pinned in memory before that. A completion pins its own result. This module
+serves dependents that come later: new jobs, retried jobs, and jobs that a restart has restored.
+Its functions are called without a lock.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping
+
+from bunqueue_py.engines.memory.ops.archive import read_archived_job, read_kept_result
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.errors import StorageCorruptError
+from bunqueue_py.model.job import COMPLETED
+
+CompletedInputs = Mapping[str, bytes | None]
+"""The completed dependencies of new jobs by id, each with its result, if the file has one."""
+NO_INPUTS: CompletedInputs = {}
+
+
+def completed_on_file(state: State, job_ids: Iterable[str]) -> CompletedInputs:
+    """Those of the jobs that the file has as completed, whether or not memory has them too."""
+    if state.storage is None:
+        return NO_INPUTS
+    found = {}
+    for job_id in job_ids:
+        record = state.index.get(job_id)
+        if record is None:
+            if read_archived_job(state, job_id) is not None:
+                found[job_id] = _read_result(state, job_id)
+        elif record.state == COMPLETED:
+            found[job_id] = None if record.result_size < 0 else _read_result(state, job_id)
+    return found
+
+
+def pin_results(state: State, job_ids: Iterable[str]) -> None:
+    """Pins the results of those of the jobs that have completed and have dependents."""
+    for job_id, result in completed_on_file(state, job_ids).items():
+        if result is not None:
+            state.results.pin(job_id, result)
+            # The last dependent may have ended during the read.
+            if job_id not in state.dependencies.dependents:
+                state.results.unpin(job_id)
+
+
+def _read_result(state: State, job_id: str) -> bytes | None:
+    result = state.results.get(job_id)
+    try:
+        return read_kept_result(state, job_id) if result is None else result
+    except StorageCorruptError:
+        return None  # Only the job that reads the damaged result should fail.

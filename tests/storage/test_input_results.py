@@ -1,0 +1,103 @@
+"""A dependent keeps the result of its input, although only the file had that result."""
+
+import sqlite3
+from contextlib import closing
+
+import pytest
+
+from bunqueue_py import FlowNode, FlowProducer, KeepJobs, ManagerConfig, ResultExpiredError
+from bunqueue_py.testing import Harness
+
+LONG = "long " * 5_000
+
+
+def completed(h, result, **options):
+    job = h.queue("inputs").add("input", **options)
+    h.manager.ack(h.manager.pull("inputs"), result)
+    return job
+
+
+def traffic(h, **options):
+    for _ in range(10):
+        completed(h, "x" * 200, **options)
+        h.advance(seconds=20)
+
+
+def clean(h, job):
+    traffic(h)
+    h.queue("inputs").clean(0, state="completed")
+
+
+def remove(h, job):
+    h.queue("inputs").remove(job)
+
+
+ARCHIVE = {"keep_completed": None, "max_completed_bytes": 100}
+COUNTED = {"remove_on_complete": KeepJobs(count=2)}
+#: the manager's limits, the input's options, and what deletes the input
+DELETIONS = {
+    "keep_completed": ({"keep_completed": 15}, {}, lambda h, job: traffic(h)),
+    "age": ({}, {"remove_on_complete": KeepJobs(age=900)}, lambda h, job: h.advance(hours=1)),
+    "count": ({}, COUNTED, lambda h, job: traffic(h, **COUNTED)),
+    "clean": ({}, {}, clean),
+    "remove": ({}, {}, remove),
+    "custom id": ({}, {"custom_id": "a"}, lambda h, job: completed(h, 0, custom_id="a")),
+    "clean the archive": (ARCHIVE, {}, clean),
+    "remove from the archive": (ARCHIVE, {}, remove),
+}
+
+
+@pytest.mark.parametrize("result", ["short", LONG, None], ids=["short", "long", "none"])
+@pytest.mark.parametrize("dependent_is", ["restored", "added late", "retried"])
+@pytest.mark.parametrize("deletion", DELETIONS)
+def test_the_result_outlives_its_job(tmp_path, deletion, dependent_is, result):
+    limits, options, delete = DELETIONS[deletion]
+    with Harness(tmp_path / "jobs.db", config=ManagerConfig(keep_results=1, **limits)) as h:
+        first = completed(h, result, **options)
+        if dependent_is != "added late":
+            last = h.queue("last").add("last", depends_on=[first])
+        if dependent_is == "retried":
+            h.manager.ack(h.manager.pull("last"))
+        traffic(h)
+        h.crash_and_restart()
+        if dependent_is == "added late":
+            last = h.queue("last").add("last", depends_on=[first])
+        if dependent_is == "retried":
+            last.retry()
+        delete(h, first)
+        assert h.manager.get_job(first.id) is None
+        assert last.children_values() == {first.id: result}
+        h.crash_and_restart()
+        assert last.children_values() == {first.id: result}
+
+
+@pytest.mark.parametrize("replaced_by", ["the dependent", "its child"])
+def test_one_call_can_replace_a_job_and_depend_on_it(tmp_path, replaced_by):
+    with Harness(tmp_path / "jobs.db") as h:
+        old = completed(h, "old", custom_id="a")
+        h.crash_and_restart()
+        if replaced_by == "the dependent":
+            last = h.queue("inputs").add("last", custom_id="a", depends_on=[old])
+        else:
+            child = FlowNode("inputs", "new", custom_id="a")
+            root = FlowNode("last", "last", children=[child], depends_on=[old])
+            last = FlowProducer(manager=h.manager).add(root).job
+        h.crash_and_restart()
+        assert h.manager.get_job(old.id) is None
+        assert last.children_values() == {old.id: "old"}
+
+
+def test_a_result_that_the_file_has_lost_is_an_error(tmp_path):
+    path = tmp_path / "jobs.db"
+    with Harness(path, config=ManagerConfig(keep_results=1, **ARCHIVE)) as h:
+        first = completed(h, LONG)
+        traffic(h)
+    with closing(sqlite3.connect(path)) as connection, connection:
+        connection.execute("UPDATE results SET data = 'damaged'")
+    with Harness(path, config=ManagerConfig(**ARCHIVE)) as h:
+        last = h.queue("last").add("last", depends_on=[first.id])
+        h.advance(hours=1)
+        clean(h, first)
+        assert h.manager.get_job(first.id) is None
+        with pytest.raises(ResultExpiredError):
+            last.children_values()
