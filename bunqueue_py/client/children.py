@@ -23,6 +23,10 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
+_PAGE = 500
+_MIN_DELAY_S = 1
+_MAX_DELAY_S = 60
+
 
 def checked_read(manager: BaseManager, job: Job | str, read: Callable[[str], T]) -> T:
     """Calls `read` with the job's id. Raises `LockError` if a run asks that cannot trust the
@@ -77,6 +81,20 @@ def require_results(
     for other, _ in edges_of(manager.get_job(run.id) or run)[page]:
         if other in missing:
             raise retried_error(run.id, other)
+
+
+def delay_for_inputs(manager: BaseManager, run: Job, input_ids: list[str]) -> float | None:
+    """The seconds after which the job should look again for the result of an input that had
+    completed and is being retried. `None` if there is no such input."""
+    met = {other for other, status in edges_of(run) if status == MET}
+    ids = [other for other in input_ids if other in met]
+    for start in range(0, len(ids), _PAGE):
+        for other in manager._engine.get_many(ids[start : start + _PAGE]):
+            if other.finished_at is None:
+                # Wait until the input is due. After that, each delay is about twice the last one.
+                distance = abs((other.run_at - manager.now).total_seconds())
+                return min(max(distance, _MIN_DELAY_S), _MAX_DELAY_S)
+    return None
 
 
 def _run_of(manager: BaseManager, job: Job | str) -> Job | None:

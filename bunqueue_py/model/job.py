@@ -249,7 +249,9 @@ class JobRecord(Generic[QueueT]):
         self.delivery = None
         self._count_attempt(extras, attempt_row, lost)
 
-    def revive(self, now: int, *, automatic: bool = False, delay_ms: int = 0) -> None:
+    def revive(
+        self, now: int, *, automatic: bool = False, delay_ms: int = 0, keeps_due_time: bool = False
+    ) -> None:
         """failed or completed -> pending, with its attempts, stalls and progress reset.
 
         The history of attempts stays. `automatic`: this is an automatic retry of a dead letter,
@@ -268,11 +270,12 @@ class JobRecord(Generic[QueueT]):
         extras.progress = 0
         extras.progress_message = None
         extras.progress_event_ms = None
-        extras.by_wall_clock = False
         self.attempts_made = 0
         self.result_size = -1
         self.started_ms = None
-        self.run_at_ms = now + delay_ms
+        if not keeps_due_time:
+            self.run_at_ms = now + delay_ms
+            extras.by_wall_clock = False
         self.entered_ms = now
         self.key = NOWHERE
         self.state = PENDING

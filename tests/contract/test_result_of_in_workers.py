@@ -7,7 +7,7 @@ from dataclasses import dataclass
 import pytest
 
 from bunqueue_py import JobFailedError, QueueManager, Tasks
-from tests.support.waiting import TIMEOUT
+from tests.support.waiting import TIMEOUT, until
 
 tasks = Tasks(attempts=1)
 
@@ -41,3 +41,21 @@ def test_the_function_gets_results_and_errors(task, executor):
             error, *parts = job.result(TIMEOUT)
     assert error.startswith("ZeroDivisionError")
     assert parts == [measure(n) for n in range(1, 40)]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "task, executor", [(plain, "thread"), (awaiting, "thread"), (plain, "process")]
+)
+def test_the_job_waits_for_an_input_that_runs_again(task, executor):
+    with QueueManager() as manager, tasks.on(manager):
+        job = task.delay([measure.result_of(1)])
+        part = job.flow().jobs()[1]
+        with tasks.workers("parts"):
+            part.result(TIMEOUT)
+        until(lambda: manager.get_job(job.id).state == "waiting", "the job is ready")
+        part.retry()
+        with tasks.workers(task.queue, executor=executor):
+            until(lambda: manager.get_job(job.id).state in ("delayed", "failed"), "it has run")
+            with tasks.workers("parts"):
+                assert job.result(TIMEOUT) == [measure(1)]

@@ -132,7 +132,8 @@ begin
   end if;
   return (
     select concat('its ', case when is_child then 'child ' else 'dependency ' end, other, case when seen.deleted
-      then ' was removed before it had completed; remove_dependency() lets the job do without'
+      then ' was removed before it had completed; remove_dependency() lets the job do without, '
+        'but a pipeline with result_of must be enqueued again'
       else ' has failed; retry that first' end)
     from edge, _standing(other) seen
     where job = j.id and status = 'unmet' and seen.kind in ('dead', 'gone')
@@ -147,7 +148,12 @@ declare
   failed boolean := j.state = 'failed';
   letter jsonb := j.extras->'letter';
   failure jsonb;
+  due bigint := _now() + delay;
 begin
+  -- Repairing a flow must not run next week's job today.
+  if failed and j.started_ms is null and j.extras#>>'{failure,0}' = 'dependency_failed' then
+    due := greatest(due, j.run_at_ms);
+  end if;
   j := _add_step(j, 'retried');
   if j.extras ? 'step_totals' then
     j := _prepare_retry(j, fresh or not failed);
@@ -163,7 +169,7 @@ begin
   j.attempts_made := 0;
   j.started_ms := null;
   j.progress_event_ms := null;
-  j := _make_pending(j, _now() + delay);
+  j := _make_pending(j, due);
   if j.terms is not null then
     perform _take_key(j.id, j.queue, j.terms, nullif(key_owner(j.queue, j.terms->>0), _key_rival(j)));
   end if;

@@ -1,0 +1,1 @@
+-- A retry keeps the due time of a job that has failed only because of a dependency.
