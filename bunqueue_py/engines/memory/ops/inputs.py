@@ -37,7 +37,8 @@ def completed_on_file(state: State, job_ids: Iterable[str]) -> CompletedInputs:
 
 def pin_results(state: State, job_ids: Iterable[str]) -> None:
     """Pins the results of those of the jobs that have completed and have dependents."""
-    for job_id, result in completed_on_file(state, job_ids).items():
+    missing = (job_id for job_id in job_ids if job_id not in state.results.pinned)
+    for job_id, result in completed_on_file(state, missing).items():
         if result is not None:
             state.results.pin(job_id, result)
             # The last dependent may have ended during the read.
