@@ -55,6 +55,13 @@ def _unpatched_time() -> ElapsedTime:
 elapsed = _unpatched_time()
 
 
+def is_date_set_by_test() -> bool:
+    """Whether freezegun or time-machine is active. Both can let their clock run."""
+    time_machine = getattr(sys.modules.get("time_machine"), "escape_hatch", None)
+    is_travelling = time_machine is not None and time_machine.is_travelling()
+    return is_travelling or getattr(time.time_ns, "__module__", None) == "freezegun.api"
+
+
 def wait_in_steps(wait: Callable[[float], bool], timeout_s: float | None) -> bool:
     """Calls `wait` with short timeouts, until it returns True or `timeout_s` has passed.
 

@@ -1,0 +1,46 @@
+"""Warns when the system clock was set forward while this process uses a file.
+
+Stored times are on the owner's timeline, which does not follow the jump. The timeline of a new
+process starts from the system clock, so to that process they all seem older.
+"""
+
+from __future__ import annotations
+
+import logging
+import threading
+from datetime import timedelta
+
+from bunqueue_py._util.log_calls import log
+from bunqueue_py.clock import Clock, is_date_set_by_test
+
+_log = logging.getLogger("bunqueue_py.storage")
+
+_MAX_JUMP_MS = 60_000
+_TICK_S = 0.02
+"""In this time, a wall clock that is not frozen advances, and the timeline notices a suspension."""
+
+
+class ClockJumps:
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._is_watching = not getattr(clock, "is_virtual", False) and not is_date_set_by_test()
+
+    def check(self) -> None:
+        clock = self._clock
+        if not self._is_watching or clock.wall_ms() - clock.timeline_ms() <= _MAX_JUMP_MS:
+            return
+        is_in_test = is_date_set_by_test()
+        before_ms = clock.wall_ms()
+        threading.Event().wait(_TICK_S)
+        wall_ms = clock.wall_ms()
+        jump_ms = wall_ms - clock.timeline_ms()
+        if jump_ms <= _MAX_JUMP_MS:
+            return
+        self._is_watching = False
+        if wall_ms != before_ms and not is_in_test:
+            text = (
+                "the system clock has jumped ahead by %s. After the next restart of the file's "
+                "owner, that counts as elapsed time: delayed jobs run that much earlier, and jobs "
+                "with a ttl, dead letters and other jobs with an age limit expire that much sooner"
+            )
+            log(_log, logging.WARNING, text, str(timedelta(seconds=round(jump_ms / 1000))))
