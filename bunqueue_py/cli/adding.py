@@ -56,7 +56,7 @@ def add_jobs(args: Namespace) -> int:
 
 def _spec_of(args: Namespace, task: Task[..., Any] | None, data: Any, line: int) -> JobSpec:
     try:
-        declared = {} if task is None else task._options_for(data)
+        declared = {} if task is None else task._options_for(data, check=args.group is None)
     except Exception as error:  # A rule of the task may be a function that raises anything.
         place = f"line {line}: " if args.lines else ""
         raise ValidationError(f"{place}{describe(error)[0]}; nothing was added") from None

@@ -19,6 +19,7 @@ from typing import Any, Union, get_args, get_origin
 from uuid import UUID
 
 from bunqueue_py._util.models import is_model
+from bunqueue_py._util.signatures import signature_of
 from bunqueue_py.cli.inputs import parse_json
 from bunqueue_py.cli.output import say
 from bunqueue_py.errors import ValidationError
@@ -68,7 +69,7 @@ def _hints_to_build(fn: Callable[..., Any]) -> tuple[dict[str, Any], Any]:
     hints = {name: _resolve(hint, names) for name, hint in annotations_of(inner).items()}
     by_name = {}
     other_hint = None
-    for name, parameter in inspect.signature(fn).parameters.items():
+    for name, parameter in signature_of(fn).parameters.items():
         hint = hints.get(name)
         if parameter.kind is parameter.VAR_KEYWORD:
             other_hint = hint

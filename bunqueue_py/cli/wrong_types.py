@@ -10,6 +10,7 @@ from contextlib import suppress
 from types import NoneType, UnionType
 from typing import Annotated, Any, Union, get_args, get_origin
 
+from bunqueue_py._util.signatures import signature_of
 from bunqueue_py.cli.output import say
 from bunqueue_py.model.failure import one_line
 from bunqueue_py.model.hints import Names, annotations_of
@@ -48,7 +49,7 @@ def _hints_of(fn: Callable[..., Any]) -> dict[str, Any]:
     names = Names(getattr(inner, "__globals__", {}), Any)
     annotations = annotations_of(inner)
     hints = {}
-    for name, parameter in inspect.signature(fn).parameters.items():
+    for name, parameter in signature_of(fn).parameters.items():
         with suppress(Exception):  # A hint can be missing, or any expression.
             hint = annotations[name]
             hint = eval(hint, {}, names) if isinstance(hint, str) else hint

@@ -11,6 +11,7 @@ from contextlib import suppress
 from types import CodeType
 from typing import Any, NamedTuple
 
+from bunqueue_py._util.signatures import signature_of
 from bunqueue_py.model.options import is_job_option
 
 
@@ -152,16 +153,6 @@ class Definition(NamedTuple):
             and self.globals.get("__name__") == old.globals.get("__name__")
             and (self.code is not old.code or self.globals is not old.globals)
         )
-
-
-def signature_of(fn: Callable[..., Any], *, follow_wrapped: bool = True) -> inspect.Signature:
-    options: dict[str, Any] = {}
-    if sys.version_info >= (3, 14):
-        from annotationlib import Format
-
-        # an annotation may use a name that only type checkers import
-        options["annotation_format"] = Format.FORWARDREF
-    return inspect.signature(fn, follow_wrapped=follow_wrapped, **options)
 
 
 def _decorators_of(fn: Any) -> list[str]:

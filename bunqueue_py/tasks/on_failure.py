@@ -9,12 +9,12 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from bunqueue_py._util.reprs import shown
+from bunqueue_py._util.signatures import signature_of
 from bunqueue_py.errors import UnrecoverableError, ValidationError
 from bunqueue_py.job import Job
 from bunqueue_py.model.checks import is_function
 from bunqueue_py.model.failure_calls import ON_FAILURE_TAG
 from bunqueue_py.model.rows import DATA
-from bunqueue_py.tasks.functions import signature_of
 from bunqueue_py.types import JobState
 
 OnFailure = Callable[[Job[Any]], object]

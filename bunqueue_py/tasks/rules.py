@@ -17,9 +17,10 @@ from bunqueue_py._util import forks
 from bunqueue_py._util.durations import to_ms
 from bunqueue_py._util.numpy_scalars import from_numpy
 from bunqueue_py._util.reprs import shown
+from bunqueue_py._util.signatures import signature_of
 from bunqueue_py.errors import ValidationError
+from bunqueue_py.model.checks import checked_name
 from bunqueue_py.model.options import merged_options
-from bunqueue_py.tasks.functions import signature_of
 from bunqueue_py.tasks.placeholders import found
 from bunqueue_py.types import Deduplication, Duration, ResultOf
 
@@ -42,6 +43,7 @@ class Selector:
                 f"function of some of them; not {shown(by if names is None else names)}"
             )
         self._defaults = {name: defaults[name] for name in names}
+        self.title = f"{self._option}({', '.join(names)})"
 
     def values_in(self, arguments: dict[str, Any]) -> list[str | None]:
         chosen = {name: arguments.get(name, default) for name, default in self._defaults.items()}
@@ -133,6 +135,11 @@ class Rules:
         if "deduplication" in options and options["deduplication"] is None:
             del options["deduplication"]  # A flow refuses even `None`.
         return options
+
+    def check_group(self, options: dict[str, Any], given: dict[str, Any]) -> None:
+        """Checks the group from `apply`. An engine's error could not say where it came from."""
+        if self._group is not None and "group" not in given:
+            checked_name(options["group"], f"the value for {self._group.title}")
 
     def _key_options(
         self, name: str, values: list[str | None], now_ms: Callable[[], int] | None

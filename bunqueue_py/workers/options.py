@@ -5,21 +5,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
-from functools import partial
-from inspect import (
-    Signature,
-    getattr_static,
-    isasyncgenfunction,
-    iscoroutinefunction,
-    isgeneratorfunction,
-    isroutine,
-    signature,
-)
-from types import FunctionType, MethodType
+from inspect import isasyncgenfunction, iscoroutinefunction, isgeneratorfunction
 from typing import Any, NamedTuple
 
 from bunqueue_py._util.durations import to_ms
 from bunqueue_py._util.reprs import shown
+from bunqueue_py._util.signatures import called_function, is_proxy, why_not_one_argument
 from bunqueue_py.errors import UnrecoverableError, ValidationError
 from bunqueue_py.job import Job
 from bunqueue_py.model.checks import is_function
@@ -139,46 +130,13 @@ class HandlersByName:
 def _checked_function(fn: Any) -> Handler:
     if not callable(fn):
         raise ValidationError(f"handler must be a function or a mapping of them, not {shown(fn)}")
-    try:
-        parameters = _reliable_signature(fn)
-    except Exception:  # many builtins have no signature, and a proxy may raise anything
-        parameters = None
-    if parameters is not None:
-        try:
-            parameters.bind(None)
-        except TypeError as error:
-            raise ValidationError(
-                "handler is called with one argument, the job (with batch: the list of jobs), but "
-                f"{shown(fn)} takes {parameters}: {error}. Let it take the job, and give it other "
-                "arguments with functools.partial"
-            ) from None
+    if problem := why_not_one_argument(fn):
+        raise ValidationError(
+            "handler is called with one argument, the job (with batch: the list of jobs), but "
+            f"{shown(fn)} {problem}. Let it take the job, and give it other arguments with "
+            "functools.partial"
+        )
     return fn  # type: ignore[no-any-return]
-
-
-def _reliable_signature(fn: Any) -> Signature | None:
-    """The signature of `fn`; `None` if it may be wrong."""
-    inner = _called_function(fn)
-    # a decorator may have copied `__signature__` from the function that it wraps
-    if _is_proxy(inner) or getattr(inner, "__signature__", None) is not None:
-        return None
-    if isinstance(inner, type) or isroutine(inner):
-        return signature(fn, follow_wrapped=False)
-    # before Python 3.13, signature() treats every `__call__` as a method, static ones too
-    is_method = type(getattr_static(type(inner), "__call__")) is FunctionType
-    return signature(fn, follow_wrapped=False) if is_method else None
-
-
-def _called_function(fn: Any) -> Any:
-    """The function behind partials and bound methods."""
-    while not _is_proxy(fn) and isinstance(fn, (partial, MethodType)):
-        fn = fn.func if isinstance(fn, partial) else fn.__func__
-    return fn
-
-
-def _is_proxy(fn: Any) -> bool:
-    """Whether `fn` pretends to be the function that it wraps, as decorators of `wrapt` do. It may
-    take other arguments than that function, and return something else."""
-    return fn.__class__ is not type(fn)
 
 
 def check_no_generator(handler: Any, serializer: Serializer) -> None:
@@ -196,7 +154,7 @@ def check_no_generator(handler: Any, serializer: Serializer) -> None:
 
 
 def _is_generator_function(fn: Any) -> bool:
-    if _is_proxy(_called_function(fn)):
+    if is_proxy(called_function(fn)):
         return False
     return isgeneratorfunction(fn) or isasyncgenfunction(fn)
 

@@ -92,3 +92,12 @@ def test_add_applies_the_rules_of_the_task(run, owner):
     code, _, error = run("add", "q", "sync", "--lines", stdin=lines.replace(b"2", b"2.5"))
     assert (code, "line 3: TypeError: unique_by of sync" in error) == (2, True)
     assert [job.group for job in owner.get_jobs("q", "waiting")] == ["a", "b"]
+
+
+def test_add_can_replace_a_group_that_the_task_cannot_compute(run, owner):
+    @sys.modules["declaring"].tasks.task(group_by="team")
+    def sync(team): ...
+
+    code, _, error = run("add", "q", "sync", '{"team": ""}')
+    assert (code, "group_by of sync(team)" in error) == (2, True)
+    assert run("add", "q", "sync", '{"team": ""}', "--group", "a")[0] == 0
