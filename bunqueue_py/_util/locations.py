@@ -9,6 +9,7 @@ import os
 import re
 
 from bunqueue_py._util.reprs import shown
+from bunqueue_py._util.setting_warnings import warn_once
 from bunqueue_py.errors import StorageError, ValidationError
 from bunqueue_py.types import PathInput
 
@@ -111,6 +112,19 @@ def _refuse_address(text: str, option: str) -> None:
         place = place.removeprefix("/")  # sqlite:///jobs.db is relative, sqlite:////jobs.db is not
     hint = "None keeps jobs in memory" if place in ("", ":memory:") else f"write {shown(place)}"
     raise ValidationError(f"{option} must be a path, not a URL ({scheme}://...): {hint}")
+
+
+_STRAY_CHARACTERS = re.compile(r"""[\r\n"]|'\s*$|[/\\]'.*'[/\\]""")
+"""Matches line breaks and quotes in an absolute path, but not the apostrophe in `Ada's jobs`."""
+
+
+def warn_of_stray_characters(path: str) -> None:
+    if _STRAY_CHARACTERS.search(path):
+        warn_once(
+            f"the path {path!r} contains quotes or a line break, so it names another file than the "
+            "path without them. If it comes from an env file, remove the quotes there, and save "
+            "that file with Unix line endings"
+        )
 
 
 def without_address(value: object) -> str:

@@ -7,6 +7,8 @@ import sys
 from contextlib import suppress
 from typing import Any
 
+from bunqueue_py._util.setting_warnings import is_new_warning
+
 _CHILDREN = (
     "backoff",
     "events",
@@ -51,6 +53,8 @@ def log_record_of_other_process(attributes: dict[str, Any]) -> None:
     with suppress(Exception):  # The application's factory, filters and handlers may raise anything.
         logger = logging.getLogger(attributes["name"])
         if not logger.isEnabledFor(attributes["levelno"]):
+            return
+        if attributes.get("only_once") and not is_new_warning(attributes["msg"]):
             return
         # `logging.makeLogRecord` would call the application's record factory with empty values.
         record = logger.makeRecord(

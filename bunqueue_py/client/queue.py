@@ -6,6 +6,7 @@ the same operation without a queue: adding jobs, changing one job, and searching
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Iterable, Iterator
 from datetime import datetime
 from itertools import islice
@@ -15,6 +16,7 @@ from typing_extensions import Unpack
 
 from bunqueue_py import _lazy_types as lazy_types
 from bunqueue_py._util.durations import optional_datetime, timeout_to_ms, to_ms
+from bunqueue_py._util.log_calls import log
 from bunqueue_py._util.reprs import shown
 from bunqueue_py.client import redirection
 from bunqueue_py.client.arguments import (
@@ -72,6 +74,8 @@ from bunqueue_py.types import (
 
 if TYPE_CHECKING:
     from bunqueue_py.engines.interface import Engine
+
+_log = logging.getLogger("bunqueue_py")
 
 
 class QueuePart:
@@ -521,7 +525,7 @@ class Queue:
     @property
     def schedulers(self) -> QueueSchedulers:
         """The queue's schedulers, which add jobs at scheduled times."""
-        return QueueSchedulers(self._manager, self._name)
+        return QueueSchedulers(self._manager, self._name, self._warn_of_unused_defaults)
 
     @property
     def aio(self) -> AsyncQueue:
@@ -606,6 +610,15 @@ class Queue:
         if self._defaults:
             jobs = map(self._with_defaults, checked_iterable(jobs, "jobs"))
         return self._manager.push_batch(self._name, jobs)
+
+    def _warn_of_unused_defaults(self, call: str, options: dict[str, Any]) -> None:
+        """For a call that takes this queue, but gives its jobs only these options."""
+        if not self._defaults or self._name in self._manager._queues_warned_of_defaults:
+            return
+        if unused := merged_options(self._defaults, options).keys() - options.keys():
+            self._manager._queues_warned_of_defaults.add(self._name)
+            text = "the defaults of queue %r do not apply to %s: its jobs lack %s. Set them there"
+            log(_log, logging.WARNING, text, self._name, call, ", ".join(sorted(unused)))
 
     def _with_defaults(self, spec: JobSpec | tuple[str, Any]) -> JobSpec | tuple[str, Any]:
         # invalid entries are left to push_batch, whose errors name their position

@@ -3,6 +3,7 @@ times."""
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from datetime import datetime
 from typing import Any, TypeVar
 from zoneinfo import ZoneInfo
@@ -41,9 +42,15 @@ class QueueSchedulers:
     (0, 1)
     """
 
-    def __init__(self, manager: lazy_types.BaseManager, queue: str) -> None:
+    def __init__(
+        self,
+        manager: lazy_types.BaseManager,
+        queue: str,
+        _on_upsert: Callable[[str, dict[str, Any]], None] | None = None,
+    ) -> None:
         self._manager = manager
         self._queue = queue
+        self._on_upsert = _on_upsert
 
     @property
     def _engine(self) -> Engine:
@@ -107,7 +114,10 @@ class QueueSchedulers:
             limit = checked_int(limit, "limit", 1, MAX_RUNS)
         timing = checked_timing(every, cron, tz)
         spec = JobSpec(id) if job is None else job
-        return self._engine.upsert_schedule(self._queue, id, timing, limit, flags, spec)
+        scheduler = self._engine.upsert_schedule(self._queue, id, timing, limit, flags, spec)
+        if self._on_upsert is not None:
+            self._on_upsert("schedulers.upsert", spec.options)
+        return scheduler
 
     def get(self, id: str) -> Scheduler | None:
         """Returns the scheduler with that id; `None` if there is none."""

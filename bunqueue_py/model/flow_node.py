@@ -77,6 +77,8 @@ class FlowNode(Generic[R]):
             self.children = read_past(MAX_NODES, children, "children")
         self.on_failure = on_failure
         self.options: dict[str, Any] = options  # type: ignore[assignment]
+        if hasattr(queue, "_warn_of_unused_defaults"):
+            queue._warn_of_unused_defaults("FlowNode", options)
 
     def __repr__(self) -> str:
         parts = [repr(self.queue), repr(self.name)]

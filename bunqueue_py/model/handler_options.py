@@ -13,6 +13,8 @@ from typing_extensions import TypedDict
 
 from bunqueue_py._util.durations import to_ms
 from bunqueue_py._util.reprs import shown
+from bunqueue_py._util.setting_warnings import warn_once
+from bunqueue_py._util.signatures import why_not_one_argument
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.model.checks import checked_int, is_function
 from bunqueue_py.model.import_path import ByPath
@@ -96,6 +98,12 @@ def _checked_errors(value: object, option: str) -> Errors | None:
             )
         else:
             functions.append(item)
+            if problem := why_not_one_argument(item):
+                warn_once(
+                    f"{option} calls a function with one argument, the exception, but "
+                    f"{name_of_function(item)} {problem}. It can never be called, so it allows "
+                    "every retry. Let it take only the exception"
+                )
     return Errors(tuple(classes), tuple(functions))
 
 

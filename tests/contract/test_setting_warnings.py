@@ -1,0 +1,92 @@
+"""Settings that are accepted, but do not have the effect that their author expects."""
+
+from functools import partial, wraps
+
+import pytest
+
+from bunqueue_py import FlowNode, JobSpec, KeepJobs, Queue, QueueManager, Tasks, ValidationError
+
+
+@pytest.fixture
+def warnings_with(caplog, monkeypatch):
+    monkeypatch.setattr("bunqueue_py._util.setting_warnings._warnings", set())
+    return lambda text: [message for message in caplog.messages if text in message]
+
+
+@pytest.mark.parametrize(
+    ("completed", "failed", "expected"),
+    [(100, 5000, 1), (0, 1, 1), (100, 100, 0), (100, 5, 0), (None, 5, 0), (5, None, 0)],
+)
+def test_a_larger_count_for_failures_warns_once(queue, warnings_with, completed, failed, expected):
+    for age in (60, 120):
+        queue.add(
+            "a", remove_on_complete=KeepJobs(completed, age), remove_on_fail=KeepJobs(failed, age)
+        )
+    assert len(warnings_with("max_entries")) == expected
+
+
+def schedule(queue, **options):
+    queue.schedulers.upsert("a", every=60, job=JobSpec("a", **options))
+
+
+def make_node(queue, **options):
+    FlowNode(queue, "a", **options)
+
+
+@pytest.mark.parametrize("call", [schedule, make_node])
+def test_defaults_that_do_not_apply_are_named_once_for_each_queue(manager, warnings_with, call):
+    defaults = {"attempts": 1, "timeout": 5}
+    call(Queue("mail", manager))
+    call(Queue("mail", manager, defaults=defaults), attempts=2, timeout=None)
+    assert not warnings_with("defaults")
+    for name in ("mail", "mail", "sms"):
+        call(Queue(name, manager, defaults=defaults), timeout=9)
+    mail, sms = warnings_with("defaults")
+    assert "'mail'" in mail
+    assert "'sms'" in sms
+    assert "attempts" in mail
+    assert "timeout" not in mail
+
+
+def is_temporary(error, job):
+    return True
+
+
+@pytest.mark.parametrize("option", ["retry_on", "no_retry_on"])
+def test_a_retry_function_that_cannot_be_called_warns_once(manager, warnings_with, option):
+    decorated = wraps(is_temporary)(lambda error: True)
+    Tasks(manager, **{option: [decorated, partial(is_temporary, job=None), callable]})
+    assert not warnings_with(option)
+    for _ in range(2):
+        Tasks(manager, **{option: [KeyError, is_temporary]})
+    (warning,) = warnings_with(option)
+    assert "is_temporary takes (error, job)" in warning
+
+
+@pytest.mark.posix
+@pytest.mark.parametrize(
+    ("name", "expected"),
+    [("jobs.db\r", 1), ("jobs.db\n", 1), ('"jobs.db"', 1), ("'jobs.db'", 1), ("Ada's.db", 0)],
+)
+def test_a_path_with_stray_characters_is_shown_once(tmp_path, warnings_with, name, expected):
+    path = tmp_path / name
+    for _ in range(2):
+        QueueManager(path).close()
+    assert len(warnings_with(repr(str(path)))) == expected
+    assert path.exists()
+
+
+@pytest.mark.parametrize("value", ["", "x" * 257, "a\0"], ids=["empty", "long", "nul"])
+def test_a_bad_group_names_its_task_and_parameter_unless_it_is_replaced(manager, value):
+    tasks = Tasks(manager)
+
+    @tasks.task(group_by="tenant")
+    def export(tenant):
+        pass
+
+    for call in (export.delay, export.node, export.spec):
+        with pytest.raises(ValidationError, match=r"group_by of export\(tenant\)"):
+            call(value)
+    assert export.using(group="given").delay(value).group == "given"
+    tasks.enqueuing(lambda spec: spec.options.update(group="from hook"))
+    assert export.delay(value).group == "from hook"

@@ -1,0 +1,74 @@
+"""A handler in a worker process uses a default manager that shares its file."""
+
+import subprocess
+import sys
+
+import pytest
+
+pytestmark = pytest.mark.slow
+
+PROGRAM = """
+import asyncio, os
+from bunqueue_py import *
+
+{setup}
+tasks = Tasks(attempts=1)
+queue = Queue("other")
+try:
+    queue.add("at import")
+except ForkedManagerError:
+    pass
+
+@tasks.task
+def double(n):
+    return 2 * n
+
+@tasks.task(queue="heavy", executor="process")
+def split():
+    return {call}.id
+
+if __name__ == "__main__":
+    with tasks.workers():
+        assert tasks.manager.get_job(split.delay().result(timeout=50))
+    assert [job.name for job in queue.get_jobs()].count("at import") == 1
+"""
+CONFIGURE = 'configure("jobs.db", share=True)'
+ENVIRONMENT = 'os.environ.update(BUNQUEUE_DATA_PATH="jobs.db", BUNQUEUE_SHARE="1")'
+
+WITHOUT_OWNER = """
+from bunqueue_py import *
+
+configure("jobs.db", share=True)
+
+def handle(job):
+    Worker(Queue("other"), print).close()
+    get_default_manager().close()
+    return "done"
+
+if __name__ == "__main__":
+    with QueueManager() as manager, Worker(Queue("a", manager), handle, executor="process"):
+        assert manager.push("a", attempts=1).result(timeout=50) == "done"
+"""
+
+
+def run(folder, program):
+    (folder / "app.py").write_text(program)
+    subprocess.run([sys.executable, "app.py"], cwd=folder, check=True, timeout=100)
+
+
+@pytest.mark.parametrize(
+    ("setup", "call"),
+    [
+        (CONFIGURE, "double.delay(double.result_of(1))"),
+        (CONFIGURE, "asyncio.run(double.aio.delay(1))"),
+        (CONFIGURE, "queue.get_jobs()[0]"),
+        (ENVIRONMENT, "queue.add('in handler')"),
+    ],
+)
+def test_the_first_call_of_a_handler_connects_to_the_owner(tmp_path, setup, call):
+    run(tmp_path, PROGRAM.format(setup=setup, call=call))
+
+
+def test_a_handler_that_does_not_use_the_file_needs_no_owner(tmp_path):
+    run(tmp_path, WITHOUT_OWNER)
+    assert not (tmp_path / "jobs.db").exists()
