@@ -7,7 +7,6 @@ from binascii import a2b_base64
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from functools import partial
-from itertools import chain
 from typing import Any, NamedTuple
 
 from bunqueue_py._util.display import counted
@@ -53,7 +52,7 @@ from bunqueue_py.errors import StorageError
 from bunqueue_py.model.checks import checked_int, checked_name, checked_queue_name
 from bunqueue_py.model.failure import Failure, bounded
 from bunqueue_py.model.job import ACTIVE, COMPLETED, FAILED, PENDING, new_delivery
-from bunqueue_py.model.limits import Limits
+from bunqueue_py.model.limits import Limits, RateWindow
 from bunqueue_py.model.links import EDGES_KIND, TOMBSTONE_KIND, put_edges, read_chunk
 from bunqueue_py.model.logs import LOG_KIND, LogLine, read_log_line
 from bunqueue_py.model.minutes import MINUTES_KIND
@@ -418,6 +417,10 @@ def _shift_timestamps_back(state: State, shift: int) -> None:
                 limits.cool_until_ms = max(1, limits.cool_until_ms - shift)
             if limits.window_ends_ms is not None:
                 limits.window_ends_ms = max(1, limits.window_ends_ms - shift)
+            window = limits.window
+            if window is not None and window.set_ms is not None:
+                window.set_ms = max(0, window.set_ms - shift)
+                window.oldest_ms = max(0, window.oldest_ms - shift)
         if queue.paused_ms is not None:
             queue.paused_ms = max(0, queue.paused_ms - shift)
         mark_queue(queue)
@@ -440,6 +443,8 @@ def _shift_record_back(record: JobRecord, shift: int) -> None:
         extras.dead_letter.since_ms = max(0, extras.dead_letter.since_ms - shift)
     if extras is not None and extras.last_retry_ms is not None:
         extras.last_retry_ms = max(0, extras.last_retry_ms - shift)
+    if extras is not None and isinstance(extras.timeline, tuple):
+        extras.timeline = tuple((step, max(0, at_ms - shift)) for step, at_ms in extras.timeline)
 
 
 def _limits_of(queue: QueueState) -> Iterator[tuple[str | None, Limits]]:
@@ -491,24 +496,41 @@ def _restore_schedules(
 
 def _remember_starts(state: State, parts: dict[str, RestoredQueue], now: int) -> None:
     """Refills the windows of rate limits from the start times of the restored jobs."""
-    windows = {
-        (queue, group): limits.window
-        for queue in state.queues.values()
-        for group, limits in _limits_of(queue)
-        if limits.window is not None
-    }
-    if not windows:
-        return
-    starts: dict[tuple[QueueState, str | None], list[int]] = {key: [] for key in windows}
-    for record in chain.from_iterable(part.others for part in parts.values()):
-        if record.started_ms is None:
+    for queue in state.queues.values():
+        windows = {group: limits.window for group, limits in _limits_of(queue) if limits.window}
+        if not windows:
             continue
-        names = {None, None if record.extras is None else record.extras.group}
-        for key in ((record.queue, name) for name in names):
-            if key in windows and now - windows[key].per_ms < record.started_ms <= now:
-                starts[key].append(record.started_ms)
-    for key, window in windows.items():
-        window.starts.extend(sorted(starts[key])[-window.max :])
+        records = parts[queue.name].others if queue.name in parts else []
+        by_group: dict[str | None, list[JobRecord]] = {group: [] for group in windows}
+        for record in records:
+            if record.extras is not None and record.extras.group in by_group:
+                by_group[record.extras.group].append(record)
+        for group, window in windows.items():
+            _refill_window(window, records if group is None else by_group[group], now)
+
+
+def _refill_window(window: RateWindow, records: list[JobRecord], now: int) -> None:
+    """Counts every start since the limit was set. For the time in which the file does not say
+    whether there was a limit, counts only each job's last start: retries that no limit held back
+    could halt the queue for a whole period."""
+    if window.set_ms is not None:
+        # If the clock was set back, these could lie ahead, and hide the starts from now on.
+        window.set_ms = min(window.set_ms, now)
+        window.oldest_ms = min(window.oldest_ms, now)
+    set_ms = window.set_ms
+    oldest_ms = max(window.oldest_ms, now - window.per_ms + 1)
+    starts: list[int] = []
+    for record in records:
+        count_before = len(starts)
+        timeline = None if record.extras is None else record.extras.timeline
+        if set_ms is not None and isinstance(timeline, tuple) and record.entered_ms >= oldest_ms:
+            for step, at_ms in timeline:
+                if step == "active" and at_ms >= set_ms:
+                    starts.append(at_ms)
+        if len(starts) == count_before and record.started_ms is not None:
+            starts.append(record.started_ms)
+    recent = sorted(at_ms for at_ms in starts if oldest_ms <= at_ms <= now)
+    window.starts.extend(recent[-window.max :])
 
 
 def _give_delivery(state: State, record: JobRecord, now: int) -> None:
