@@ -20,9 +20,9 @@ from hypothesis.stateful import (
 
 from bunqueue_py import (
     Backoff,
-    BunqueueError,
     Job,
     JobCounts,
+    JobNotFoundError,
     JobStateError,
     KeepJobs,
     Queue,
@@ -137,7 +137,7 @@ class ControlMachine(RuleBasedStateMachine):
         except JobStateError:
             assert before not in sense
             assert self.state(job_id) == before
-        except BunqueueError:
+        except JobNotFoundError:
             assert before == "unknown"
         else:
             assert before in sense

@@ -17,7 +17,14 @@ import threading
 import time
 from typing import Any
 
-from bunqueue_py import BunqueueError, FlowNode, FlowProducer, ManagerConfig, QueueManager
+from bunqueue_py import (
+    FlowNode,
+    FlowProducer,
+    JobNotFoundError,
+    JobStateError,
+    ManagerConfig,
+    QueueManager,
+)
 from tests.crashes.child import Journal, Killer, inject
 from tests.support.processes import SIGKILL
 
@@ -47,7 +54,7 @@ class Actor:
             if flow is None:
                 try:
                     step()
-                except BunqueueError:
+                except (JobNotFoundError, JobStateError):
                     pass  # the job is in another state by now
             else:
                 self.add_flow(flow)

@@ -96,7 +96,10 @@ class Base(RuleBasedStateMachine):
             clock=self.clock,
             background=False,
             config=ManagerConfig(
-                keep_results=self.model.keep_results, shards=2, empty_queue_after=60
+                keep_results=self.model.keep_results,
+                shards=2,
+                empty_queue_after=60,
+                max_timeline=1000,  # The model remembers every start of a job.
             ),
             _ids=self.seeded,
         )

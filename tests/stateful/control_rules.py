@@ -177,7 +177,9 @@ class LookRules(Base):
         if job is None:
             assert answer != "WaitTimeoutError", "its outcome will never be known"
         elif job.state == "completed":
-            assert answer in ("completed", "ResultExpiredError")
+            is_cached = any(entry[0] == job_id for entry in self.model.results)
+            is_kept = job.result is None or is_cached or self.on_disk
+            assert answer == ("completed" if is_kept else "ResultExpiredError")
             if answer == "completed":
                 # marks the result as used, as a look at it does
                 compare_result(self.manager, self.model, job_id, self.on_disk)

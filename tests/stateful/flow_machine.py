@@ -13,7 +13,7 @@ from typing import Any
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
 
-from bunqueue_py import BunqueueError, FlowError, FlowNode, FlowProducer, JobStateError
+from bunqueue_py import FlowError, FlowNode, FlowProducer, JobStateError, ResultExpiredError
 from bunqueue_py.testing import Harness
 from tests.stateful.base import STATISTICS
 from tests.stateful.model.flows import ACTIVE, BLOCKED, COMPLETED, FAILED, READY, FlowJob, FlowModel
@@ -57,6 +57,8 @@ class FlowMachine(RuleBasedStateMachine):
         self.held: dict[str, Any] = {}
         #: left without anybody who needed them when the process died: it may know them or not
         self.forgotten: set[str] = set()
+        #: Deleted jobs that no unfinished job needed at some time, so their results may be gone.
+        self.unprotected: set[str] = set()
 
     def open(self) -> None:
         self.folder = TemporaryDirectory() if self.on_disk else None
@@ -292,6 +294,9 @@ class FlowMachine(RuleBasedStateMachine):
             or not memory_engine(self.manager).state.dependencies.pending
         )
         assert self.manager.counts().total == len(self.model.jobs)
+        unfinished = [job for job in self.model.jobs.values() if job.state != COMPLETED]
+        needed = {other for job in unfinished for other in job.edges}
+        self.unprotected |= self.model.left.keys() - needed
         for job in self.model.jobs.values():
             seen = self.manager.get_job(job.id)
             what = f"{job.id} is {seen.state}, and not {job.state}"
@@ -301,14 +306,21 @@ class FlowMachine(RuleBasedStateMachine):
             if job.state == FAILED:
                 assert seen.failed_reason == job.reason
             if job.state in (BLOCKED, READY, ACTIVE):
-                try:
-                    values = seen.children_values()
-                except BunqueueError:
-                    # one that ran again since has another result, or none
-                    continue
-                for other, value in self.model.values(job).items():
-                    if other in self.model.jobs and self.model.jobs[other].state == COMPLETED:
-                        assert values[other] == value
+                self.compare_inputs(job, seen)
+
+    def compare_inputs(self, job: FlowJob, seen: Any) -> None:
+        expected = self.model.values(job)
+        # A dependency that was retried has no result until it completes again.
+        known = self.model.left | self.model.jobs
+        without_result = {other for other in expected if known[other].state != COMPLETED}
+        try:
+            values = seen.children_values()
+        except ResultExpiredError:
+            if not without_result and self.unprotected.isdisjoint(expected):
+                raise
+            return
+        for other in expected.keys() - without_result:
+            assert values[other] == expected[other]
 
 
 class SqliteFlowMachine(FlowMachine):

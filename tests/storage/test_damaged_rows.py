@@ -31,6 +31,8 @@ SETTINGS: list[Any] = [
     *({"limits": {**LIMITS, "max": bad}} for bad in (None, "3", -3, 0, LONG, 1.5)),
     *({"limits": {**LIMITS, "per": bad}} for bad in (None, "3", -3, 0, LONG, 1.5)),
     *({"limits": {**LIMITS, "ends": bad}} for bad in ("3", -3, LONG, 1.5, [])),
+    {"limits": {**LIMITS, "set_at": "3", "oldest": 3}},
+    {"limits": {**LIMITS, "set_at": 3, "oldest": None}},
     {"stalls": None},
     {"stalls": [True, 1000, 3]},
     {"stalls": [1, 1000, 3, 0]},

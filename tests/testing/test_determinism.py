@@ -106,8 +106,10 @@ def play(story: list[dict[str, Any]], storage: Path | None, *, crashes: bool) ->
                 # the outcome does not matter, only that it is the same
                 with suppress(AssertionError):
                     h.assert_completed(job)
-                with suppress(BunqueueError):
-                    job.result()
+                try:
+                    seen.append(job.result())
+                except BunqueueError as error:
+                    seen.append(type(error))
         seen += h.events
         seen.append(h.now)
         seen.append(h.manager.counts())

@@ -24,10 +24,10 @@ import pytest
 
 from bunqueue_py import (
     Backoff,
-    BunqueueError,
     Deduplication,
     Job,
     JobSpec,
+    ManagerClosedError,
     ManagerConfig,
     Queue,
     QueueManager,
@@ -298,7 +298,7 @@ class Blocked:
         def run() -> None:
             try:
                 self.job = manager.pull("q", timeout=timeout)
-            except BunqueueError:
+            except ManagerClosedError:
                 pass
             finally:
                 self.done.set()

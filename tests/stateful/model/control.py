@@ -344,16 +344,12 @@ class Control(Core):
         self.tombstones, self.results = {}, []
         for queue in self.queues.values():
             queue.passed_over = {}
-            of_queue = [job for job in self.jobs if job.queue is queue and job.started is not None]
-            for limits in [queue.limits, *queue.groups.values()]:
-                names = [name for name, group in queue.groups.items() if group is limits]
-                starts = [
-                    job.started or 0 for job in of_queue if not names or job.group == names[0]
-                ]
+            for group, limits in [(None, queue.limits), *queue.groups.items()]:
                 if limits.rate is not None:
-                    most, per, _ = limits.rate
-                    starts = sorted(start for start in starts if start + per > self.now)
-                    limits.starts = starts[-most:]
+                    # A rate limit forgets only the starts of deleted jobs.
+                    jobs = [j for j in self.jobs if j.queue is queue and group in (None, j.group)]
+                    starts = [at for job in jobs for at in job.starts if at >= limits.since]
+                    limits.starts = sorted(starts)[-limits.rate[0] :]
         for job in sorted(self.jobs, key=lambda job: job.entered):
             self.arm(job, *("ttl", "retention"))
             if job.state == FAILED:

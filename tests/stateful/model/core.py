@@ -214,6 +214,7 @@ class Core:
                     else:
                         had_turn.add(job.group)
         job.state, job.started, job.entered = ACTIVE, now, now
+        job.starts.append(now)
         job.token = job.last_token = token
         job.owner, job.lease, job.beat = owner, lease, now
         job.expires = job.looked_at = None if lease is None else now + lease

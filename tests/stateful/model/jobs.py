@@ -37,12 +37,13 @@ class Dlq(NamedTuple):
 @dataclass
 class Limits:
     """What bounds a queue, or one of its groups. `starts` are the moments of the starts since the
-    rate limit was set; `rate` is (max, per, when it ends)."""
+    rate limit was set; `rate` is (max, per, when it ends). No start before `since` counts."""
 
     paused: bool = False
     concurrency: int | None = None
     rate: tuple[int, int, int | None] | None = None
     starts: list[int] = field(default_factory=list)
+    since: int = 0
     cool_until: int = 0
 
     def used(self, now: int) -> int:
@@ -89,6 +90,7 @@ class Limits:
         if self.rate is not None:
             counted = [start for start in self.starts if start + self.rate[1] > now]
         self.rate, self.starts = (most, per, ends), counted[-most:]
+        self.since = min(self.starts, default=now)
 
     def is_set(self, now: int) -> bool:
         """Whether anything of it matters."""
@@ -138,6 +140,7 @@ class ModelJob:
     attempts_made: int = 0
     stalls: int = 0
     started: int | None = None
+    starts: list[int] = field(default_factory=list)
     owner: str | None = None
     token: str | None = None
     lease: int | None = None
