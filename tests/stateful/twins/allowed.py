@@ -8,6 +8,8 @@ import re
 from dataclasses import dataclass, field
 from datetime import timedelta
 
+from tests.stateful.twins import app
+
 
 @dataclass
 class Profile:
@@ -46,6 +48,8 @@ def restart_may_show(twin, calls):
         rotation_of_groups_begins_anew(twin)
         or dead_letters_of_one_millisecond_swap(twin, calls)
         or rate_limit_forgets_starts(twin)
+        or postponed_automatic_retry_is_tried_at_once(twin)
+        or jitter_differs(twin)
     )
 
 
@@ -71,6 +75,23 @@ def rate_limit_forgets_starts(twin):
         if event.type == "active" and event.queue == "a" and event.timestamp >= since
     }
     return not started <= {job.id for job in twin.jobs()}
+
+
+def postponed_automatic_retry_is_tried_at_once(twin):
+    """A dependency or a taken key postpones an automatic retry, and the new time is not saved."""
+    dlq = twin.harness.queue("a").dlq
+    due_if_before = twin.harness.now - timedelta(seconds=dlq.config.retry_interval)
+    jobs = [entry.job for entry in dlq.entries() if entry.next_retry_at]
+    return any(
+        job.depends_on or job.children_ids or job.deduplication_key or job.custom_id
+        for job in jobs
+        if job.finished_at <= due_if_before
+    )
+
+
+def jitter_differs(twin):
+    """Only the job that calls a failure hook has a back-off with random jitter."""
+    return twin.running is not None and twin.running.name not in vars(app)
 
 
 def deleted_inputs_of_completed_job_are_forgotten(job, manager):

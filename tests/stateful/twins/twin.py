@@ -173,8 +173,8 @@ class FreshTwin(Twin):
     """Never restarts, but ends the running job as a restart would."""
 
     def outage(self, seconds):
-        self.harness.advance(seconds=seconds)
         self.end_job(self.harness.manager.release)
+        self.harness.advance(seconds=seconds)
 
     def crash(self):
         self.has_crashed = True

@@ -1,0 +1,18 @@
+"""A file that has been through restarts answers like a new manager; see `twins/__init__.py`."""
+
+import pytest
+
+from tests.stateful.twins.compare import play_seed, shrink
+
+# Choose these anew after a change to the histories, which gives each seed other calls.
+DELETES_AN_INPUT_AFTER_A_RESTART = [6, 19, 21]
+RESTARTS_UNDER_A_RATE_LIMIT = [0, 10, 82]
+OTHER_SEEDS = [pytest.param(seed, marks=pytest.mark.slow) for seed in range(100, 112)]
+
+
+@pytest.mark.parametrize(
+    "seed", [*DELETES_AN_INPUT_AFTER_A_RESTART, *RESTARTS_UNDER_A_RATE_LIMIT, *OTHER_SEEDS]
+)
+def test_an_aged_file_answers_like_a_fresh_manager(seed):
+    if difference := play_seed(seed):
+        pytest.fail(str(shrink(difference)), pytrace=False)
