@@ -46,6 +46,7 @@ def restart_may_show(twin, calls):
     """Whether a restart in the twin's present state may change the answers to these calls."""
     return (
         rotation_of_groups_begins_anew(twin)
+        or delayed_job_joins_the_rotation_sooner(twin, calls)
         or dead_letters_of_one_millisecond_swap(twin, calls)
         or rate_limit_forgets_starts(twin)
         or postponed_automatic_retry_is_tried_at_once(twin)
@@ -56,6 +57,13 @@ def restart_may_show(twin, calls):
 def rotation_of_groups_begins_anew(twin):
     ready = (queue.get_jobs(["waiting", "prioritized"]) for queue in twin.queues())
     return any(len({job.group for job in jobs}) > 1 for jobs in ready)
+
+
+def delayed_job_joins_the_rotation_sooner(twin, calls):
+    """The group of a job that has come due joins at a restart, and otherwise at the next pull."""
+    groups = set(re.findall("group='(.)'", " ".join(calls)))
+    pending = [job for job in twin.jobs() if job.state in ("waiting", "prioritized", "delayed")]
+    return len(groups) > 1 and any(job.group and job.run_at > job.created_at for job in pending)
 
 
 def dead_letters_of_one_millisecond_swap(twin, calls):
