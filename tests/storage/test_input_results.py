@@ -101,3 +101,12 @@ def test_a_result_that_the_file_has_lost_is_an_error(tmp_path):
         assert h.manager.get_job(first.id) is None
         with pytest.raises(ResultExpiredError):
             last.children_values()
+
+
+def test_the_result_outlives_the_queue_of_its_job(tmp_path):
+    with Harness(tmp_path / "jobs.db") as h:
+        first = completed(h, "result", remove_on_complete=True)
+        h.advance(hours=2)  # The clean-up deletes the empty queue.
+        last = h.queue("last").add("last", depends_on=[first])
+        h.crash_and_restart()
+        assert last.children_values() == {first.id: "result"}
