@@ -6,6 +6,7 @@ from contextlib import closing
 import pytest
 
 from bunqueue_py import FlowNode, FlowProducer, KeepJobs, ManagerConfig, ResultExpiredError
+from bunqueue_py.engines.memory.registries.results import TombstoneStore
 from bunqueue_py.testing import Harness
 
 LONG = "long " * 5_000
@@ -110,3 +111,14 @@ def test_the_result_outlives_the_queue_of_its_job(tmp_path):
         last = h.queue("last").add("last", depends_on=[first])
         h.crash_and_restart()
         assert last.children_values() == {first.id: "result"}
+
+
+@pytest.mark.parametrize("result", ["short", None])
+def test_an_input_that_memory_has_forgotten_gives_its_result(tmp_path, monkeypatch, result):
+    # Otherwise it takes many thousands of jobs until memory forgets how the input ended.
+    monkeypatch.setattr(TombstoneStore, "put", lambda *args: None)
+    with Harness(tmp_path / "jobs.db", config=ManagerConfig(keep_results=1, **ARCHIVE)) as h:
+        first = completed(h, result)
+        traffic(h)
+        last = h.queue("last").add("last", depends_on=[first])
+        assert last.children_values() == {first.id: result}
