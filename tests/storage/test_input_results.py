@@ -6,6 +6,7 @@ from contextlib import closing
 import pytest
 
 from bunqueue_py import FlowNode, FlowProducer, KeepJobs, ManagerConfig, ResultExpiredError
+from bunqueue_py.engines.memory.registries.results import TombstoneStore
 from bunqueue_py.testing import Harness
 
 LONG = "long " * 5_000
@@ -101,3 +102,23 @@ def test_a_result_that_the_file_has_lost_is_an_error(tmp_path):
         assert h.manager.get_job(first.id) is None
         with pytest.raises(ResultExpiredError):
             last.children_values()
+
+
+def test_the_result_outlives_the_queue_of_its_job(tmp_path):
+    with Harness(tmp_path / "jobs.db") as h:
+        first = completed(h, "result", remove_on_complete=True)
+        h.advance(hours=2)  # The clean-up deletes the empty queue.
+        last = h.queue("last").add("last", depends_on=[first])
+        h.crash_and_restart()
+        assert last.children_values() == {first.id: "result"}
+
+
+@pytest.mark.parametrize("result", ["short", None])
+def test_an_input_that_memory_has_forgotten_gives_its_result(tmp_path, monkeypatch, result):
+    # Otherwise it takes many thousands of jobs until memory forgets how the input ended.
+    monkeypatch.setattr(TombstoneStore, "put", lambda *args: None)
+    with Harness(tmp_path / "jobs.db", config=ManagerConfig(keep_results=1, **ARCHIVE)) as h:
+        first = completed(h, result)
+        traffic(h)
+        last = h.queue("last").add("last", depends_on=[first])
+        assert last.children_values() == {first.id: result}
