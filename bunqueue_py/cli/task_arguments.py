@@ -146,14 +146,21 @@ def _type_adapter(hint: Any) -> tuple[Any, bool]:
 def _check_precision(exact: Any, built: Any) -> None:
     """Refuses a rounded value: pydantic reads a JSON number as a float first, and times have only
     microseconds."""
+    values = list(_values_in(built))
+    # A signalling NaN cannot be hashed.
+    numbers = {v for v in values if type(v) is int or (type(v) is Decimal and not v.is_nan())}
+    texts = {v for v in values if isinstance(v, str)}
+    has_times = any(isinstance(v, datetime | time) for v in values)
     for given in _values_in(exact):
         if isinstance(given, Decimal) and given != (rounded := Decimal(repr(float(given)))):
-            if any(type(v) in (Decimal, int) and v == rounded for v in _values_in(built)):
+            if rounded in numbers:
                 raise ValueError(f"{given} would be rounded: write the number in quotes")
-        elif isinstance(given, str) and re.search(r":\d\d[.,]\d{6}0*[1-9]", given):
-            values = list(_values_in(built))
-            if given not in values and any(isinstance(v, datetime | time) for v in values):
-                raise ValueError(f"{given} would be rounded: give at most six decimal places")
+        elif has_times and _has_nanoseconds(given) and given not in texts:
+            raise ValueError(f"{given} would be rounded: give at most six decimal places")
+
+
+def _has_nanoseconds(given: Any) -> bool:
+    return isinstance(given, str) and re.search(r":\d\d[.,]\d{6}0*[1-9]", given) is not None
 
 
 def _values_in(value: Any) -> Iterator[Any]:

@@ -9,6 +9,7 @@ from importlib.metadata import version
 import pytest
 
 from bunqueue_py import FlowNode, FlowProducer, ManagerConfig, Queue, QueueManager, Worker, steps
+from tests.support import checks
 from tests.support.commands import PICKLE, clock_in_the_past, files, run_command
 from tests.support.waiting import TIMEOUT, until
 
@@ -470,6 +471,23 @@ def test_add_builds_classes_exactly_or_refuses(command, shop, text, expected):
     shop(BILLING + MODELS)
     QueueManager("jobs.db").close()
     assert expected in built(command, "show", text)
+
+
+def test_the_cost_of_add_is_linear_in_the_number_of_long_floats(command, shop):
+    pytest.importorskip("pydantic", "2.12")
+    shop(BILLING + MODELS)
+    QueueManager("jobs.db").close()
+
+    def cost(floats):
+        numbers = ", ".join(["0.12345678901234567891"] * floats)
+        text = f'{{"transfer": {{"embedding": [{numbers}]}}}}'
+        outputs = []
+        count = checks.steps(lambda: outputs.append(built(command, "show", text)))
+        assert "embedding=[0.123" in outputs[0]
+        return count
+
+    built(command, "show", '{"transfer": {}}')
+    assert cost(400) < 10 * cost(40)
 
 
 @pytest.mark.slow
