@@ -76,9 +76,13 @@ class Announcement:
             self._print(f"queue {queue!r}, limits: {', '.join(limits)}")
 
     def _schedules_by_queue(self) -> dict[str, list[str]]:
+        """Only the schedules that the code declares. There may be another one for each user."""
         found: dict[str, list[str]] = {}
+        upkeeps = [WorkerControl(worker).extensions.upkeep for worker in self._workers]
+        schedulers = []
         try:
-            schedulers = self._manager.scheduler_list(with_data=False)
+            for prefix in {upkeep.prefix for upkeep in upkeeps if upkeep is not None}:
+                schedulers += self._manager.backend.schedules_with_prefix(prefix)
         except StorageError as error:
             self._print(f"the schedules cannot be listed: {error}", level=logging.WARNING)
             return found

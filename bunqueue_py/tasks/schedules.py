@@ -87,6 +87,7 @@ class ScheduleUpkeep:
     interval_ms = CHECK_MS
 
     def __init__(self, declared: Declarations, workers: Sequence[Worker], all_queues: bool) -> None:
+        self.prefix = declared.prefix
         self._declared = declared
         self._workers = [WorkerControl(worker) for worker in workers]
         self._all_queues = all_queues
@@ -181,13 +182,11 @@ class ScheduleUpkeep:
     def _list_own(self, queues: set[str]) -> dict[Key, Scheduler]:
         """The application's stored schedulers in those queues, and in its former queues."""
         own = {}
-        for each in self._manager.scheduler_list(with_data=False):
+        for each in self._manager.backend.schedules_with_prefix(self.prefix):
             # If no task uses a queue any more, only the tag shows whose scheduler this is.
             is_former = self._all_queues and each.queue not in self.suffixes
             has_tag = self._declared.tag in each.job.options.get("tags", ())
-            if each.id.startswith(self._declared.prefix) and (
-                each.queue in queues or (is_former and has_tag)
-            ):
+            if each.queue in queues or (is_former and has_tag):
                 own[each.queue, each.id] = each
         return own
 

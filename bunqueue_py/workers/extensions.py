@@ -13,6 +13,8 @@ class Upkeep(Protocol):
     """Periodic work that accompanies a set of workers, such as keeping their schedules stored."""
 
     interval_ms: int
+    #: how the ids of the declared schedulers begin
+    prefix: str
 
     def start(self) -> None:
         """Called when one of the workers has started. Begins to call `update` on a thread, if the

@@ -60,6 +60,8 @@ def push(queue, name, **options):
 
 
 def test_the_first_lines_say_what_runs_and_a_shutdown_keeps_its_timeout():
+    with QueueManager("jobs.db") as manager:  # There may be thousands of these, so none is read.
+        manager.schedulers.upsert("default", "user:1", every=86_400)
     with service(*RUN, "--concurrency", "2", "--close-timeout", "100ms") as worker:
         assert [line.partition(" bunqueue_py: ")[2] for line in worker.log.splitlines()] == [
             f"the jobs are in the file {Path('jobs.db').absolute()}",

@@ -157,7 +157,7 @@ def test_a_worker_with_a_long_job_keeps_its_schedules(h):
 
 
 def test_the_checks_before_an_outage_confirm_no_removal_after_it(h, monkeypatch):
-    def unreachable(**options):
+    def unreachable(prefix):
         raise StorageError("the server does not answer")
 
     old = release(h, removed=HOUR)
@@ -165,7 +165,7 @@ def test_the_checks_before_an_outage_confirm_no_removal_after_it(h, monkeypatch)
     old.close()
     h.advance(seconds=5)
     with monkeypatch.context() as patch, pytest.raises(StorageError):
-        patch.setattr(h.manager, "scheduler_list", unreachable)
+        patch.setattr(h.manager.backend, "schedules_with_prefix", unreachable)
         h.advance(seconds=5)
     h.advance(seconds=5)
     assert stored(h) == {"removed": 3600}

@@ -105,6 +105,7 @@ class MemoryOperations(Operations, OutboxOperations):
     # schedulers
     get_schedule = with_state(schedule.get_schedule)
     list_schedules = with_state(schedule.list_schedules)
+    schedules_with_prefix = with_state(schedule.schedules_with_prefix)
     preview_schedule = with_state(schedule.preview_schedule)
     schedule_histories = with_state(schedule.schedule_histories)
 

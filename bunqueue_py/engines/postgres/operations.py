@@ -115,6 +115,7 @@ class PostgresOperations(Operations):
     # schedulers
     get_schedule = if_open(schedules.get_schedule)
     list_schedules = if_open(schedules.list_schedules)
+    schedules_with_prefix = if_open(schedules.schedules_with_prefix)
     preview_schedule = if_open(schedules.preview_schedule)
     schedule_histories = if_open(schedules.schedule_histories)
 

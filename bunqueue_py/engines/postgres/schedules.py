@@ -167,6 +167,13 @@ def list_schedules(engine: PostgresEngine, queue: str | None, with_data: bool) -
     return views
 
 
+def schedules_with_prefix(engine: PostgresEngine, prefix: str) -> list[Scheduler]:
+    # A prepared statement can use the index for a range, but not for `starts_with`.
+    after_last = prefix[:-1] + chr(ord(prefix[-1]) + 1)
+    found = read_schedules(engine, "where id >= $1 and id < $2", prefix, after_last)
+    return [stored.view(engine, False) for stored in found]
+
+
 def preview_schedule(
     engine: PostgresEngine, queue: str, schedule_id: str, n: int
 ) -> list[datetime] | None:

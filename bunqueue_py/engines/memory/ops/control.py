@@ -305,7 +305,7 @@ def _change_limits(
         mark_queue(queue)
         queue.wake(queue.ready_count, now)
         queue.update_timer(now, state.wall())
-    request_cleanup_at(state, limits.ends_ms())
+    request_cleanup_at(state, queue, limits.ends_ms())
     wait_for_writer(state)
 
 
@@ -324,5 +324,5 @@ def _change_group(
         queue.wake(len(group.ready), now)
         queue.update_timer(now, state.wall())
         ends = None if group.limits is None else group.limits.ends_ms()
-    request_cleanup_at(state, ends)
+    request_cleanup_at(state, queue, ends)
     wait_for_writer(state)

@@ -333,7 +333,7 @@ def plan_queue_deletion(state: State, queue: QueueState) -> None:
     after = state.periods.empty_queue_after
     if after is not None:
         queue.empty_since_ms = now = state.now()
-        state.cleanup_due.arm(now + after)
+        state.expiries.plan(queue.name, now + after)
         if state.alarm.needs_start:
             queue.shard.after.append(state.alarm.start)
 

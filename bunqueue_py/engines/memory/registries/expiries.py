@@ -1,0 +1,49 @@
+"""When each queue next has something that expires: a key, a limit, or the empty queue itself."""
+
+from __future__ import annotations
+
+from heapq import heappop, heappush
+
+from bunqueue_py._util.sync import LEAF, make_lock
+from bunqueue_py.engines.runtime.alarms import NEVER, Alarm, DueTime
+
+
+class Expiries:
+    """Leaf. Keeps only the earliest time of a queue, because its clean-up finds the next one."""
+
+    def __init__(self, alarm: Alarm) -> None:
+        self.due = DueTime(alarm)
+        self._lock = make_lock("expiries", LEAF)
+        self._times_ms: dict[str, int] = {}
+        #: An entry is stale if `_times_ms` has another time for its queue.
+        self._heap: list[tuple[int, str]] = []
+
+    def plan(self, queue: str, time_ms: int | None) -> None:
+        """Has the queue cleaned up at that time (`None`: never), or earlier."""
+        if time_ms is None or time_ms >= self._times_ms.get(queue, NEVER):
+            return
+        with self._lock:
+            if len(self._heap) > 2 * len(self._times_ms):
+                self._heap = sorted((ms, name) for name, ms in self._times_ms.items())
+            heappush(self._heap, (time_ms, queue))
+            self._times_ms[queue] = min(time_ms, self._times_ms.get(queue, NEVER))
+        self.due.arm(time_ms)
+
+    def take(self, now: int) -> str | None:
+        """Removes and returns a queue that is due, or returns `None`."""
+        with self._lock:
+            while True:  # With a condition here, Ctrl-C can keep the lock (see locking.md).
+                if not self._heap:
+                    return None
+                time_ms, queue = self._heap[0]
+                if self._times_ms.get(queue) == time_ms:
+                    if time_ms > now:
+                        return None
+                    del self._times_ms[queue]
+                    return queue
+                heappop(self._heap)
+
+    def next_ms(self) -> int | None:
+        """A time no later than that of the next queue; `None` if no queue has one."""
+        with self._lock:
+            return self._heap[0][0] if self._heap else None
