@@ -79,7 +79,10 @@ class Twin:
             seen = {("answer", "the call"): answer(call, self.names())}
         seen["runs", "the call"] = self.runs
         self.harness.advance(seconds=2.003)  # This lets the clean-up run.
-        new = {event.job_id for event in self.harness.events if event.job_id} - self.labels.keys()
+        ids = {event.job_id for event in self.harness.events if event.job_id}
+        # The recovery after a crash may add the call of a failure hook before anybody listens.
+        ids |= {job.id for queue in self.queues() for job in queue.get_jobs("prioritized")}
+        new = ids - self.labels.keys()
         self.labels |= {job_id: f"#{number}.{i}" for i, job_id in enumerate(sorted(new))}
         # The queries take most of the time, and reading a result would bring it into the cache.
         seen |= self.ask(JOB_QUERIES, QUEUE_QUERIES) if thorough else self.ask(["job.state"], [])
