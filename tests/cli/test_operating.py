@@ -478,15 +478,15 @@ def test_the_cost_of_add_is_linear_in_the_number_of_long_floats(command, shop):
     shop(BILLING + MODELS)
     QueueManager("jobs.db").close()
 
+    def add(text):
+        assert command("add", "--app", "shop:tasks", "default", "show", text)[0] == 0
+
     def cost(floats):
         numbers = ", ".join(["0.12345678901234567891"] * floats)
         text = f'{{"transfer": {{"embedding": [{numbers}]}}}}'
-        outputs = []
-        count = checks.steps(lambda: outputs.append(built(command, "show", text)))
-        assert "embedding=[0.123" in outputs[0]
-        return count
+        return checks.steps(partial(add, text))
 
-    built(command, "show", '{"transfer": {}}')
+    add('{"transfer": {}}')
     assert cost(400) < 10 * cost(40)
 
 
