@@ -35,6 +35,7 @@ BENCHMARKS = {
     "drain": "drain",
     "queue": "backlog",
     "backlog": "large_backlog",
+    "growth": "growth",
     "finding": "finding",
     "huey": "peer_huey",
     "equal": "equal_guarantees",
