@@ -77,6 +77,8 @@ class Maintenance:
         self._pulse_ms: int | None = None
         self._pulse_local_ms = 0
         self._gaps = self._grace_until = self._next_cleanup = self._next_hourly = 0
+        #: the number of completions when the completed jobs were last found within their limits
+        self._checked_completions: int | None = None
         self._cleanup: Iterator[object] | None = None
         self._pulse_due = self._add("pulse", self._pulse)
         self.deadlines_due = self._add("deadlines", self._apply_deadlines)
@@ -278,6 +280,22 @@ class Maintenance:
         else:
             self._context.faults.end("sequences")
 
+    def _trim_completed(self) -> Iterator[None]:
+        """Finding the bound reads all kept jobs, so this waits until another job has completed. It
+        also looks once an hour, because deleting or moving a queue can mislead the counter."""
+        db = self._db
+        config = self._context.config
+        completions = db.value(
+            "select sum(completed) from "
+            "(select completed from $.queue union all select completed from $.tally) parts"
+        )
+        if completions == self._checked_completions and self._context.now() < self._next_hourly:
+            return
+        bound = db.read("completed_bound", config.keep_completed, config.max_completed_bytes)
+        self._checked_completions = completions if bound is None else None
+        while bound is not None and db.repeatable("delete_completed", bound):
+            yield None
+
     def _cleanup_steps(self) -> Iterator[object]:
         db = self._db
         config = self._context.config
@@ -286,9 +304,7 @@ class Maintenance:
             self._check_sequences()
         yield db.repeatable("sum_tallies", config.completed_metrics_days)
         if config.keep_completed is not None:
-            bound = db.read("completed_bound", config.keep_completed, config.max_completed_bytes)
-            while bound is not None and db.repeatable("delete_completed", bound):
-                yield None
+            yield from self._trim_completed()
         # events whose listener has died
         while db.repeatable("number_events") or db.repeatable(
             "delete_expired", config.keep_results

@@ -8,7 +8,7 @@ from contextlib import ExitStack
 import psycopg
 import pytest
 
-from bunqueue_py import BulkAddError, JobSpec, Queue, QueueManager, Worker
+from bunqueue_py import BulkAddError, JobSpec, ManagerConfig, Queue, QueueManager, Worker
 from bunqueue_py.engines.postgres.connection import Connection
 from tests.support.waiting import TIMEOUT, until
 
@@ -265,6 +265,27 @@ def test_an_idle_worker_needs_no_notify(
         await_polls()
         queue.resume()
         until(lambda: len(ran) == 3, "the job runs after the pause")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("config", [ManagerConfig(keep_completed=2)])
+def test_clean_up_reads_the_kept_jobs_only_after_a_completion(manager, clock, statements):
+    def complete_a_job():
+        manager.push("q")
+        manager.ack(manager.pull("q"))
+
+    def clean_up():
+        clock.advance(seconds=20)
+        manager.run_pending()
+
+    complete_a_job()
+    complete_a_job()
+    for _ in range(4):
+        clean_up()
+    assert count(statements, "completed_bound") == 1
+    complete_a_job()
+    clean_up()
+    assert manager.counts().completed == 2
 
 
 @pytest.mark.slow

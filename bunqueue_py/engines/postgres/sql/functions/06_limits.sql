@@ -69,14 +69,23 @@ begin
   return greatest(window_opens, case when l.cool_until_ms > _now() then l.cool_until_ms end);
 end $$;
 
+-- Looks up the addresses of these lanes' rows. The caller must hold `_lock_lanes`, so that no other
+-- call moves the rows. With `name = any(names)`, a plan that was made for a small table would read all
+-- lanes of the queue.
+create or replace function _lane_rows(queue_name text, names text[]) returns tid[] language plpgsql stable as $$
+begin
+  return array(select (select ctid from lane where queue = queue_name and name = wanted) from unnest(names) wanted);
+end $$;
+
 -- Records starts for the rate limits. `names` has the name of the lane for each started job.
 create or replace function _count_starts(queue_name text, names text[]) returns void language plpgsql as $$
 declare
   counts jsonb := (select jsonb_object_agg(name, n) from (select name, count(*) n from unnest(names) name group by 1) c);
+  lanes tid[] := _lane_rows(queue_name, names);
 begin
   with counted as (
     update lane set starts = starts + (counts->name)::int
-    where queue = queue_name and name = any(names) and per_ms is not null returning *)
+    where ctid = any(lanes) and per_ms is not null returning *)
   insert into lane_start select queue, name, _now(), starts - (counts->name)::int + 1, starts from counted;
 end $$;
 
@@ -87,6 +96,7 @@ create or replace function _update_turns(q queue, names text[], served boolean d
 returns void language plpgsql as $$
 declare
   turns jsonb;
+  lanes tid[];
 begin
   if names = '{}' then
     return;
@@ -95,11 +105,12 @@ begin
   from (
     select name from unnest(names) with ordinality given (name, n)
     group by 1 order by case when served then max(n) else min(n) end) ordered;
+  lanes := _lane_rows(q.name, names);
   update lane l set (turn, opens_ms) = (
     select case when _room(l, q.group_concurrency) > 0
       then coalesce(case when not served then l.turn end, (turns->l.name)::bigint) end, _opens(l)
     where not l.paused and exists (select from job where queue = l.queue and grp = l.name and state <= 'prioritized'))
-  where queue = q.name and name = any(names);
+  where ctid = any(lanes);
 end $$;
 
 -- Locks the queue's lanes until the commit, and updates their positions in the round-robin.
@@ -155,14 +166,16 @@ begin
   end if;
 end $$;
 
+-- Stores the smallest `group_concurrency` of the queue's workers. That limit is at least 1, so it
+-- affects only the groups that have active jobs.
 create or replace function _update_group_concurrency(queue_name text) returns void language plpgsql as $$
-declare
-  q queue := _lock_settings(queue_name);
 begin
-  perform _lock_lanes(q);
+  perform _lock_settings(queue_name);
   update queue set group_concurrency = (select min((s.group_concurrency->queue_name)::int) from session s)
-  where name = queue_name returning * into q;
-  perform _update_turns(q, array(select name from lane where queue = queue_name and name <> ''));
+  where name = queue_name;
+  perform _touch_lanes(queue_name, array(
+    select distinct grp from (select grp from listed where queue = queue_name and state = 'active' offset 0) running
+    where grp is not null order by 1));
 end $$;
 
 -- The fields of a `LimitsView`.

@@ -1,0 +1,113 @@
+"""How many rows a call reads beside many groups, jobs or schedulers."""
+
+from contextlib import contextmanager
+
+import pytest
+
+from bunqueue_py import JobSpec, PostgresStorage, QueueManager, Worker
+from tests.support.waiting import until
+
+pytestmark = pytest.mark.slow
+
+MANY = 1000
+ONE_JOB_PER_GROUP = [JobSpec("job", group=f"customer {n}") for n in range(MANY)]
+
+
+@pytest.fixture
+def opened(address, schema, sql):
+    """`opened()` opens a manager. At the end, it waits until the manager's sessions have ended,
+    because only then have they reported their statistics."""
+    named = f"{address}{'&' if '?' in address else '?'}application_name={schema}"
+    sessions = "select 1 from pg_stat_activity where application_name = %s"
+
+    @contextmanager
+    def open_manager(**options):
+        with QueueManager(
+            PostgresStorage(named, schema=schema, duties=False), **options
+        ) as manager:
+            yield manager
+        until(lambda: not sql(sessions, [schema]).fetchone(), "the sessions have ended")
+
+    return open_manager
+
+
+@pytest.fixture
+def rows_read(sql, schema):
+    """`rows_read(table)` counts the rows that all ended sessions have read."""
+    if int(sql("show server_version_num").fetchone()[0]) < 150000:
+        pytest.skip("older servers publish their statistics with a delay")
+    query = (
+        "select seq_tup_read + idx_tup_fetch from pg_stat_user_tables where relid = %s::regclass"
+    )
+    return lambda table: sql(query, [f"{schema}.{table}"]).fetchone()[0]
+
+
+@pytest.mark.threads
+@pytest.mark.parametrize("after_a_claim", [False, True])
+def test_a_worker_with_group_concurrency_starts_without_reading_all_groups(
+    opened, rows_read, after_a_claim
+):
+    with opened(background=False) as manager:
+        manager.push_batch("q", ONE_JOB_PER_GROUP)
+        if after_a_claim:
+            manager.pull("q")
+        manager.pause("q")
+    start = rows_read("lane")
+    with opened():
+        pass
+    before = rows_read("lane")
+    for_opening = before - start
+    with opened() as manager, Worker("q", print, manager=manager, group_concurrency=1):
+        pass
+    assert rows_read("lane") - before < for_opening + 50
+
+
+@pytest.mark.threads
+def test_group_concurrency_applies_to_groups_that_already_have_an_active_job(manager):
+    manager.push_batch("q", [JobSpec("job", group="busy")] * 2)
+    manager.pull("q")
+    other = manager.push("q", group="other")
+    ran = []
+    with Worker("q", ran.append, manager=manager, group_concurrency=1):
+        until(lambda: ran, "a job runs")
+    assert ran == [other]
+    assert manager.pull("q").group == "busy"
+
+
+def test_claims_that_were_planned_for_one_group_do_not_read_all_groups(
+    opened, rows_read, sql, schema
+):
+    with opened(background=False) as manager:
+        sql(f"alter table {schema}.lane set (autovacuum_enabled = false)")
+        manager.push_batch("q", [JobSpec("job", group="first")] * 2)
+        manager.ack(manager.pull("q"))
+        sql(f"vacuum analyze {schema}.lane")
+        manager.ack(manager.pull("q"))
+        manager.push_batch("q", ONE_JOB_PER_GROUP)
+        for _ in range(20):
+            manager.ack(manager.pull("q"))
+    # The first claim has to put each new group into the round-robin.
+    assert rows_read("lane") < 5 * MANY
+
+
+def test_a_search_by_tag_reads_no_more_jobs_than_a_listing(opened, rows_read):
+    def cost(**search):
+        before = rows_read("job")
+        with opened(background=False) as manager:
+            assert len(manager.find_jobs("q", "waiting", limit=1, **search).jobs) == 1
+        return rows_read("job") - before
+
+    with opened(background=False) as manager:
+        manager.push_batch("q", [JobSpec("job", tags=["wanted"])] * MANY)
+    of_the_last_page = cost(offset=MANY - 1)
+    assert cost(tag="wanted") < of_the_last_page + MANY / 2
+
+
+def test_schedulers_of_all_queues_are_found_by_a_range_of_ids(manager, sql, schema):
+    table = f"{schema}.schedule"
+    sql(f"insert into {table} select n, n, 1, '', 'null' from generate_series(1, 10000) n")
+    sql(f"analyze {table}")
+    query = f"select * from {table} where id >= 'a' and id < 'b'"
+    ((report,),) = sql(f"explain (analyze, buffers, format json) {query}").fetchone()
+    sql(f"delete from {table}")
+    assert report["Plan"]["Shared Hit Blocks"] + report["Plan"]["Shared Read Blocks"] < 10
