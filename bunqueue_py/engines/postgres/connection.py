@@ -48,6 +48,8 @@ _DEFAULTS = {
 }
 _OTHER_DRIVERS = {"ssl": "sslmode", "currentSchema": "schema", "search_path": "schema"}
 """Options of asyncpg, JDBC and others, and their names here."""
+_SERVER_IS_FULL = re.compile("too many (clients|connections)|connection slots|max_client_conn")
+"""libpq gives no error code for a refused connection, so only the text shows the cause."""
 _BINARY = pq.Format.BINARY
 _SUCCESS = (pq.ExecStatus.TUPLES_OK, pq.ExecStatus.COMMAND_OK)
 _ESCAPED_NUL = re.compile(r"(\\\\)|\\u0000")
@@ -116,10 +118,17 @@ class Address:
         return self._shown
 
     def explain(self, error: object) -> str:
-        """The error's text in one line, without the password."""
+        """The error's text in one line, without the password. For a full server, it names the
+        remedies."""
         text = str(error)
-        password = self.options.get("password")
-        return " ".join((text.replace(password, "***") if password else text).split())
+        if password := self.options.get("password"):
+            text = text.replace(password, "***")
+        if _SERVER_IS_FULL.search(text):
+            text += (
+                " (raise the server's connection limit, lower PostgresStorage(connections=...) "
+                "in each process, or share connections through PgBouncer)"
+            )
+        return " ".join(text.split())
 
     def renew_options(self) -> dict[str, Any]:
         """Returns the options for a new connection. Raises `psycopg.OperationalError` if the

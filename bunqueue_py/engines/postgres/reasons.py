@@ -7,7 +7,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from bunqueue_py.engines.postgres import query
-from bunqueue_py.engines.postgres.replies import QueueRow
+from bunqueue_py.engines.postgres.replies import QueueRow, WorkerRow
 from bunqueue_py.engines.postgres.rows import record_of
 from bunqueue_py.engines.rules import explain
 from bunqueue_py.engines.rules.errors import not_visible_error
@@ -33,12 +33,20 @@ QUEUE_FACTS = f"""
 """Columns for a query of `$.queue q`. `groups` has those with ready jobs that were not in the
 round-robin at the last claim."""
 
+_LIVING_WORKERS = """array(
+  select figures - 'job_ids' from $.worker where queue = $1 and seen_ms > $._now() - $2
+  order by number)"""
+
 
 def why_waiting(engine: PostgresEngine, job_id: str) -> str | None:
     job = query.get_job(engine, job_id)
     if job is None:
         raise not_visible_error(job_id)
-    obstacles = partial(job_obstacles, engine, job)
+
+    def obstacles() -> list[str]:
+        engine.session.report_workers()
+        return job_obstacles(engine, job)
+
     return explain.why_waiting(record_of(job), job.state, describe(engine, job), obstacles)
 
 
@@ -53,30 +61,64 @@ def _place_of(engine: PostgresEngine, job_id: str) -> tuple[JobState, str] | Non
 
 
 def workers_by_queue(engine: PostgresEngine) -> dict[str, list[explain.WorkerLoad]]:
-    loops = {entry.id: entry.status.loop for entry in engine.context.workers.entries()}
     loads = defaultdict(list)
-    for w in engine.session.workers():
-        if not w["stale"]:
-            reported = w["name"], w["concurrency"], w["busy"], w["paused"], w["opens_ms"]
-            # workers of an older release do not report these
-            replaced = sum(is_replaced for _, _, is_replaced in w.get("hung", ()))
-            hung = w.get("overdue", 0), w.get("busy_since_ms"), replaced
-            loads[w["queue"]].append(explain.WorkerLoad(*reported, loops.get(w["id"]), *hung))
+    for row in engine.session.workers():
+        if not row["stale"]:
+            loads[row["queue"]].append(_reported_load(row))
     return loads
+
+
+def _reported_load(row: WorkerRow) -> explain.WorkerLoad:
+    reported = row["name"], row["concurrency"], row["busy"], row["paused"], row["opens_ms"]
+    # Workers of an older release do not report these.
+    replaced = sum(is_replaced for _, _, is_replaced in row.get("hung", ()))
+    hung = row.get("overdue", 0), row.get("busy_since_ms"), replaced
+    return explain.WorkerLoad(*reported, None, *hung)
+
+
+def _workers_of(engine: PostgresEngine, queue: str) -> list[explain.WorkerLoad]:
+    """Thousands of waits may ask at once, so this sends no report of the running jobs. What only
+    those jobs can tell, such as how many hang, is as old as the last pulse."""
+    context = engine.context
+    if not engine.runs_threads:  # Without threads there is no regular pulse.
+        engine.session.report_workers()
+    rows = engine.db.value(_LIVING_WORKERS, queue, context.periods.worker_stale_after)
+    loads = {row["id"]: _reported_load(row) for row in rows}
+    for entry in context.workers.of_queue(queue):
+        if load := loads.get(entry.id):
+            status = entry.status
+            loads[entry.id] = load._replace(
+                concurrency=status.concurrency,
+                busy=status.busy,
+                paused=status.paused,
+                opens_ms=status.opens_ms(context.now()),
+                loop=status.loop,
+            )
+    return list(loads.values())
+
+
+def may_hold_up(engine: PostgresEngine, caller: explain.Caller, job_id: str | None) -> bool:
+    """Whether `held_up` can find anything. It makes no call, since each wait in a handler asks."""
+    if caller.loop is not None:
+        return True
+    if caller.job is None:
+        return False
+    workers = engine.context.workers.of_queue(caller.job._queue)
+    return job_id in (None, caller.job._id) or all(w.status.concurrency == 1 for w in workers)
 
 
 def held_up(
     engine: PostgresEngine, caller: explain.Caller, queue: str, job: Job | None
 ) -> str | None:
     """See `Caller.holds_up`."""
-    if not any(caller):
-        return None
     job_id = None if job is None else job.id
+    if not may_hold_up(engine, caller, job_id):
+        return None
     holder = engine.db.value(
         "select array[owner] from $.job where id = $1 and state = 'active'", job_id
     )
     runs = caller.job is not None and caller.job.token in engine.runs
-    return caller.holds_up(queue, workers_by_queue(engine)[queue], job_id, holder or [], runs=runs)
+    return caller.holds_up(queue, _workers_of(engine, queue), job_id, holder or [], runs=runs)
 
 
 def job_obstacles(engine: PostgresEngine, job: Job) -> list[str]:
@@ -86,12 +128,12 @@ def job_obstacles(engine: PostgresEngine, job: Job) -> list[str]:
         limit = _limit(query.limits_of(engine, job.queue, job.group), row["group_concurrency"])
         paused = query.group_of(engine, job.queue, job.group).paused
         group = explain.GroupFacts(job.group, paused, limit)
-    facts = _facts(engine, row, workers_by_queue(engine)[job.queue])
+    facts = _facts(engine, row, _workers_of(engine, job.queue))
     return explain.job_obstacles(job.state, facts, group)
 
 
 def queue_obstacles(engine: PostgresEngine, queue: str) -> list[str]:
-    return obstacles_from(engine, _read_queue(engine, queue), workers_by_queue(engine)[queue])
+    return obstacles_from(engine, _read_queue(engine, queue), _workers_of(engine, queue))
 
 
 def obstacles_from(

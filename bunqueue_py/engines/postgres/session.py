@@ -115,14 +115,17 @@ class Session:
 
     def workers(self) -> list[WorkerRow]:
         """The statuses of the workers of all processes, in the order of their start."""
-        context = self._engine.context
-        if len(context.workers):
-            self.report()
+        self.report_workers()
         rows = self._engine.db.table(
             "select figures, seen_ms, seen_ms <= $._now() - $1 stale from $.worker order by number",
-            context.periods.worker_stale_after,
+            self._engine.context.periods.worker_stale_after,
         )
         return [cast(WorkerRow, {**row.pop("figures"), **row}) for row in rows]
+
+    def report_workers(self) -> None:
+        """Reports if this process has workers. That inspects each of their running jobs."""
+        if len(self._engine.context.workers):
+            self.report()
 
     def end(self) -> None:
         """Ends the session. This commit also flushes all earlier commits of this process to

@@ -31,13 +31,18 @@ CHECK_S = 5.0
 SIGNALS_PER_MESSAGE = 25
 """This many signals of the maximum length fit into the 8,000 bytes of a NOTIFY."""
 
+_ENDED_JOBS = """array(
+  select wanted from json_array_elements_text($1) wanted
+  where (select state <= 'active' from $.job where id = wanted) is not true)"""
+"""Those of the given jobs that have finished or were deleted."""
+
 Signal = tuple[str, str]
 """A kind and a subject: `ready` and a queue, `outcome` and a job, or one that `on_signal` knows."""
 
 
 class Signals:
-    """Sends signals with NOTIFY, receives them with LISTEN, and polls for the `ready` signals that
-    did not arrive. Each of the three has a thread that starts when it is first needed."""
+    """Sends signals with NOTIFY, receives them with LISTEN, and polls for the `ready` and `outcome`
+    signals that did not arrive. Each of the three has a thread that starts at its first use."""
 
     def __init__(
         self,
@@ -151,18 +156,24 @@ class Signals:
 
     def polls_for(self, signal: Signal) -> bool:
         """Whether the waiters for this signal are woken even if it is lost."""
-        return self._threaded and signal[0] == "ready"
+        return self._threaded and signal[0] in ("ready", "outcome")
 
     def _keep_polling(self) -> None:
-        """Asks about all awaited queues at once, so that idle workers need not claim."""
+        """Asks about all awaited queues and jobs at once, so that no waiter polls for itself."""
+        db = self._db
         while not self._closed.wait(self.poll_ms / 1000):
-            if queues := [name for kind, name in list(self._waiters) if kind == "ready"]:
-                # after an error all waiters claim, and so each learns of the error by itself
-                with suppress(Exception), call_timeout(min(POLL_TIMEOUT_S, self._db.timeout_s)):
-                    self._check_open()
-                    queues = self._db.read("queues_with_work", queues, self.poll_ms)
-                for name in queues:
-                    self._deliver(("ready", name))
+            self._poll("ready", lambda queues: db.read("queues_with_work", queues, self.poll_ms))
+            self._poll("outcome", lambda job_ids: db.value(_ENDED_JOBS, job_ids))
+
+    def _poll(self, kind: str, select: Callable[[list[str]], list[str]]) -> None:
+        """Delivers the awaited signals of one kind whose subjects `select` returns."""
+        if subjects := [subject for each, subject in list(self._waiters) if each == kind]:
+            # After an error all waiters are woken, so that each learns of the error by itself.
+            with suppress(Exception), call_timeout(min(POLL_TIMEOUT_S, self._db.timeout_s)):
+                self._check_open()
+                subjects = select(subjects)
+            for subject in subjects:
+                self._deliver((kind, subject))
 
     # -- listening ---------------------------------------------------------------------------
 

@@ -1,6 +1,6 @@
 """Waiting for a job to claim, for an outcome, or for a queue to be empty. A waiter polls, then
-sleeps until a signal comes or it is time to poll again. The waiters for jobs share one poll, which
-`Signals` makes."""
+sleeps until a signal comes or it is time to poll again. The waiters for jobs and outcomes share the
+polls that `Signals` makes."""
 
 from __future__ import annotations
 
@@ -172,7 +172,8 @@ class _OutcomeWait:
             raise JobFailedError(job_id, *json.loads(failure))
         if tag == b"completed":
             return [query.decoded_result(engine, job_id, data)], None
-        if not self._has_existed and any(self._caller) and (job := query.get_job(engine, job_id)):
+        may_warn = not self._has_existed and reasons.may_hold_up(engine, self._caller, job_id)
+        if may_warn and (job := query.get_job(engine, job_id)):
             _warn(engine, reasons.held_up(engine, self._caller, job.queue, job))
         self._has_existed = True
         return None, SOON_MS if tag == b"busy" else None

@@ -4,9 +4,6 @@ The step `postgres` of `.ci/run` fails without pgbouncer, so these tests are nev
 """
 
 import asyncio
-import os
-import shutil
-import subprocess
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -16,34 +13,18 @@ import pytest
 
 from bunqueue_py import PostgresStorage, QueueEvents, QueueManager, Tasks, Worker, steps
 from bunqueue_py.testing import Harness
+from tests.engines.postgres.pgbouncer import POOL, needs_pgbouncer, pgbouncer_for
 from tests.support.postgres_server import Server, needs_programs
 from tests.support.waiting import TIMEOUT, until
-
-PGBOUNCER = shutil.which("pgbouncer", path=os.pathsep.join([*os.get_exec_path(), "/usr/sbin"]))
 
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.posix,
     needs_programs,
-    pytest.mark.skipif(not PGBOUNCER, reason="pgbouncer is not installed"),
+    needs_pgbouncer,
 ]
 
-POOL = 3
 THREADS = 2 * POOL
-
-SETTINGS = """
-[databases]
-postgres = host={folder} user=postgres
-[pgbouncer]
-unix_socket_dir = {folder}
-listen_port = 6432
-auth_type = any
-pool_mode = transaction
-default_pool_size = {pool}
-server_round_robin = 1
-server_login_retry = 0.2
-server_check_query =
-"""
 
 
 @pytest.fixture(scope="module")
@@ -57,16 +38,8 @@ def pooler(server):
     """Its address."""
     server.sql("drop schema if exists bunqueue cascade")
     server.log.write_text("")
-    settings, socket = server.folder / "pgbouncer.ini", server.folder / ".s.PGSQL.6432"
-    settings.write_text(SETTINGS.format(folder=server.folder, pool=POOL))
-    with subprocess.Popen([PGBOUNCER, "-q", settings], user=server.user) as process:
-        try:
-            address = f"{server.address}&port=6432"
-            until(lambda: psycopg.pq.PGconn.ping(address.encode()) == 0, "pgbouncer answers")
-            yield address
-        finally:
-            process.kill()
-    socket.unlink()
+    with pgbouncer_for(server) as address:
+        yield address
 
 
 @pytest.mark.parametrize("direct", [False, True], ids=["polling", "listen_address"])
