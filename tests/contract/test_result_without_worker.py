@@ -3,10 +3,11 @@
 import asyncio
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from unittest.mock import Mock
 
 import pytest
 
-from bunqueue_py import Worker
+from bunqueue_py import Queue, Worker
 from tests.support.waiting import TIMEOUT, until
 
 pytestmark = pytest.mark.threads
@@ -23,16 +24,17 @@ each_wait = pytest.mark.parametrize(
 
 @pytest.fixture(autouse=True)
 def checks(manager, monkeypatch):
-    """Shortens the ten seconds. Returns the ids of the jobs whose waits have checked."""
+    """Shortens the ten seconds. Returns the jobs whose waits have checked."""
     monkeypatch.setattr("bunqueue_py.client.base_manager.WARN_AFTER_MS", 1)
+    monkeypatch.setattr("bunqueue_py.client.missing_worker.GATHER_S", 0.01)
     checked = []
-    warn = manager._missing_worker.warn
+    check = manager._missing_worker._check
 
-    def counting(engine, job_id):
-        warn(engine, job_id)
-        checked.append(job_id)
+    def counting(jobs):
+        check(jobs)
+        checked.extend(jobs)
 
-    monkeypatch.setattr(manager._missing_worker, "warn", counting)
+    monkeypatch.setattr(manager._missing_worker, "_check", counting)
     return checked
 
 
@@ -45,7 +47,7 @@ def test_one_warning_names_the_queue_and_the_waits_go_on(queue, wait, checks, ca
     with ThreadPoolExecutor(2) as pool:
         first = pool.submit(wait, queue.add("double", 1))
         until(lambda: len(checks) == 1, "the first wait has checked")
-        second = pool.submit(wait, queue.add("double", 2))
+        second = pool.submit(queue.manager.wait_for, queue.add("double", 2).id)
         until(lambda: len(checks) == 2, "the second wait has checked")
         with Worker(queue, lambda job: 2 * job.data):
             assert (first.result(TIMEOUT), second.result(TIMEOUT)) == (2, 4)
@@ -63,3 +65,34 @@ def test_a_busy_worker_causes_no_warning(queue, wait, checks, caplog):
         go.set()
         assert second.result(TIMEOUT) is True
     assert warnings_of(caplog) == []
+
+
+async def gathered(jobs):
+    return await asyncio.gather(*jobs)
+
+
+def on_threads(jobs):
+    with ThreadPoolExecutor(len(jobs)) as pool:
+        return list(pool.map(lambda job: job.result(), jobs))
+
+
+@pytest.mark.parametrize(
+    "wait", [on_threads, lambda jobs: asyncio.run(gathered(jobs))], ids=["sync", "async"]
+)
+def test_many_waits_share_a_check_that_warns_for_each_queue(manager, wait, caplog, monkeypatch):
+    queues = [Queue(name, manager) for name in "abc"]
+    jobs = [queue.add("job") for queue in queues for _ in range(10)]
+    missing = manager._missing_worker
+    engine = Mock(wraps=manager.backend)
+    monkeypatch.setattr(missing, "_engine", lambda: engine)
+    with ThreadPoolExecutor(1) as pool:
+        try:
+            with missing._checking:
+                pool.submit(wait, jobs)
+                until(lambda: len(missing._due) == len(jobs), "all waits are due")
+            missing._check_due()
+        finally:
+            for job in jobs:
+                job.remove()
+    assert (engine.worker_infos.call_count, engine.get_job.call_count) == (1, 3)
+    assert sorted(text.split("queue '")[1][0] for text in warnings_of(caplog)) == list("abc")

@@ -96,6 +96,7 @@ class Claims:
         """Waits for jobs until the timeout, or until the handle is cancelled."""
         now = self._engine.clock.timeline_ms
         deadline = inf if timeout_ms is None else now() + timeout_ms
+        due_reports = partial(self._workers.due_reports, queue)
         while True:
             self._engine.check_open()
             slice_ms = int(max(0, min(SLICE_MS, deadline - now())))
@@ -105,7 +106,7 @@ class Claims:
             jobs = self._calls.claim(
                 claim,
                 # A manual pull has no worker, so its list of reports is empty.
-                reports=list if claim.holder_number is None else self._workers.due_reports,
+                reports=list if claim.holder_number is None else due_reports,
                 waits=inf if timeout_ms is None else slice_ms / 1000,
                 cancelled=lambda: handle.cancelled,
             )

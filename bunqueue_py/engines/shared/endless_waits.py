@@ -3,15 +3,16 @@ The owner cannot tell, because it does not see the caller's handler or event loo
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
 from bunqueue_py.engines.operations import Operations
 from bunqueue_py.engines.rules.explain import Caller, WorkerLoad
+from bunqueue_py.engines.shared.workers import Workers
 from bunqueue_py.errors import WaitTimeoutError
 from bunqueue_py.types import JobState
 
-HeldUp = Callable[[Operations, Mapping[str, object], Caller, str], "str | None"]
+HeldUp = Callable[[Operations, Workers, Caller, str], "str | None"]
 """`queue_held_up` or `job_held_up`."""
 
 
@@ -26,26 +27,22 @@ def explaining_timeout(why: str | None) -> Iterator[None]:
         raise
 
 
-def queue_held_up(
-    owner: Operations, loops: Mapping[str, object], caller: Caller, queue: str
-) -> str | None:
-    """See `Caller.holds_up`. `loops` has the event loop of each worker of this process, by id."""
-    return _held_up(owner, loops, caller, queue, None, is_active=False)
+def queue_held_up(owner: Operations, local: Workers, caller: Caller, queue: str) -> str | None:
+    """See `Caller.holds_up`. `local` has the workers of this process."""
+    return _held_up(owner, local, caller, queue, None, is_active=False)
 
 
-def job_held_up(
-    owner: Operations, loops: Mapping[str, object], caller: Caller, job_id: str
-) -> str | None:
+def job_held_up(owner: Operations, local: Workers, caller: Caller, job_id: str) -> str | None:
     """Like `queue_held_up`, for a caller that waits for one job."""
     job = owner.get_job(job_id)
     if job is None or job.state in (JobState.COMPLETED, JobState.FAILED):
         return None
-    return _held_up(owner, loops, caller, job.queue, job_id, is_active=job.state is JobState.ACTIVE)
+    return _held_up(owner, local, caller, job.queue, job_id, is_active=job.state is JobState.ACTIVE)
 
 
 def _held_up(
     owner: Operations,
-    loops: Mapping[str, object],
+    local: Workers,
     caller: Caller,
     queue: str,
     job_id: str | None,
@@ -54,7 +51,9 @@ def _held_up(
 ) -> str | None:
     if caller.loop is None and (caller.job is None or caller.job._queue != queue):
         return None
-    workers = [info for info in owner.worker_infos() if queue in info.queues and not info.stale]
+    loops = local.blocked_by(caller, queue)
+    infos = owner.worker_infos() if loops else []
+    workers = [info for info in infos if queue in info.queues and not info.stale]
     loads = [
         WorkerLoad(
             name=info.name,

@@ -110,12 +110,9 @@ class Waits:
         self, is_held_up: HeldUp, caller: Caller, target: str, timeout_ms: int | None
     ) -> str | None:
         """Logs and returns how the caller itself keeps its wait from ending, if it does."""
-        if timeout_ms == 0 or not any(caller):
+        if timeout_ms == 0 or not any(caller) or not self._workers.attached():
             return None
-        loops = self._workers.loops()
-        if not loops:
-            return None
-        why = is_held_up(self._engine, loops, caller, target)
+        why = is_held_up(self._engine, self._workers, caller, target)
         if why is not None:
             self._endless_waits.warning(f"a wait may never end, since {why}")
         return why

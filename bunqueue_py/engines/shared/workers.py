@@ -11,8 +11,10 @@ from bunqueue_py.engines.base import EngineThreads
 from bunqueue_py.engines.interface import (
     ManagedWorker,
 )
+from bunqueue_py.engines.rules.explain import Caller
 from bunqueue_py.engines.runtime.alarms import MaintenanceRegistry
 from bunqueue_py.engines.runtime.loop import MaintenanceTask, PassResult
+from bunqueue_py.engines.runtime.scans import scan_interval_ms
 from bunqueue_py.engines.runtime.worker_registry import WorkerStatus
 from bunqueue_py.engines.shared.calls import Link, OwnerCalls
 from bunqueue_py.engines.shared.handlers import PeerWorkers
@@ -20,6 +22,9 @@ from bunqueue_py.engines.shared.protocol import (
     Request,
     WorkerReport,
 )
+
+FOLLOW_UP_MS = 50
+"""How long a postponed report waits for a claim to carry it, before it is sent alone."""
 
 
 @dataclass(eq=False, slots=True)
@@ -32,9 +37,17 @@ class _AttachedWorker:
     last_report: WorkerReport | None = None
     #: the value of `status.hung` that the owner was last sent
     reported_hung: dict[str | None, bool] = field(default_factory=dict)
+    #: A report lists all running jobs, so the next one is postponed until this time.
+    next_report_ms: int = 0
+    owes_report: bool = False
+
+    def may_report(self, now: int) -> bool:
+        last = self.last_report
+        return last is None or now >= self.next_report_ms or last.paused != self.status.paused
 
     def new_report(self, now: int) -> WorkerReport:
         status = self.status
+        self.owes_report = False
         self.last_report = report = WorkerReport(
             number=self.number,
             concurrency=status.concurrency,
@@ -47,6 +60,7 @@ class _AttachedWorker:
             opens_ms=status.opens_ms(now),
             running=list(status.running()),
         )
+        self.next_report_ms = now + scan_interval_ms(len(report.running))
         return report
 
     @property
@@ -69,7 +83,7 @@ class Workers:
         self._maintenance_stats = MaintenanceRegistry(5)
         #: by the `id` of the worker
         self._attached: dict[int, _AttachedWorker] = {}
-        #: when the workers were last checked for changes to report
+        #: when an ack last carried the reports that were due
         self._reported_ms = 0
         #: by the `id` of the worker, the request that limits its groups
         self._group_limits: dict[int, Request[None]] = {}
@@ -91,7 +105,8 @@ class Workers:
         def beat_and_report() -> PassResult:
             renewed, due = beat()
             if renewed:
-                self.report_workers()
+                self.report_workers(queue)
+            self._follow_up(attached)
             self._report_hung(attached)
             return PassResult(renewed, due)
 
@@ -127,9 +142,25 @@ class Workers:
             self._group_limits[id(worker)] = request
         self._calls.best_effort(request)
 
-    def report_workers(self) -> None:
-        if reports := self.due_reports():
+    def report_workers(self, queue: str | None = None) -> None:
+        if reports := self.due_reports(queue):
             self._calls.best_effort(Request(PeerWorkers.update_workers, reports))
+
+    def _postpone_report(self, attached: _AttachedWorker) -> None:
+        attached.owes_report = True
+        self._engine.beat_at(attached.next_report_ms + FOLLOW_UP_MS)
+
+    def _follow_up(self, attached: _AttachedWorker) -> None:
+        """Sends a postponed report. That report may miss the jobs of a claim that is under way, so
+        further reports follow until nothing changes."""
+        if not attached.owes_report:
+            return
+        if self._engine.clock.timeline_ms() >= attached.next_report_ms + FOLLOW_UP_MS:
+            previous = attached.last_report
+            self.report_workers(attached.queue)
+            if attached.last_report == previous:
+                return
+        self._postpone_report(attached)
 
     def report_problem(self, status: WorkerStatus, problem: str | None) -> None:
         for attached in list(self._attached.values()):
@@ -143,12 +174,17 @@ class Workers:
             attached.reported_hung = hung
             self._calls.best_effort(Request(PeerWorkers.set_hung_runs, attached.number, hung))
 
-    def due_reports(self) -> list[WorkerReport]:
+    def due_reports(self, queue: str | None = None) -> list[WorkerReport]:
         """Returns a report for each worker whose status has changed or that holds jobs. If a worker
-        with jobs stopped reporting, the owner would consider it stale."""
-        now = self._reported_ms = self._engine.clock.timeline_ms()
+        with jobs stopped reporting, the owner would consider it stale. `queue` selects workers."""
+        now = self._engine.clock.timeline_ms()
         due = []
         for attached in list(self._attached.values()):
+            if queue not in (None, attached.queue):
+                continue
+            if self._engine.runs_threads and not attached.may_report(now):
+                self._postpone_report(attached)
+                continue
             previous = attached.last_report
             report = attached.new_report(now)
             if report.active or report != previous:
@@ -157,14 +193,19 @@ class Workers:
 
     def reports_with_acks(self) -> list[WorkerReport]:
         # A report costs about as much as the claim, so short jobs do not send one each.
-        is_report_due = (
-            self._engine.clock.timeline_ms() >= self._reported_ms + self._engine.batch_ms
-        )
-        return self.due_reports() if is_report_due else []
+        now = self._engine.clock.timeline_ms()
+        if now < self._reported_ms + self._engine.batch_ms:
+            return []
+        self._reported_ms = now
+        return self.due_reports()
 
-    def loops(self) -> dict[str, object]:
-        """Returns the event loop of each worker, by the worker's id."""
-        return {each.id: each.status.loop for each in list(self._attached.values())}
+    def blocked_by(self, caller: Caller, queue: str) -> dict[str, object]:
+        """Returns the event loop of each worker that the caller may block, by the worker's id."""
+        return {
+            each.id: each.status.loop
+            for each in list(self._attached.values())
+            if each.queue == queue and caller.may_block(each.status.concurrency, each.status.loop)
+        }
 
     def heartbeat_problems(self) -> list[str]:
         return [

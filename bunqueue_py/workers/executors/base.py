@@ -17,6 +17,7 @@ from bunqueue_py._util.log_calls import log
 from bunqueue_py._util.sync import LEAF, make_lock
 from bunqueue_py.engines.interface import Engine, FinishAckAndClaim, WaitHandle
 from bunqueue_py.engines.rules.lost_jobs import needs_isolation
+from bunqueue_py.engines.runtime.scans import scan_interval_ms
 from bunqueue_py.engines.runtime.worker_registry import RunningHandler
 from bunqueue_py.engines.values import APPLIED
 from bunqueue_py.errors import (
@@ -238,9 +239,10 @@ class Executor:
         #: why recent runs were ended from outside (as by a timeout), by token. The engine may
         #: report such an end before the claim has returned, so a starting run looks here
         self._end_reasons: OrderedDict[str, str] = OrderedDict()
-        self._max_end_reasons = MAX_END_REASONS
+        self._max_end_reasons = MAX_END_REASONS + setup.options.concurrency
         self._late_timeouts = LateTimeouts()
         self.hung = HungHandlers(setup.queue, setup.options, self._end_reasons, setup.on_stuck)
+        self._next_hung_check_ms = 0
         #: set by the subclass
         self.status: ExecutorStatus
         #: the events that have listeners
@@ -700,9 +702,12 @@ class Executor:
 
     def _check_hung(self) -> int | None:
         """Returns when to check again."""
-        if self.stopping:
+        if self.stopping or not self._end_reasons:
             return None
         now = self._engine.clock.timeline_ms()
+        if now < self._next_hung_check_ms:
+            return self._next_hung_check_ms
+        self._next_hung_check_ms = now + scan_interval_ms(self.status.busy)
         due = self.hung.check(self, now)
         self.status.hung = self.hung.runs
         if self.hung.is_watching and self._engine.runs_threads:
@@ -734,6 +739,10 @@ class Executor:
         """Sends heartbeats if they are due. Called on the manager's heartbeat thread. Returns how
         many locks it has renewed, and when to call it again (`None`: after the next claim)."""
         self._report_isolation()
+        is_early = self._engine.clock.timeline_ms() < self.status.next_beat_ms
+        if is_early and self.status.active and not self._unsent:
+            # Timeouts and waits wake the heartbeat thread too, and must not list all jobs.
+            return 0, self.status.next_beat_ms
         held = self._held_jobs()
         return self._renew(held) if held or self._unsent else (0, None)
 

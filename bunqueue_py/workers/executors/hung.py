@@ -60,7 +60,7 @@ class HungHandlers:
 
     def check(self, runners: Runners, now: int) -> int | None:
         """Returns when the next handler will count as hung."""
-        running = runners.handlers_that_may_hang() if self._ended_tokens else {}
+        running = runners.handlers_that_may_hang()
         self._note_ended_runs(running, now)
         hung = {
             runner: jobs[0]

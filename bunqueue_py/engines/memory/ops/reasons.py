@@ -14,6 +14,7 @@ from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.rules import explain
 from bunqueue_py.engines.rules.errors import not_found_error
 from bunqueue_py.engines.rules.health import overdue_of
+from bunqueue_py.engines.runtime.scans import HandlerScan, scan_interval_ms
 from bunqueue_py.engines.runtime.worker_registry import RunningHandler, WorkerEntry
 from bunqueue_py.errors import WaitTimeoutError
 from bunqueue_py.model.job import ACTIVE, COMPLETED, PENDING
@@ -112,7 +113,10 @@ def held_up_by_caller(
     job_id, delivery = (None, None) if record is None else (record.id, record.delivery)
     owners = [] if delivery is None else [delivery.owner]
     runs = callers_record is not None and callers_record.state == ACTIVE
-    return caller.holds_up(queue.name, _workers_of(state, queue), job_id, owners, runs=runs)
+    entries = state.workers.of_queue(queue.name)
+    may_block = any(caller.may_block(e.status.concurrency, e.status.loop) for e in entries)
+    workers = living(state, entries) if may_block else []
+    return caller.holds_up(queue.name, workers, job_id, owners, runs=runs)
 
 
 # -- workers ---------------------------------------------------------------------------------------
@@ -127,10 +131,20 @@ def run_lasts(state: State, run: RunningHandler) -> bool:
     return record.state == COMPLETED or (delivery is not None and delivery.token == run.token)
 
 
-def load_of(state: State, entry: WorkerEntry) -> explain.WorkerLoad:
+def scan_handlers(state: State, entry: WorkerEntry) -> HandlerScan:
+    now = state.now()
+    overdue = overdue_of(entry, now, partial(run_lasts, state))
+    replaced = sum(run.is_replaced for run in overdue)
+    expires_ms = now + scan_interval_ms(max(entry.status.busy, entry.status.active))
+    return HandlerScan(len(overdue), entry.busy_since_ms(), replaced, expires_ms)
+
+
+def _load_of(state: State, entry: WorkerEntry) -> explain.WorkerLoad:
     now = state.now()
     status = entry.status
-    overdue = overdue_of(entry, now, partial(run_lasts, state))
+    scan = state.workers.scans.get(status)
+    if scan is None or now >= scan.expires_ms:
+        scan = state.workers.scans[status] = scan_handlers(state, entry)
     return explain.WorkerLoad(
         status.name,
         status.concurrency,
@@ -139,9 +153,9 @@ def load_of(state: State, entry: WorkerEntry) -> explain.WorkerLoad:
         status.paused,
         status.opens_ms(now),
         status.loop,
-        len(overdue),
-        entry.busy_since_ms(),
-        sum(run.is_replaced for run in overdue),
+        scan.overdue,
+        scan.busy_since_ms,
+        scan.replaced,
     )
 
 
@@ -153,7 +167,7 @@ def living(state: State, entries: list[WorkerEntry]) -> list[explain.WorkerLoad]
     """The workers that have neither died nor been silent for too long."""
     now = state.now()
     return [
-        load_of(state, entry)
+        _load_of(state, entry)
         for entry in entries
         if entry.status.alive and now - entry.seen_ms(now) < state.periods.worker_stale_after
     ]
