@@ -99,12 +99,12 @@ def _workers_of(engine: PostgresEngine, queue: str) -> list[explain.WorkerLoad]:
 
 def may_hold_up(engine: PostgresEngine, caller: explain.Caller, job_id: str | None) -> bool:
     """Whether `held_up` can find anything. It makes no call, since each wait in a handler asks."""
-    if caller.loop is not None:
-        return True
-    if caller.job is None:
+    if not any(caller):
         return False
-    workers = engine.context.workers.of_queue(caller.job._queue)
-    return job_id in (None, caller.job._id) or all(w.status.concurrency == 1 for w in workers)
+    if caller.job is not None and job_id in (None, caller.job._id):
+        return True
+    statuses = (entry.status for entry in engine.context.workers.entries())
+    return any(caller.may_block(status.concurrency, status.loop) for status in statuses)
 
 
 def held_up(

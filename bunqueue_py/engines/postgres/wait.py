@@ -80,12 +80,13 @@ async def _wait_async(
 ) -> Any:
     deadline = None if timeout_ms is None else engine.context.now() + timeout_ms
     poll = _bounded(engine, poll, waiter, None if timeout_ms == 0 else deadline)
+    off_loop = engine.outcome_calls if signal[0] == "outcome" else engine.off_loop
     with engine.signals.waking(waiter, signal):
         while True:
             engine.signals.rearm(waiter)
             if waiter.cancelled:
                 return None
-            result, hint_ms = await engine.off_loop(poll) if engine.runs_threads else poll()
+            result, hint_ms = await off_loop(poll) if engine.runs_threads else poll()
             if result or not (sleep_ms := _sleep_ms(engine, signal, hint_ms, deadline)):
                 return result
             await waiter.sleep(sleep_ms)
@@ -208,7 +209,7 @@ async def wait_for_result_async(
         engine, outcome.poll, ("outcome", job_id), engine.async_handle(), timeout_ms
     )
     if not result:
-        raise await engine.off_loop(outcome.timeout_error)
+        raise await engine.outcome_calls(outcome.timeout_error)
     return result[0]
 
 

@@ -1,5 +1,6 @@
 """What many waits cost, and how many connections a process needs, also through pgbouncer."""
 
+import asyncio
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -122,6 +123,35 @@ def test_a_wait_that_times_out_neither_sends_nor_reads_the_running_jobs(url, ans
                 waiting.result(0)
         finally:
             gate.open.set()
+
+
+def test_claims_and_acks_do_not_queue_up_behind_a_gather(url, monkeypatch):
+    may_answer = threading.Event()
+    rows = Database.rows
+
+    def delay_outcomes(db, function, *values, **options):
+        if function == "await_outcome":
+            may_answer.wait()
+        return rows(db, function, *values, **options)
+
+    async def handle(job):
+        return 1
+
+    async def main():
+        results = asyncio.gather(*[manager.push("q") for _ in range(WAITS)])
+        await asyncio.sleep(0)
+        async with Worker("q", handle, manager=manager, concurrency=WAITS):
+            try:
+                await asyncio.to_thread(
+                    until, lambda: manager.counts("q").completed == WAITS, "all jobs complete"
+                )
+            finally:
+                may_answer.set()
+        return await results
+
+    monkeypatch.setattr(Database, "rows", delay_outcomes)
+    with QueueManager(url) as manager:
+        assert asyncio.run(main()) == [1] * WAITS
 
 
 # -- connections -----------------------------------------------------------------------------------
