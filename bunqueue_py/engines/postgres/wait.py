@@ -28,6 +28,8 @@ if TYPE_CHECKING:
 SOON_MS = 10
 """When to poll again for a job that another call has locked."""
 UNTIL_WOKEN_MS = 3_600_000
+SLOT_WAIT_S = 1.0
+"""After this long a wait asks without a slot, so that it notices its timeout during an outage."""
 
 Poll = Callable[[], tuple[Any, "int | None"]]
 """Returns what was awaited, or a false value; and in how many ms to poll again at the latest."""
@@ -179,6 +181,17 @@ class _OutcomeWait:
         self._has_existed = True
         return None, SOON_MS if tag == b"busy" else None
 
+    def poll_in_slot(self) -> tuple[Any, int | None]:
+        """A `gather` leaves half of the connections to heartbeats, timeouts and other calls."""
+        if self._engine.db.outage is not None:
+            return self.poll()
+        has_slot = self._engine.outcome_slots.acquire(timeout=SLOT_WAIT_S)
+        try:
+            return self.poll()
+        finally:
+            if has_slot:
+                self._engine.outcome_slots.release()
+
     @fail_fast()
     def timeout_error(self) -> WaitTimeoutError:
         engine = self._engine
@@ -206,7 +219,7 @@ async def wait_for_result_async(
 ) -> Any:
     outcome = _OutcomeWait(engine, job_id, blocking=False)
     result = await _wait_async(
-        engine, outcome.poll, ("outcome", job_id), engine.async_handle(), timeout_ms
+        engine, outcome.poll_in_slot, ("outcome", job_id), engine.async_handle(), timeout_ms
     )
     if not result:
         raise await engine.outcome_calls(outcome.timeout_error)

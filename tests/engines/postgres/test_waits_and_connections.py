@@ -128,9 +128,11 @@ def test_a_wait_that_times_out_neither_sends_nor_reads_the_running_jobs(url, ans
 def test_claims_and_acks_do_not_queue_up_behind_a_gather(url, monkeypatch):
     may_answer = threading.Event()
     rows = Database.rows
+    asking = []
 
     def delay_outcomes(db, function, *values, **options):
         if function == "await_outcome":
+            asking.append(values)
             may_answer.wait()
         return rows(db, function, *values, **options)
 
@@ -145,10 +147,12 @@ def test_claims_and_acks_do_not_queue_up_behind_a_gather(url, monkeypatch):
                 await asyncio.to_thread(
                     until, lambda: manager.counts("q").completed == WAITS, "all jobs complete"
                 )
+                assert len(asking) <= 4, "half of the connections stay free"
             finally:
                 may_answer.set()
         return await results
 
+    monkeypatch.setattr("bunqueue_py.engines.postgres.wait.SLOT_WAIT_S", TIMEOUT)
     monkeypatch.setattr(Database, "rows", delay_outcomes)
     with QueueManager(url) as manager:
         assert asyncio.run(main()) == [1] * WAITS
