@@ -1,6 +1,6 @@
 """Waiting for a job to claim, for an outcome, or for a queue to be empty. A waiter polls, then
-sleeps until a signal comes or it is time to poll again. The waiters for jobs share one poll, which
-`Signals` makes."""
+sleeps until a signal comes or it is time to poll again. The waiters for jobs and outcomes share the
+polls that `Signals` makes."""
 
 from __future__ import annotations
 
@@ -28,6 +28,8 @@ if TYPE_CHECKING:
 SOON_MS = 10
 """When to poll again for a job that another call has locked."""
 UNTIL_WOKEN_MS = 3_600_000
+SLOT_WAIT_S = 1.0
+"""After this long a wait asks without a slot, so that it notices its timeout during an outage."""
 
 Poll = Callable[[], tuple[Any, "int | None"]]
 """Returns what was awaited, or a false value; and in how many ms to poll again at the latest."""
@@ -80,12 +82,13 @@ async def _wait_async(
 ) -> Any:
     deadline = None if timeout_ms is None else engine.context.now() + timeout_ms
     poll = _bounded(engine, poll, waiter, None if timeout_ms == 0 else deadline)
+    off_loop = engine.outcome_calls if signal[0] == "outcome" else engine.off_loop
     with engine.signals.waking(waiter, signal):
         while True:
             engine.signals.rearm(waiter)
             if waiter.cancelled:
                 return None
-            result, hint_ms = await engine.off_loop(poll) if engine.runs_threads else poll()
+            result, hint_ms = await off_loop(poll) if engine.runs_threads else poll()
             if result or not (sleep_ms := _sleep_ms(engine, signal, hint_ms, deadline)):
                 return result
             await waiter.sleep(sleep_ms)
@@ -172,10 +175,22 @@ class _OutcomeWait:
             raise JobFailedError(job_id, *json.loads(failure))
         if tag == b"completed":
             return [query.decoded_result(engine, job_id, data)], None
-        if not self._has_existed and any(self._caller) and (job := query.get_job(engine, job_id)):
+        may_warn = not self._has_existed and reasons.may_hold_up(engine, self._caller, job_id)
+        if may_warn and (job := query.get_job(engine, job_id)):
             _warn(engine, reasons.held_up(engine, self._caller, job.queue, job))
         self._has_existed = True
         return None, SOON_MS if tag == b"busy" else None
+
+    def poll_in_slot(self) -> tuple[Any, int | None]:
+        """A `gather` leaves half of the connections to heartbeats, timeouts and other calls."""
+        if self._engine.db.outage is not None:
+            return self.poll()
+        has_slot = self._engine.outcome_slots.acquire(timeout=SLOT_WAIT_S)
+        try:
+            return self.poll()
+        finally:
+            if has_slot:
+                self._engine.outcome_slots.release()
 
     @fail_fast()
     def timeout_error(self) -> WaitTimeoutError:
@@ -204,10 +219,10 @@ async def wait_for_result_async(
 ) -> Any:
     outcome = _OutcomeWait(engine, job_id, blocking=False)
     result = await _wait_async(
-        engine, outcome.poll, ("outcome", job_id), engine.async_handle(), timeout_ms
+        engine, outcome.poll_in_slot, ("outcome", job_id), engine.async_handle(), timeout_ms
     )
     if not result:
-        raise await engine.off_loop(outcome.timeout_error)
+        raise await engine.outcome_calls(outcome.timeout_error)
     return result[0]
 
 
