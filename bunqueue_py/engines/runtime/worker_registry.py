@@ -8,7 +8,7 @@ from typing import NamedTuple, Protocol
 from weakref import WeakKeyDictionary
 
 from bunqueue_py._util.sync import LEAF, make_lock
-from bunqueue_py.engines.runtime.scans import HandlerScan
+from bunqueue_py.engines.runtime import scans
 
 
 class RunningHandler(NamedTuple):
@@ -117,7 +117,7 @@ class WorkerRegistry:
         #: workers that were created and neither started nor closed, with their queues
         self._unstarted: WeakKeyDictionary[object, str] = WeakKeyDictionary()
         #: the latest scan of each worker
-        self.scans: WeakKeyDictionary[WorkerStatus, HandlerScan] = WeakKeyDictionary()
+        self.scans: WeakKeyDictionary[WorkerStatus, scans.HandlerScan] = WeakKeyDictionary()
 
     def __len__(self) -> int:
         return len(self._entries)

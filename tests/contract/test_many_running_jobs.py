@@ -1,0 +1,53 @@
+"""Waits and timeouts do not scan all running jobs each."""
+
+import asyncio
+
+import pytest
+
+from bunqueue_py import JobSpec, WaitTimeoutError, Worker
+from tests.support.waiting import until
+
+pytestmark = [pytest.mark.threads, pytest.mark.not_on("postgres", reason="it reports by itself")]
+
+JOBS = 100
+
+
+@pytest.fixture
+def scans(queue, monkeypatch):
+    """Fills a worker with jobs, and returns the list that notes each scan of them."""
+    for module in "workers.executors.base", "engines.shared.workers", "engines.memory.ops.reasons":
+        # With a long interval, the speed of the machine does not change the count.
+        monkeypatch.setattr(f"bunqueue_py.{module}.scan_interval_ms", lambda jobs: jobs * 60_000)
+    started, scans = [], []
+
+    async def handle(job):
+        started.append(job)
+        await asyncio.sleep(3_600)
+
+    def count(owner, name):
+        scan = getattr(owner, name)
+        monkeypatch.setattr(owner, name, lambda: scans.append(name) or scan())
+
+    queue.add_bulk([JobSpec("call") for _ in range(JOBS)])
+    with Worker(queue, handle, concurrency=JOBS, lock_duration=3_600, close_timeout=0) as worker:
+        until(lambda: len(started) == JOBS, "all jobs run")
+        count(worker._executor.status, "running")
+        count(worker._executor, "handlers_that_may_hang")
+        count(worker._executor, "_held_jobs")
+        yield scans
+
+
+def test_waits_that_time_out_share_a_scan(queue, scans):
+    job = queue.add("call")
+    for _ in range(20):
+        with pytest.raises(WaitTimeoutError, match="every slot"):
+            job.result(0)
+    assert len(scans) <= 4
+
+
+def test_ended_runs_and_the_claims_after_them_share_a_scan(queue, scans):
+    for job in list(queue.iter_jobs("active"))[:20]:
+        successor = queue.add("call")
+        job.cancel()
+        until(lambda job=successor: job.refresh().state == "active", "the next job runs")
+    assert len(scans) <= 4

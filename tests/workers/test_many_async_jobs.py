@@ -1,0 +1,22 @@
+"""One worker runs 10,000 async jobs at once, while a `gather` waits for all of them."""
+
+import json
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+PROGRAM = Path(__file__).with_name("many_jobs_program.py")
+JOBS = 10_000
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("setup", ["memory", "file", "shared", "command"])
+@pytest.mark.parametrize(
+    ("ending", "timeout", "completed"), [("finish", 120, JOBS), ("hang", 8, 0)]
+)
+def test_each_job_runs_once_and_its_handler_ends(tmp_path, setup, ending, timeout, completed):
+    command = [sys.executable, PROGRAM, setup, ending, str(JOBS), str(timeout)]
+    report = json.loads(subprocess.check_output(command, cwd=tmp_path, timeout=180))
+    assert (report["runs"], report["jobs"], report["completed"]) == (JOBS, JOBS, completed)
