@@ -217,8 +217,8 @@ class Claims:
             after = holder.on_end(notice.job_id, notice.token, notice.reason)
             if after is not None:
                 after()
-        # Report now. If the handler hangs, no heartbeat will report that it still occupies a slot.
-        self._workers.report_workers()
+        # If the handler hangs, no heartbeat will report that it still occupies a slot.
+        self._workers.report_after_notice()
 
     def run_progressed(self, notice: RunProgressed) -> None:
         holder = self._holders.get(notice.holder_number)

@@ -146,6 +146,15 @@ class Workers:
         if reports := self.due_reports(queue):
             self._calls.best_effort(Request(PeerWorkers.update_workers, reports))
 
+    def report_after_notice(self) -> None:
+        """Leaves the reports to the heartbeat thread. A long report would delay the next notices,
+        which cancel handlers."""
+        if not self._engine.runs_threads:
+            self.report_workers()
+            return
+        for attached in list(self._attached.values()):
+            self._postpone_report(attached)
+
     def _postpone_report(self, attached: _AttachedWorker) -> None:
         attached.owes_report = True
         self._engine.beat_at(attached.next_report_ms + FOLLOW_UP_MS)
