@@ -1,7 +1,7 @@
 """Runs thousands of async jobs at once in one worker, and prints what happened as JSON.
 
 Arguments: `memory`, `file`, `shared` or `command`; `finish` or `hang`; the number of jobs; and
-their timeout in seconds. Run it in an empty folder.
+their timeout in seconds. Run it in an empty folder. `MANY_JOBS_AT` replaces the file.
 """
 
 import asyncio
@@ -17,6 +17,7 @@ from bunqueue_py import JobSpec, Queue, QueueManager, Worker
 
 SETUP, ENDING, JOBS, TIMEOUT = os.environ.setdefault("MANY_JOBS", " ".join(sys.argv[1:])).split()
 JOBS, TIMEOUT = int(JOBS), float(TIMEOUT)
+STORAGE = os.environ.get("MANY_JOBS_AT", "jobs.db")
 REPORT = Path("report.json")
 
 started = []
@@ -41,7 +42,7 @@ async def handle(job):
 
 
 async def main(stack):
-    path = None if SETUP == "memory" else "jobs.db"
+    path = None if SETUP == "memory" else STORAGE
     manager = stack.enter_context(QueueManager(path, share=SETUP in ("shared", "command")))
     if SETUP == "shared":
         manager = stack.enter_context(QueueManager(path, share="join"))
@@ -66,4 +67,4 @@ if __name__ == "__main__":
         outcome = asyncio.run(main(stack))
     print(json.dumps(outcome | json.loads(REPORT.read_text())))
 else:
-    worker = Worker(Queue("q", QueueManager("jobs.db", share="join")), handle, concurrency=JOBS)
+    worker = Worker(Queue("q", QueueManager(STORAGE, share="join")), handle, concurrency=JOBS)

@@ -7,12 +7,25 @@ from pathlib import Path
 
 import pytest
 
+from tests.support.postgres_server import any_server, is_available, own_database
+
 PROGRAM = Path(__file__).with_name("many_jobs_program.py")
 JOBS = 10_000
 
 
+@pytest.fixture(params=["memory", "file", "shared", "command", "postgres"])
+def setup(request, monkeypatch):
+    if request.param != "postgres":
+        yield request.param
+        return
+    if not is_available():
+        pytest.skip("needs PostgreSQL")
+    with any_server() as server, own_database(server) as address:
+        monkeypatch.setenv("MANY_JOBS_AT", address)
+        yield "command"
+
+
 @pytest.mark.slow
-@pytest.mark.parametrize("setup", ["memory", "file", "shared", "command"])
 @pytest.mark.parametrize(
     ("ending", "timeout", "completed"), [("finish", 120, JOBS), ("hang", 8, 0)]
 )
