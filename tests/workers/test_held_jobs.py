@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import sys
 import threading
 import time
@@ -58,6 +59,57 @@ def test_heartbeats_keep_the_lock_of_a_handler_that_runs_longer_than_the_lock(qu
         assert job.result(timeout=TIMEOUT) == "done"
     assert runs == [1]
     assert job.refresh().stall_count == 0
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_a_claim_does_not_postpone_a_heartbeat_that_is_due(queue, monkeypatch, is_async):
+    renewed = threading.Event()
+    started = threading.Semaphore(0)
+
+    def handle(job):
+        started.release()
+        if job.name == "long":
+            renewed.wait(2 * TIMEOUT)
+
+    async def handle_async(job):
+        await asyncio.to_thread(handle, job)
+
+    def beat_after_a_claim():
+        is_due = queue.manager.backend.clock.timeline_ms() >= executor.status.next_beat_ms
+        if not (is_due or renewed.is_set()):
+            return 0, executor.status.next_beat_ms
+        if not renewed.is_set():
+            queue.add("short")
+            started.acquire(timeout=TIMEOUT)
+        count, due = beat()
+        counts.append(count)
+        renewed.set()
+        return count, due
+
+    counts = []
+    queue.add("long")
+    handler = handle_async if is_async else handle
+    with Worker(queue, handler, concurrency=2, lock_duration=0.6) as worker:
+        assert started.acquire(timeout=TIMEOUT)
+        executor = worker._executor
+        beat = executor.beat
+        monkeypatch.setattr(executor, "beat", beat_after_a_claim)
+        assert renewed.wait(TIMEOUT)
+    assert counts[0] > 0
+
+
+def test_heartbeats_go_on_after_a_beat_between_a_claim_and_its_run(queue, monkeypatch):
+    engine = memory_engine(queue.manager)
+
+    def schedule_and_beat(now):
+        schedule(now)
+        engine.beats.run_pass()
+
+    with Worker(queue, lambda job: engine.beat_alarm.due_ms, lock_duration=3_600) as worker:
+        executor = worker._executor
+        schedule = executor._schedule_beat
+        monkeypatch.setattr(executor, "_schedule_beat", schedule_and_beat)
+        assert queue.add("n").result(TIMEOUT) <= executor.status.next_beat_ms
 
 
 @pytest.mark.slow

@@ -243,6 +243,8 @@ class Executor:
         self._late_timeouts = LateTimeouts()
         self.hung = HungHandlers(setup.queue, setup.options, self._end_reasons, setup.on_stuck)
         self._next_hung_check_ms = 0
+        #: whether the last `beat` has found no jobs, and none were claimed since
+        self._is_idle = True
         #: set by the subclass
         self.status: ExecutorStatus
         #: the events that have listeners
@@ -724,8 +726,10 @@ class Executor:
 
     def _schedule_beat(self, now: int) -> None:
         """Called after a claim. Schedules the next call of `beat` on the heartbeat thread."""
-        if self.status.next_beat_ms <= now:
+        # A busy worker must not skip a heartbeat that is due, or its long jobs lose their locks.
+        if self._is_idle and self.status.next_beat_ms <= now:
             self.status.next_beat_ms = now + self._options.beat_ms
+        self._is_idle = False
         self._engine.beat_at(self.status.next_beat_ms)
 
     def on_heartbeat_thread(self) -> tuple[int, int | None]:
@@ -733,6 +737,7 @@ class Executor:
         # These come first, because `beat` raises while the storage is unavailable.
         others_due = _earliest(self._check_hung(), self._runs.beat())
         renewed, due = self.beat()
+        self._is_idle = due is None
         return renewed, _earliest(due, others_due)
 
     def beat(self) -> tuple[int, int | None]:

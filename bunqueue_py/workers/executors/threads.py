@@ -479,6 +479,9 @@ class ThreadExecutor(Executor):
         began = slot.claimed_ms = engine.clock.timeline_ms()
         self._schedule_beat(began)
         if len(jobs) == 1:
+            # A `beat` that has just found this slot empty has scheduled no further one.
+            slot.current = jobs[0]
+            engine.beat_at(self.status.next_beat_ms)
             self._run(slot, jobs[0])
         else:
             prefetched = slot.prefetched
