@@ -1,15 +1,26 @@
 """Waits and timeouts do not scan all running jobs each."""
 
 import asyncio
+from unittest.mock import Mock
 
 import pytest
 
-from bunqueue_py import JobSpec, WaitTimeoutError, Worker
-from tests.support.waiting import until
+from bunqueue_py import JobNotFoundError, JobSpec, WaitTimeoutError, Worker
+from tests.support.waiting import TIMEOUT, until
 
 pytestmark = [pytest.mark.threads, pytest.mark.not_on("postgres", reason="it reports by itself")]
 
 JOBS = 100
+
+
+async def wait_for_other_jobs(queue):
+    for _ in range(20):
+        job = queue.add("call", delay=3_600)
+        wait = asyncio.ensure_future(job)
+        await asyncio.sleep(0.005)
+        job.remove()
+        with pytest.raises(JobNotFoundError):
+            await wait
 
 
 @pytest.fixture
@@ -21,6 +32,8 @@ def scans(queue, monkeypatch):
     started, scans = [], []
 
     async def handle(job):
+        if job.name == "wait":
+            return await wait_for_other_jobs(queue)
         started.append(job)
         await asyncio.sleep(3_600)
 
@@ -51,3 +64,12 @@ def test_ended_runs_and_the_claims_after_them_share_a_scan(queue, scans):
         job.cancel()
         until(lambda job=successor: job.refresh().state == "active", "the next job runs")
     assert len(scans) <= 4
+
+
+def test_waits_inside_a_handler_do_not_scan(queue, scans, monkeypatch):
+    monkeypatch.setattr("bunqueue_py.engines.memory.ops.reasons.scan_interval_ms", lambda jobs: 0)
+    listings = Mock(wraps=queue.manager.backend.worker_infos)
+    monkeypatch.setattr(queue.manager.backend, "worker_infos", listings)
+    next(queue.iter_jobs("active")).cancel()
+    queue.add("wait", attempts=1).result(TIMEOUT)
+    assert len(scans) + listings.call_count <= 4
