@@ -10,10 +10,12 @@ import time
 from contextlib import suppress
 from itertools import count
 
-from bunqueue_py import ManagerConfig, StorageError, Tasks
+from bunqueue_py import ManagerConfig, StorageError, Tasks, current_job, steps
 
 STORAGE = "PIPELINE_ROUNDS_STORAGE"
+ADDED_BY = "PIPELINE_ROUNDS_ADDED_BY"
 QUEUES = ("downloads", "conversions")
+PARENTS = "parents"
 CONFIG = ManagerConfig(keep_completed=1_000_000, keep_results=1_000_000)
 MAX_UNFINISHED = 150
 
@@ -29,6 +31,7 @@ def write(*words):
 
 @tasks.task(queue="downloads")
 def download(pipeline):
+    write("downloaded", pipeline, current_job().id)
     return f"file of {pipeline}"
 
 
@@ -44,10 +47,27 @@ def merge(pipeline, file, parts):
     return [file, *parts]
 
 
+def inputs(pipeline, width):
+    file = download.result_of(pipeline)
+    return file, [convert.result_of(pipeline, file, number) for number in range(width)]
+
+
+@tasks.task(queue=PARENTS)
+def start_pipeline(pipeline, width):
+    last = merge.result_of(pipeline, *inputs(pipeline, width))
+    if not current_job().steps():  # Kills follow this line, and a replay has nothing to add.
+        write("adding", tasks.manager.health().owner, pipeline, width)
+    child = steps.start("all", last)
+    write("added", pipeline, child.id)
+    return child.result()
+
+
 def add_pipeline(pipeline):
     width = random.randint(2, 30)
-    file = download.result_of(pipeline)
-    parts = [convert.result_of(pipeline, file, number) for number in range(width)]
+    if os.environ[ADDED_BY] == "steps":
+        start_pipeline.delay(pipeline, width)
+        return
+    file, parts = inputs(pipeline, width)
     write("adding", tasks.manager.health().owner, pipeline, width)
     job = merge.delay(pipeline, file, parts)
     write("added", pipeline, job.id)
@@ -59,6 +79,7 @@ def add_pipelines():
     for number in count():
         with suppress(*tolerated):
             counts = tasks.manager.counts()
-            if counts.total - counts.completed - counts.active < MAX_UNFINISHED:
+            unfinished = counts.total - counts.completed - counts.active
+            if unfinished < MAX_UNFINISHED and tasks.manager.counts(PARENTS).waiting < 2:
                 add_pipeline(f"{os.getpid()}-{number}")
         time.sleep(0.02)

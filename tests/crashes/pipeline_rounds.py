@@ -1,8 +1,10 @@
 """A caller adds pipelines with a shared input, a worker runs them, and processes are killed.
 
-    python -m tests.crashes.pipeline_rounds file|postgres KILLS [SEED]
+    python -m tests.crashes.pipeline_rounds file|postgres KILLS [SEED [delay|steps]]
 
 The rounds kill the caller, the worker and the owner in turn, each just after a `delay` has begun.
+With `steps`, the caller adds parents, and each parent adds a pipeline. The rounds then kill the
+parents' worker and the owner in turn, each just after a `steps.start` has begun.
 On PostgreSQL, a crash of the server replaces the kill of the owner.
 """
 
@@ -15,10 +17,11 @@ import tempfile
 import time
 from collections import Counter, defaultdict
 from contextlib import ExitStack
+from itertools import cycle, islice
 from pathlib import Path
 
 from bunqueue_py import QueueManager, Tasks
-from tests.crashes.pipeline_app import CONFIG, QUEUES, STORAGE
+from tests.crashes.pipeline_app import ADDED_BY, CONFIG, PARENTS, QUEUES, STORAGE
 from tests.support import ROOT
 from tests.support.keeper_processes import keepers_in, kill_all
 from tests.support.postgres_server import Server
@@ -28,14 +31,20 @@ COMMANDS = {
     "caller": ["-c", "from tests.crashes.pipeline_app import add_pipelines; add_pipelines()"],
     "worker": ["-m", "bunqueue_py", "run", "tests.crashes.pipeline_app:tasks"],
 }
+VICTIMS = {"delay": ("owner", "caller", "worker"), "steps": ("owner", "worker")}
 
 
 class Processes:
     """The caller and the worker, by role."""
 
-    def __init__(self, folder, storage):
+    def __init__(self, folder, storage, added_by):
         self.folder = folder
-        self.environment = {**os.environ, STORAGE: storage, "PYTHONPATH": str(ROOT)}
+        self.environment = {
+            **os.environ,
+            STORAGE: storage,
+            ADDED_BY: added_by,
+            "PYTHONPATH": str(ROOT),
+        }
         self.ledger = folder / "ledger"
         self.ledger.touch()
         self.running = {}
@@ -87,7 +96,7 @@ class Processes:
         kill_all(keepers_in(self.folder))
 
 
-def run_rounds(engine, kills, seed):
+def run_rounds(engine, kills, seed, added_by="delay"):
     """Returns the totals. Raises `AssertionError` if a pipeline is partial, lost or wrong."""
     chance = random.Random(seed)
     totals = Counter()
@@ -99,17 +108,18 @@ def run_rounds(engine, kills, seed):
             server = stack.enter_context(Server(fsync="off", wal_writer_delay="10s"))
         storage = server.address if server else str(folder / "jobs.db")
         with QueueManager(storage, config=CONFIG) as manager:
-            for queue in QUEUES:
+            for queue in (*QUEUES, PARENTS):
                 manager.stalls_configure(queue, max_stalls=0)  # Many kills may hit the same job.
-        processes = Processes(folder, storage)
+        processes = Processes(folder, storage, added_by)
         stack.callback(processes.kill_all)
-        for number in range(kills):
-            victim = ("owner", "caller", "worker")[number % 3]
+        for victim in islice(cycle(VICTIMS[added_by]), kills):
             play_round(victim, processes, server, chance)
             totals[f"kills: {victim}"] += 1
         processes.kill_all()
         with Tasks(storage, config=CONFIG).manager as manager:
             finish(processes, manager)
+            if added_by == "steps":
+                check_parents(manager, processes, totals)
             return check(manager, processes, totals)
 
 
@@ -143,6 +153,25 @@ def finish(processes, manager):
     processes.wait(is_done, "all jobs have ended")
 
 
+def check_parents(manager, processes, totals):
+    # The ledger also shows a job that was lost in a crash and added again under another id.
+    for what in ("added", "downloaded"):
+        first_ids = {}
+        for pipeline, job_id in processes.written(what):
+            assert first_ids.setdefault(pipeline, job_id) == job_id, f"{pipeline} was {what} twice"
+
+    children = dict(processes.written("added"))
+    for parent in manager.iter_jobs(PARENTS):
+        assert parent.state == "completed", (parent, parent.error)
+        assert parent.result() == manager.get_job(children.pop(parent.data["pipeline"])).result()
+        assert parent.flow().counts().total == parent.data["width"] + 3
+        totals["parents interrupted"] += parent.attempts_made > 0
+    assert not children, f"these pipelines have no parent: {children}"
+
+    tries = Counter(pipeline for _, pipeline, _ in processes.written("adding"))
+    totals["interrupted starts: repeated"] = tries.total() - len(tries)
+
+
 def check(manager, processes, totals):
     widths = {pipeline: int(width) for _, pipeline, width in processes.written("adding")}
     accepted = dict(processes.written("added"))
@@ -153,7 +182,7 @@ def check(manager, processes, totals):
             stored[job.data["pipeline"]].append(job)
 
     lost = accepted.keys() - stored.keys()
-    assert not lost, f"delay returned, but there are no jobs: {lost}"
+    assert not lost, f"the call returned, but there are no jobs: {lost}"
     for pipeline, jobs in stored.items():
         width = widths[pipeline]
         assert len(jobs) == width + 2, f"pipeline {pipeline} of width {width} has {jobs}"
@@ -175,5 +204,5 @@ if __name__ == "__main__":
     logging.disable()  # This process owns the file at the end, and would log each lost job.
     chosen = int(sys.argv[3]) if sys.argv[3:] else random.randrange(10_000)
     print("seed", chosen)
-    for label, total in run_rounds(sys.argv[1], int(sys.argv[2]), chosen).items():
+    for label, total in run_rounds(sys.argv[1], int(sys.argv[2]), chosen, *sys.argv[4:]).items():
         print(f"{total:>8,} {label}")

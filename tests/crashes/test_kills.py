@@ -127,3 +127,9 @@ def test_handlers_get_their_long_payloads_despite_kills(slow_rounds):
 @pytest.mark.posix
 def test_each_pipeline_is_whole_or_absent_and_has_the_right_result_despite_kills(slow_rounds):
     assert run_pipeline_rounds("file", slow_rounds(3, 50), seed=1)["pipelines"]
+
+
+@pytest.mark.slow
+@pytest.mark.posix
+def test_a_job_starts_its_pipeline_once_whatever_is_killed(slow_rounds):
+    assert run_pipeline_rounds("file", slow_rounds(2, 50), seed=1, added_by="steps")["pipelines"]

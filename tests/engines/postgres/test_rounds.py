@@ -37,3 +37,7 @@ def test_every_dead_letter_reaches_on_failure_despite_kills(slow_rounds):
 
 def test_each_pipeline_is_whole_or_absent_and_has_the_right_result_despite_kills(slow_rounds):
     assert run_pipeline_rounds("postgres", slow_rounds(3, 50), seed=1)["pipelines"]
+
+
+def test_a_job_starts_its_pipeline_once_whatever_is_killed(slow_rounds):
+    assert run_pipeline_rounds("postgres", slow_rounds(2, 50), seed=1, added_by="steps")["pipelines"]
