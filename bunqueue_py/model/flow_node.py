@@ -92,6 +92,20 @@ class FlowNode(Generic[R]):
         return f"FlowNode({', '.join(parts)})"
 
 
+class LazyFlow:
+    """What `steps.start` needs of `task.result_of(...)`. The nodes are made only if the step is
+    new, so that a replay runs no hook."""
+
+    __slots__ = ()
+
+    def _make_root(self) -> FlowNode:
+        raise NotImplementedError
+
+    def _note_started(self, job_id: str) -> None:
+        """Called in every run with the id of the root's job."""
+        raise NotImplementedError
+
+
 class FlowPlan:
     """The nodes of one or several trees, in an order in which children come before their parents.
 

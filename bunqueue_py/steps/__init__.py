@@ -29,7 +29,7 @@ from collections.abc import Callable
 from datetime import datetime
 from functools import partial
 from inspect import iscoroutinefunction
-from typing import Any, Concatenate, ParamSpec, TypeVar
+from typing import Any, Concatenate, ParamSpec, TypeVar, overload
 
 from bunqueue_py.errors import UnrecoverableError
 from bunqueue_py.model.flow_node import FlowNode
@@ -135,9 +135,14 @@ def wait(name: str, timeout: Duration | datetime) -> Any:
     return call.value()
 
 
-def start(name: str, node: FlowNode[_R]) -> Child[_R]:
+@overload
+def start(name: str, node: FlowNode[_R]) -> Child[_R]: ...
+@overload
+def start(name: str, node: _R) -> Child[_R]: ...
+def start(name: str, node: object) -> Child[Any]:
     """Adds a child job, once, and returns at once. The child has its own queue, attempts and
-    timeout. Its `on_failure` is replaced, since `Child.result` reports a failure."""
+    timeout. Its `on_failure` is replaced, since `Child.result` reports a failure. With
+    `task.result_of(...)` as `node`, adds that job together with its inputs."""
     with StepCall("start", name) as call:
         start_child(call, node)
     return Child(name, call.value())

@@ -4,13 +4,14 @@ side by side, as in `asyncio.gather`."""
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from contextlib import AbstractAsyncContextManager, nullcontext
 from datetime import datetime
 from functools import partial
 from inspect import isawaitable
 from typing import Any, Concatenate, ParamSpec, TypeVar, overload
 
 from bunqueue_py.errors import UnrecoverableError
-from bunqueue_py.model.flow_node import FlowNode
+from bunqueue_py.model.flow_node import FlowNode, LazyFlow
 from bunqueue_py.steps.tracking import StepCall
 from bunqueue_py.steps.waiting import Child, pass_time, start_child
 from bunqueue_py.types import Duration
@@ -117,9 +118,22 @@ async def wait(name: str, timeout: Duration | datetime) -> Any:
     return call.value()
 
 
-async def start(name: str, node: FlowNode[_R]) -> Child[_R]:
+@overload
+async def start(name: str, node: FlowNode[_R]) -> Child[_R]: ...
+@overload
+async def start(name: str, node: _R) -> Child[_R]: ...
+async def start(name: str, node: object) -> Child[Any]:
     """See `steps.start`. `await child` returns the child's result."""
     with StepCall("start", name) as call:
-        await _load(call)
-        await _off_loop(call, start_child, call, node)
+        async with _in_order(call) if isinstance(node, LazyFlow) else nullcontext():
+            await _load(call)
+            await _off_loop(call, start_child, call, node)
     return Child(name, call.value())
+
+
+def _in_order(call: StepCall) -> AbstractAsyncContextManager[None]:
+    """The first pipeline of a `gather` adds a shared input. If a later run had another order, it
+    would add that input again."""
+    import asyncio
+
+    return call.run.pipeline_order.setdefault(asyncio.get_running_loop(), asyncio.Lock())

@@ -30,7 +30,7 @@ import logging
 import sys
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, contextmanager, suppress
+from contextlib import AbstractAsyncContextManager, AbstractContextManager, contextmanager, suppress
 from contextvars import ContextVar
 from inspect import iscoroutine
 from types import TracebackType
@@ -121,6 +121,10 @@ class StepRun(RunNote):
         #: the calls that asyncio has cancelled, and that were not made again
         self.cancelled: dict[StepKey, StepCall] = {}
         self.is_unwinding = False
+        #: keeps two threads from both adding an input that their pipelines share
+        self.pipeline_lock = threading.RLock()
+        #: an `asyncio.Lock` for each event loop, which starts pipelines in the order of the calls
+        self.pipeline_order: dict[object, AbstractAsyncContextManager[None]] = {}
         #: wakes `finish_steps` when `in_progress` becomes empty
         self.on_idle: Callable[[], object] | None = None
         #: the job's children as `Child.result` has last read them

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Generator
+from collections.abc import Callable, Generator
 from copy import copy
 from datetime import datetime, timedelta
 from typing import Any, Generic
@@ -13,7 +13,7 @@ from bunqueue_py._util.durations import datetime_to_ms, to_ms
 from bunqueue_py._util.reprs import shown
 from bunqueue_py.client.edges import had_completed, retried_error
 from bunqueue_py.errors import WaitForChildren
-from bunqueue_py.model.flow_node import FlowNode
+from bunqueue_py.model.flow_node import FlowNode, LazyFlow
 from bunqueue_py.model.steps import Suspension, failure_value
 from bunqueue_py.steps.side_tasks import leave_eager_start
 from bunqueue_py.steps.tracking import Children, StepCall
@@ -50,12 +50,24 @@ def _delay_ms(call: StepCall, until: Duration | datetime) -> int:
         return -1 if isinstance(seconds, (int, float)) and seconds < 0 else to_ms(until, what)
 
 
-def start_child(call: StepCall, node: FlowNode) -> None:
+def start_child(call: StepCall, node: object) -> None:
+    if not isinstance(node, LazyFlow):
+        _add_child(call, lambda: node)
+        return
+    with call.run.pipeline_lock:
+        _add_child(call, node._make_root)
+        node._note_started(call.value())
+
+
+def _add_child(call: StepCall, make_node: Callable[[], object]) -> None:
     call.load()
     if call.is_finished:
         return
+    with call.refusing():
+        node = make_node()
     if not isinstance(node, FlowNode):
-        call.refuse(f"step {call.name!r} needs task.node(...) or a FlowNode, not {shown(node)}")
+        wanted = "task.result_of(...), task.node(...) or a FlowNode"
+        call.refuse(f"step {call.name!r} needs {wanted}, not {shown(node)}")
     call.check_may_begin()
     node = copy(node)
     node.on_failure = "ignore_dependency"

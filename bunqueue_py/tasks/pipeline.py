@@ -43,11 +43,13 @@ class Pipeline:
         self._spec, self._children = self._prepare(task, arguments, 1)
         _check_serializer(self._manager.backend.serializer)
 
+    def root(self) -> FlowNode:
+        return _node(self._task, self._spec, self._children)
+
     def add(self) -> Job:
         if not self._children:
             return self._task._push(self._spec)  # Unlike a flow, this may find a duplicate.
-        root = _node(self._task, self._spec, self._children)
-        job = self._manager.add_flows(plan_flow([root], PIPELINE))[-1]
+        job = self._manager.add_flows(plan_flow([self.root()], PIPELINE))[-1]
         for placeholder, job_id in self._new.values():
             placeholder._job_id = job_id
         return job
@@ -80,14 +82,18 @@ class Pipeline:
     def _check(self, task: Task[..., Any, Any], depends_on: object, level: int) -> None:
         if level > MAX_LEVELS:
             raise FlowError(f"one call can chain at most {MAX_LEVELS} jobs. {_IN_PARTS}")
-        if task._tasks.manager is not self._manager:
+        if task._tasks is not self._task._tasks and task._tasks.manager is not self._manager:
             raise ValidationError(f"{task!r} keeps its jobs elsewhere than {self._task!r}")
         if not isinstance(depends_on, (list, tuple)):
             raise ValidationError(f"depends_on must be a list or a tuple, not {shown(depends_on)}")
 
     def _new_node(self, placeholder: Placeholder, level: int) -> FlowNode:
         task = placeholder._producer
-        assert task is not None
+        if task is None:
+            raise ValidationError(
+                "an input belongs to a pipeline that steps.start has added. To share an input, "
+                "give it a steps.start of its own first"
+            )
         spec, children = self._prepare(task, placeholder._arguments, level)
         if len(self._new) == MAX_NODES - 1:
             raise FlowError(f"one call can have at most {MAX_NODES - 1:,} new inputs. {_IN_PARTS}")

@@ -14,7 +14,9 @@ from typing import TYPE_CHECKING, Any, NoReturn, TypeVar, cast
 
 from bunqueue_py._util.log_calls import log
 from bunqueue_py._util.reprs import shown
+from bunqueue_py.errors import ValidationError
 from bunqueue_py.job import Job
+from bunqueue_py.model.flow_node import FlowNode, LazyFlow
 
 if TYPE_CHECKING:
     from bunqueue_py.tasks.task import Task
@@ -27,7 +29,7 @@ LIVING: set[int] = set()
 """The `id` of each placeholder that exists. While there is none, `delay` need not look for any."""
 
 
-class Placeholder:
+class Placeholder(LazyFlow):
     """A result that does not exist yet. Type checkers take it for the result, so any use raises."""
 
     __slots__ = ("_arguments", "_job_id", "_producer", "_was_used")
@@ -49,7 +51,25 @@ class Placeholder:
     def __repr__(self) -> str:
         if self._job_id is None and self._producer is not None:
             return f"<result of {self._producer.name}(...)>"
-        return f"<result of job {self._job_id}>"
+        return f"<result of job {self._job_id or 'in a started pipeline'}>"
+
+    def _make_root(self) -> FlowNode:
+        self._was_used = True
+        if self._producer is None or self._job_id is not None:
+            raise ValidationError(
+                f"steps.start needs a new task.result_of(...), but {self!r} has its job already"
+            )
+        return self._producer._pipeline_root(self._arguments)
+
+    def _note_started(self, job_id: str) -> None:
+        # A step stores only the id of its last job. A later run could not find the jobs of the
+        # inputs, and would add them again. So their placeholders lose the task that adds them.
+        started = [self]
+        for each in started:  # The list grows in the loop.
+            if each._job_id is None and each._producer is not None:
+                started += inputs_of(each._producer, each._arguments)
+                each._producer = None
+        self._job_id = job_id
 
     def __del__(self, forget: Callable[[int], None] = LIVING.discard) -> None:
         forget(id(self))
@@ -80,7 +100,7 @@ def _copied(arguments: dict[str, Any]) -> dict[str, Any]:
 
 @lru_cache(256)
 def _warn_of_unused(name: str) -> None:
-    text = "%s.result_of(...) was never passed to delay, after or at, so it enqueued nothing"
+    text = "%s.result_of(...) was never passed to delay or steps.start, so it enqueued nothing"
     log(_log, logging.WARNING, text, name)
 
 
