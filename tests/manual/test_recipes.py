@@ -2,10 +2,11 @@
 
 import signal
 import subprocess
+from types import SimpleNamespace
 
 import pytest
 
-from bunqueue_py import Queue, RateLimited, Tasks, current_job
+from bunqueue_py import Queue, RateLimit, RateLimited, Tasks, current_job
 from tests.support import ROOT
 from tests.support.commands import COMMAND, running
 from tests.support.manual import blocks_of
@@ -49,6 +50,51 @@ def test_a_later_job_of_a_group_overtakes_a_retry(h):
     first, second = (accounts.add("deposit", n, group="acme") for n in (0, 1))
     h.run_until_idle()
     assert (first.refresh().state, second.refresh().state) == ("delayed", "completed")
+
+
+@pytest.fixture
+def payouts(h, tasks):
+    """The definitions of "A whole pipeline at a time", with workers that start one job a second."""
+    page = (ROOT / "docs/recipes/one_at_a_time.md").read_text(encoding="utf-8")
+    definitions, _ = blocks_of(page)[1].code.split("\nrun = ")
+    names = {"tasks": tasks}
+    exec(definitions, names)
+    tasks.limits("default", rate_limit=RateLimit(1, per=1))
+    with tasks.workers():
+        yield SimpleNamespace(**names)
+
+
+def test_a_failed_payment_is_reported_and_blocks_new_runs_until_the_repair(h, payouts, capsys):
+    run = payouts.pay_out.delay("acme")
+    h.run_until_idle()
+    payouts.unpaid["acme"].remove(1)  # This makes the first payment raise.
+    h.advance(seconds=60)
+    assert payouts.unpaid["acme"] == []
+    assert capsys.readouterr().out.count("Payouts to acme are blocked") == 1
+    assert payouts.pay_out.delay("acme").id == run.id
+
+    payouts.unpaid["acme"] += [1, 7]
+    assert run.flow().retry() == 1
+    h.advance(seconds=60)
+    assert run.result() == 3
+
+    next_run = payouts.pay_out.delay("acme")
+    h.advance(seconds=60)
+    assert next_run.result() == 7
+
+
+def test_a_cancelled_run_leaves_its_remaining_payments_to_the_next_run(h, payouts, capsys):
+    run = payouts.pay_out.delay("acme")
+    h.advance(seconds=1.5)
+    assert payouts.unpaid["acme"] == [2]
+    assert run.flow().cancel() == 3
+    h.advance(seconds=60)
+    assert payouts.unpaid["acme"] == [2]
+    assert capsys.readouterr().out == ""
+
+    next_run = payouts.pay_out.delay("acme")
+    h.advance(seconds=60)
+    assert next_run.result() == 2
 
 
 def test_a_job_that_a_task_enqueues_has_a_group_only_if_it_is_passed_on(h, tasks):
