@@ -30,6 +30,7 @@ from bunqueue_py import (
     ValidationError,
     WaitTimeoutError,
     Worker,
+    result_of,
 )
 from bunqueue_py.testing import Harness
 from tests.support import ROOT
@@ -208,6 +209,15 @@ def test_calls_that_need_the_queue_are_unavailable_before_the_commit(manager, sh
     manager.ack(manager.pull("q"), "done")
     assert second.result() == "done"
     assert arrived(manager) == [3]
+
+
+def test_result_of_a_unique_job_names_its_remedy_before_the_commit(manager, shop):
+    with shop, manager.joining(shop):
+        job = manager.push("q", deduplication=Deduplication("key"))
+        with pytest.raises(JobStateError, match=r"depends_on=\[job\]"):
+            result_of(job)
+        later = manager.push("q", depends_on=[job])
+    assert later.refresh().depends_on == (job.id,)
 
 
 def test_a_job_can_be_depended_on_right_after_the_commit(manager, shop):
