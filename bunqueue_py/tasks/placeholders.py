@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, NoReturn, TypeVar, cast
 from bunqueue_py._util.log_calls import log
 from bunqueue_py._util.reprs import shown
 from bunqueue_py.errors import ValidationError
-from bunqueue_py.job import Job
+from bunqueue_py.job import Job, current_job
 from bunqueue_py.model.flow_node import FlowNode, LazyFlow
 
 if TYPE_CHECKING:
@@ -32,7 +32,7 @@ LIVING: set[int] = set()
 class Placeholder(LazyFlow):
     """A result that does not exist yet. Type checkers take it for the result, so any use raises."""
 
-    __slots__ = ("_arguments", "_job_id", "_producer", "_was_used")
+    __slots__ = ("_arguments", "_job_id", "_producer", "_run", "_was_used")
     _why_not_stored = (
         "Pass result_of(...) to delay, after or at: as an argument, or directly in a list, tuple "
         "or dict that is an argument."
@@ -43,6 +43,8 @@ class Placeholder(LazyFlow):
         #: set once the job exists, so that a second use does not run the function again
         self._job_id: str | None = None
         self._was_used = task is None
+        job = current_job()
+        self._run = None if job is None else job._run
         self._arguments = _copied(arguments)
         if task is not None:
             inputs_of(task, arguments)
@@ -73,6 +75,8 @@ class Placeholder(LazyFlow):
 
     def __del__(self, forget: Callable[[int], None] = LIVING.discard) -> None:
         forget(id(self))
+        if self._run and self._run.steps and self._run.steps.ending:
+            return  # A step has ended the run early, and the next run may use its own placeholder.
         if not self._was_used and self._producer is not None:
             _warn_of_unused(self._producer.name)
 

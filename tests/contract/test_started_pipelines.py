@@ -101,6 +101,27 @@ def test_a_replay_adds_nothing_and_repeats_no_hook(running, parent, caplog):
     assert "total.result_of" not in caplog.text
 
 
+@pytest.mark.parametrize("is_started", [False, True])
+def test_a_wait_before_the_start_does_not_make_a_placeholder_unused(h, caplog, request, is_started):
+    own = Tasks(h.manager)
+
+    @own.task(name=f"late {request.node.callspec.id}")  # The warning comes once for each name.
+    def late(): ...
+
+    @own.task
+    def parent():
+        pipeline = late.result_of()
+        steps.sleep("pause", 60)
+        if is_started:
+            steps.start("all", pipeline)
+
+    parent.delay()
+    with own.workers():
+        h.drain()
+    gc.collect()
+    assert (f"{late.name}.result_of(...) was never" in caplog.text) is not is_started
+
+
 def test_the_flow_of_the_parent_cancels_and_retries_the_pipeline(running):
     job = whole.delay(60)
     running.run_until_idle()
