@@ -5,7 +5,7 @@ import gc
 
 import pytest
 
-from bunqueue_py import QueueManager, Tasks, current_job, result_of, steps
+from bunqueue_py import JobFailedError, QueueManager, Tasks, current_job, result_of, steps
 from tests.support.waiting import TIMEOUT
 
 tasks = Tasks()
@@ -70,6 +70,7 @@ MISUSES = {
     "needs task.result_of": lambda: part(1),
     "has its job already": lambda: result_of(current_job()),
     "has unique_by": lambda: whole.result_of(),
+    "Cannot store": lambda: total.result_of([part.result_of(object())]),
 }
 
 
@@ -174,3 +175,11 @@ def test_a_job_in_a_process_starts_a_pipeline():
         with tasks.workers("default"), tasks.workers("parents", executor="process"):
             assert whole.delay().result(TIMEOUT) == 4
     assert sorted(calls) == [1, 2]
+
+
+@pytest.mark.slow
+def test_a_job_in_a_process_learns_which_argument_cannot_be_stored():
+    with QueueManager() as manager, tasks.on(manager), tasks.workers("default", executor="process"):
+        job = misusing.delay("Cannot store")
+        with pytest.raises(JobFailedError, match=r"Cannot store \$\.n"):
+            job.result(TIMEOUT)

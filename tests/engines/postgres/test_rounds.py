@@ -40,4 +40,6 @@ def test_each_pipeline_is_whole_or_absent_and_has_the_right_result_despite_kills
 
 
 def test_a_job_starts_its_pipeline_once_whatever_is_killed(slow_rounds):
-    assert run_pipeline_rounds("postgres", slow_rounds(2, 50), seed=1, added_by="steps")["pipelines"]
+    assert run_pipeline_rounds("postgres", slow_rounds(2, 50), seed=1, added_by="steps")[
+        "pipelines"
+    ]
