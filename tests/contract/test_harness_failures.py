@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable
 from datetime import timedelta
 from pathlib import Path
@@ -18,6 +19,7 @@ from bunqueue_py import (
     QueueManager,
     SqliteStorage,
     StorageLockedError,
+    Tasks,
     UnrecoverableError,
     ValidationError,
 )
@@ -77,6 +79,56 @@ def test_fail_next_accepts_text_exception_classes_and_instances(error: Any, text
         job = h.queue("q").add("a", attempts=1)
         h.run_until_idle()
         assert job.refresh().error == text
+
+
+def test_each_run_gets_the_oldest_error_for_its_name() -> None:
+    with Harness() as h:
+        h.worker("q", lambda job: None)
+        h.fail_next("q", KeyError, times=2, name="b")
+        h.fail_next("q", OSError)
+        jobs = [h.queue("q").add(name, attempts=1) for name in "baabb"]
+        h.run_until_idle()
+        errors = [job.refresh().error for job in jobs]
+        assert errors == ["KeyError", "OSError", None, "KeyError", None]
+
+
+def test_fail_next_fails_one_task_of_a_pipeline() -> None:
+    with Harness() as h:
+        tasks = Tasks(h.manager)
+
+        @tasks.task
+        def render() -> int:
+            return 1
+
+        @tasks.task
+        async def upload(pages: int) -> int:
+            return pages
+
+        with pytest.raises(ValidationError, match="only with a queue"):
+            h.fail_next(upload, OSError, name="other")
+        h.fail_next(upload, OSError)
+        job = upload.delay(render.result_of())
+        with tasks.workers():
+            report = asyncio.run(h.aio.drain())
+        assert [each.attempts_made for each in report.completed] == [0, 1]
+        assert job.result() == 1
+
+
+@pytest.mark.parametrize("closes_early", [False, True])
+def test_the_close_warns_of_errors_for_a_queue_that_never_existed(
+    caplog: pytest.LogCaptureFixture, closes_early: bool
+) -> None:
+    with Harness() as h:
+        for queue in ("upload", "upload", "idle", "deleted"):
+            h.fail_next(queue, OSError)
+        h.worker("idle", lambda job: None)
+        h.queue("deleted").add("a")
+        h.queue("deleted").obliterate()
+        if closes_early:
+            h.close()
+            assert "never existed" in caplog.text
+    [warning] = [text for text in caplog.messages if "fail_next" in text]
+    assert "'upload' never existed" in warning
 
 
 def test_an_unrecoverable_error_ends_the_job_at_once() -> None:

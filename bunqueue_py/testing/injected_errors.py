@@ -1,0 +1,68 @@
+"""The errors that `Harness.fail_next` has planned for later runs."""
+
+from __future__ import annotations
+
+import logging
+from dataclasses import dataclass
+from typing import Any, Protocol, runtime_checkable
+
+from bunqueue_py._util.log_calls import log
+from bunqueue_py.errors import ValidationError
+from bunqueue_py.job import Job
+from bunqueue_py.model.checks import name_of_queue
+from bunqueue_py.model.options import checked_name
+from bunqueue_py.tasks.task import Task
+
+_log = logging.getLogger("bunqueue_py.manager")
+
+
+@runtime_checkable
+class DjangoTask(Protocol):
+    @property
+    def queue_name(self) -> str: ...
+    @property
+    def module_path(self) -> str: ...
+
+
+def queue_and_name(target: Any, name: str | None) -> tuple[str, str | None]:
+    """Checks a task, or a queue with an optional job name."""
+    if not isinstance(target, (Task, DjangoTask)):
+        return name_of_queue(target), None if name is None else checked_name(name, "name")
+    if name is not None:
+        raise ValidationError("a task has its own name: pass name= only with a queue")
+    if isinstance(target, Task):
+        return target.queue, target.name
+    return target.queue_name, target.module_path
+
+
+@dataclass(eq=False)
+class InjectedError:
+    queue: str
+    name: str | None
+    error: BaseException | type[BaseException]
+    times: int
+
+
+class InjectedErrors:
+    def __init__(self) -> None:
+        self.pending: list[InjectedError] = []
+
+    def raise_for(self, job: Job) -> None:
+        """Raises the oldest error that applies to the job, if there is one."""
+        for injected in self.pending:
+            if injected.queue == job.queue and injected.name in (None, job.name):
+                injected.times -= 1
+                if not injected.times:
+                    self.pending.remove(injected)
+                raise injected.error
+
+    def close(self, used_queues: set[str]) -> None:
+        for queue in sorted({injected.queue for injected in self.pending} - used_queues):
+            log(
+                _log,
+                logging.WARNING,
+                "fail_next() had no effect, because the queue %r never existed. To fail a task, "
+                "pass the task itself instead of its name",
+                queue,
+            )
+        self.pending.clear()
