@@ -127,6 +127,13 @@ class HandlersByName:
         )
 
 
+def is_async_for(call: Handler, name: str) -> bool:
+    """Whether the handler for jobs of that name is a coroutine function."""
+    if isinstance(call, HandlersByName):
+        return _is_coroutine_function(call._functions.get(name, call._default))
+    return _is_coroutine_function(call)
+
+
 def _checked_function(fn: Any) -> Handler:
     if not callable(fn):
         raise ValidationError(f"handler must be a function or a mapping of them, not {shown(fn)}")

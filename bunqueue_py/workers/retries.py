@@ -7,7 +7,8 @@ only a substitute. So the process applies such rules itself, and sends its answe
 from __future__ import annotations
 
 import logging
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from inspect import iscoroutine
 from typing import Any
 
@@ -22,11 +23,22 @@ from bunqueue_py.errors import (
 from bunqueue_py.model.failure import class_path, is_instance_of, leaves_of, members_of
 from bunqueue_py.model.handler_options import Errors, RetryRules, name_of_function
 from bunqueue_py.model.import_path import import_object, path_for_process
+from bunqueue_py.model.rows import CURRENT_JOB, JobSnapshot
 from bunqueue_py.model.steps import Suspension
 
 _log = logging.getLogger("bunqueue_py.worker")
 
 _NO_FAILURES = (DelayJob, JobInterrupted, RateLimited, Suspension, WaitForChildren)
+
+
+@contextmanager
+def as_current_job(job: JobSnapshot) -> Iterator[None]:
+    """The rules run outside of the handler's context, but may call `current_job()`."""
+    before = CURRENT_JOB.set(job)
+    try:
+        yield
+    finally:
+        CURRENT_JOB.reset(before)
 
 
 def is_retryable(rules: RetryRules, error: BaseException, *, may_ask: bool = True) -> bool:

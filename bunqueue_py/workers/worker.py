@@ -655,7 +655,7 @@ def _make_executor(
         return executor_class(setup, handler, checked.call)
     call, is_async = checked if wrapped is handler else checked_handler(wrapped, unwrapped=handler)
     if harness_executor is not None:
-        return harness_executor(setup, setup.tracing.wrap(call))  # type: ignore[no-any-return]
+        return harness_executor(setup, call)  # type: ignore[no-any-return]
     if not is_async:
         threads_class = ThreadExecutor if options.batch is None else ThreadBatchExecutor
         return threads_class(setup, setup.tracing.wrap(call))

@@ -105,6 +105,12 @@ RECORDING = """
             assert await plain == 1
             assert await coroutine == [1, id(asyncio.get_running_loop())]
 
+        def test_fail_next_takes_a_task_of_django(self):
+            current_harness().fail_next(count_by_backend, OSError, times=100)
+            count_by_backend.enqueue()
+            with self.assertRaises(OSError):
+                current_harness().drain()
+
         def test_subtests(self):
             for number in (1, 2):
                 with self.subTest(number):

@@ -212,6 +212,21 @@ FROZEN = """
             send.delay("ada")
             assert bunqueue.now.year > THEN.year
 
+    from unittest import mock
+
+    @mock.patch("app.seen", [])
+    def test_under_a_decorator_a_block_sets_the_clock(bunqueue):
+        with freeze(THEN):
+            send.delay("ada")
+        assert bunqueue.now == THEN
+
+    @mock.patch("app.seen", [])
+    def test_reading_the_clock_starts_it_before_the_block():
+        current_harness().now
+        with freeze(THEN):
+            send.delay("ada")
+        assert current_harness().now.year > THEN.year
+
     class WithSetUp(unittest.TestCase):
         def setUp(self):
             self.harness = current_harness()

@@ -45,6 +45,7 @@ from bunqueue_py.workers.executors.stacks import Stack, stack_lines
 from bunqueue_py.workers.extensions import Extensions
 from bunqueue_py.workers.observers.runs import COMPLETED, RunEnd, RunReporter
 from bunqueue_py.workers.options import WorkerOptions
+from bunqueue_py.workers.retries import as_current_job
 from bunqueue_py.workers.stop_errors import BrokenPools
 from bunqueue_py.workers.verdicts import Circumstances, Verdict, expects_retry, verdict_on
 
@@ -505,7 +506,8 @@ class Executor:
 
         # A resend gets a new verdict, because the worker may have begun to stop meanwhile.
         def send() -> None:
-            verdict = verdict_on(error, self._circumstances_of(job, work_done, cause))
+            with as_current_job(job):
+                verdict = verdict_on(error, self._circumstances_of(job, work_done, cause))
             if verdict.action in ("retry", "fail_permanently"):
                 self._send_failure(job, verdict, work_done, cause)
             else:

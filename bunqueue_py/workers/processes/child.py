@@ -100,7 +100,7 @@ from bunqueue_py.workers.processes.messages import (
 )
 from bunqueue_py.workers.processes.open_pools import unlock_killed_pools
 from bunqueue_py.workers.processes.process_groups import exit_as_orphan, own_process_group
-from bunqueue_py.workers.retries import PackedRules, is_retryable, unpack_rules
+from bunqueue_py.workers.retries import PackedRules, as_current_job, is_retryable, unpack_rules
 
 if sys.platform == "win32":
     from multiprocessing.connection import PipeConnection as Connection
@@ -477,7 +477,8 @@ class HandlerProcess:
         # In a batch, the outcome may also be that of other jobs, which have not ended.
         if rules is None or (has_ended and not self._takes_batches):
             return outcome
-        return outcome._replace(is_retryable=is_retryable(rules, outcome.error))
+        with as_current_job(job):
+            return outcome._replace(is_retryable=is_retryable(rules, outcome.error))
 
     def _pack_failures(self, jobs: list[Job], outcomes: list[RunOutcome]) -> list[tuple[int, Any]]:
         """What the observers have to tell the parent, with the index of each failed outcome."""
