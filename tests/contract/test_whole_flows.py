@@ -1,6 +1,7 @@
 """`job.flow()`: counting, cancelling and retrying a job together with all that it waits for."""
 
 import asyncio
+from unittest.mock import patch
 
 import pytest
 
@@ -313,3 +314,15 @@ def test_the_data_of_a_job_with_inputs_can_be_read(h):
     last, first = double.delay(double.result_of(1)).flow().jobs()
     assert first.data == {"number": 1}
     assert last.data.keys() == {"number"}
+
+
+def test_running_jobs_are_cancelled_last_so_that_their_workers_start_no_others(h):
+    manager = h.manager
+    inputs = [manager.push(queue) for queue in "aabbcc"]
+    last = manager.push("last", depends_on=inputs)
+    running = {manager.pull(queue).id for queue in "abc"}
+    engine = manager._engine
+    with patch.object(engine, "cancel_jobs", wraps=engine.cancel_jobs) as cancel:
+        assert last.flow().cancel() == 7
+    order = [job_id for call in cancel.call_args_list for job_id in call.args[1]]
+    assert (order[0], set(order[-3:])) == (last.id, running)
