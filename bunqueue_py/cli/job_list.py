@@ -22,11 +22,12 @@ from bunqueue_py.cli.output import (
 )
 from bunqueue_py.cli.values import STATES
 from bunqueue_py.client.arguments import MAX_PAGE
+from bunqueue_py.client.base_manager import BaseManager
+from bunqueue_py.client.flow_report import error_summary
 from bunqueue_py.client.later_jobs import find_later
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.job import Job
 from bunqueue_py.model.checks import checked_int
-from bunqueue_py.model.failure import one_line
 from bunqueue_py.model.state_words import STATES_BY_WORD
 
 _WORDS: dict[str, str] = {
@@ -54,10 +55,11 @@ def show_jobs(args: Namespace) -> int:
             search = manager.find_jobs(args.queue, STATES.get(args.state), **options)
         if not search.total and args.queue is not None:
             require_queues([args.queue], manager.queues())
+        rows = [] if args.json else [_cells(manager, job, now) for job in search.jobs]
     if args.json:
         print_json([job_fields(job) for job in search.jobs])
     elif search.jobs:
-        _print_jobs(args, search.jobs, now)
+        _print_jobs(args, rows)
     if not search.matches:
         say("no job was found")
     elif args.limit < search.matches:
@@ -68,8 +70,8 @@ def show_jobs(args: Namespace) -> int:
     return EXIT_OK if search.matches else EXIT_NEGATIVE
 
 
-def _print_jobs(args: Namespace, jobs: Sequence[Job], now: datetime) -> None:
-    has_due = any(_WORDS[job.state] == "later" for job in jobs)
+def _print_jobs(args: Namespace, rows: Sequence[dict[str, str]]) -> None:
+    has_due = any(row["state"] == "later" for row in rows)
     is_shown = {
         "queue": args.queue is None,
         "state": not args.retrying,
@@ -77,7 +79,6 @@ def _print_jobs(args: Namespace, jobs: Sequence[Job], now: datetime) -> None:
         "attempt": args.retrying,
         "due": has_due,
     }
-    rows = [_cells(job, now) for job in jobs]
     head = [title for title in rows[0] if is_shown.get(title, True)]
     optional = ["since", "queue"] if has_due else ["queue"]
     if args.state is not None:
@@ -85,7 +86,7 @@ def _print_jobs(args: Namespace, jobs: Sequence[Job], now: datetime) -> None:
     print_table(head, [[row[title] for title in head] for row in rows], ["since"], optional)
 
 
-def _cells(job: Job, now: datetime) -> dict[str, str]:
+def _cells(manager: BaseManager, job: Job, now: datetime) -> dict[str, str]:
     word = _WORDS[job.state]
     return {
         "id": job.id[-_SHORT_ID:] if is_screen() else job.id,
@@ -95,7 +96,7 @@ def _cells(job: Job, now: datetime) -> dict[str, str]:
         "since": time_span((now - job.entered_at).total_seconds()),
         "attempt": f"{job.attempt} of {job.max_attempts}",
         "due": _due(job, now),
-        "last error": one_line(job.error or ""),
+        "last error": error_summary(manager, job.failed_reason, job.error),
     }
 
 

@@ -43,6 +43,7 @@ from bunqueue_py.cli.output import (
 from bunqueue_py.cli.progress import showing_decrease, showing_progress
 from bunqueue_py.cli.values import STATES
 from bunqueue_py.client.base_manager import BaseManager
+from bunqueue_py.client.flow_report import error_summary
 from bunqueue_py.client.hung_jobs import RETRY_WARNING, HungJob, hung_jobs, hung_of_tasks
 from bunqueue_py.errors import (
     BunqueueError,
@@ -418,15 +419,16 @@ def _select_dead_letters(
         age = to_ms(args.older_than or 0, "--older-than")
         until = manager.now - timedelta(milliseconds=age) if age else None
         causes = manager.dlq_causes(args.all, older_than=until, **filters)
-    if skip_cancelled:
-        causes = _without_cancelled(causes)
+        if skip_cancelled:
+            causes = _without_cancelled(causes)
+        errors = [error_summary(manager, each.cause, each.error) for each in causes[:MAX_CAUSES]]
     if not causes:
         raise BunqueueError(f"no dead letter of {args.all or 'any queue'} was found")
     queues = _queues_of(causes)
     say(f"found {counted(_total(causes), 'dead letter')} in {some_of(queues)}")
-    for cause in causes[:MAX_CAUSES]:
+    for cause, error in zip(causes[:MAX_CAUSES], errors, strict=True):
         place = f" of {cause.queue}" if len(queues) > 1 else ""
-        say(f"  {cause.count:,} {cause.name}{place}: {one_line(cause.error)}")
+        say(f"  {cause.count:,} {cause.name}{place}: {error}")
     if others := _total(causes[MAX_CAUSES:]):
         say(f"  {others:,} with other causes")
     newest = max(causes, key=lambda cause: cause.newest)

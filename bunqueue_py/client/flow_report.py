@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Sequence
 from typing import NamedTuple
@@ -11,12 +12,15 @@ from bunqueue_py.client.edges import edges_of
 from bunqueue_py.client.readonly import ReadonlyManager
 from bunqueue_py.errors import JobStateError
 from bunqueue_py.job import Job
-from bunqueue_py.model.failure import CANCELLED_REASONS
+from bunqueue_py.model.failure import CANCELLED_REASONS, one_line
 from bunqueue_py.model.steps import AT_MOST_ONCE
 from bunqueue_py.types import JobCounts
 
 MAX_NAMED = 10
 """The most jobs that a list of related jobs names."""
+_FAILED_DEPENDENCY = re.compile(r"(?:child|dependency) ([0-9a-f-]{36}) of queue ")
+_MAX_READS = 10
+"""How many jobs `first_failure` reads. One is enough unless the error was shortened."""
 
 
 class Dependents(NamedTuple):
@@ -55,6 +59,28 @@ def progress_text(counts: JobCounts) -> str:
     if counts.active:
         parts.append(f"{counts.active:,} running")
     return ", ".join(parts)
+
+
+def first_failure(manager: BaseManager, reason: str | None, error: str | None) -> Job | None:
+    """For a job that has failed because of a dependency, returns the job that failed first. Returns
+    `None` for other failures, and if that job has since been retried or deleted."""
+    job = None
+    for _ in range(_MAX_READS):
+        # The error quotes that of each stage, so following it is cheaper than reading the flow.
+        ids = _FAILED_DEPENDENCY.findall(error or "") if reason == "dependency_failed" else []
+        if not ids:
+            return job
+        job = manager.get_job(ids[-1])
+        if job is None or job.state != "failed":
+            return None
+        reason, error = job.failed_reason, job.error
+    return None
+
+
+def error_summary(manager: BaseManager, reason: str | None, error: str | None) -> str:
+    """The error in one line, which begins with the task that failed first if that is another."""
+    first = first_failure(manager, reason, error)
+    return one_line((error or "") if first is None else f"{first.name} failed: {first.error}")
 
 
 def retry_flow(

@@ -98,3 +98,15 @@ def test_an_argument_from_another_job_reads_well_without_the_app(run, path):
         last = double.delay(double.result_of(1))
     expected = f'data    {{"number": "(result of job {last.children_ids[0]})"}}'
     assert expected in run("job", last.id)[1]
+
+
+def test_tables_lead_with_the_task_that_failed_first(run, broken):
+    assert run("jobs")[1].count("download failed: no answer") == 2
+    assert "download failed" not in run("jobs", "--json")[1]
+    assert "1 merge: download failed: no answer" in run("retry", "--all", "q", "--yes")[2]
+
+
+def test_tables_show_the_stored_error_once_the_first_job_is_deleted(run, path, broken):
+    with QueueManager(path) as manager:
+        manager.dlq_remove("q", broken[0])
+    assert f"dependency {broken[0]}" in run("jobs")[1]

@@ -155,3 +155,25 @@ def test_a_read_only_view_shows_the_same_flow(path, clock, width):
     page = web.get(f"?page=flows&id={broken.id}").text
     assert f"{width} of {width + 3} completed, 3 failed" in page
     assert "Retry the flow" not in crawl(web)
+
+
+@pytest.mark.parametrize("hide", [[], ["iban"]])
+def test_pages_lead_with_the_task_that_failed_first(manager, hide):
+    _, last = broken_pipeline(manager)
+    web = client(manager, hide=hide)
+    for address in ("jobs&queue=end", "dead-letters&queue=end", f"job&id={last.id}"):
+        page = web.get(f"?page={address}").text
+        assert "convert failed: ValueError: bad" in text_of(page)
+        assert ("SECRET" in page) == (not hide)
+        assert "<x-evil" not in page
+
+
+@pytest.mark.parametrize(
+    ("stages", "error"), [(60, "bad"), (8, "bad" * 1000)], ids=["deep", "long"]
+)
+def test_the_first_failure_is_found_in_a_shortened_error(manager, stages, error):
+    last = manager.push("q", name="download", attempts=1)
+    for _ in range(stages):
+        last = manager.push("q", depends_on=[last])
+    manager.fail(manager.pull("q"), error)
+    assert "download failed: bad" in client(manager).get(f"?page=job&id={last.id}").text
