@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable, Sequence
-from datetime import date
+from datetime import date, datetime
 from enum import Enum
 from pathlib import PurePath
 from typing import Any
@@ -18,6 +18,7 @@ from bunqueue_py._util.durations import to_ms
 from bunqueue_py._util.numpy_scalars import from_numpy
 from bunqueue_py._util.reprs import shown
 from bunqueue_py._util.signatures import signature_of
+from bunqueue_py.clock import Clock
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.model.checks import checked_name
 from bunqueue_py.model.options import merged_options
@@ -62,8 +63,10 @@ class Selector:
             return None
         if isinstance(value, str):
             return "".join(value)  # A subclass may have its own `__str__`.
-        if isinstance(value, (int, UUID, PurePath)) or type(value) is date:
+        if isinstance(value, (int, UUID, PurePath)):
             return str(value)
+        if isinstance(value, date) and not isinstance(value, datetime):
+            return date.isoformat(value)
         advice = "give it a function, such as lambda order: order.id"
         if self._compute is not None:
             advice = "let its function return one of these, or a tuple of them"
@@ -122,15 +125,15 @@ class Rules:
         name: str,
         arguments: dict[str, Any],
         given: dict[str, Any],
-        now_ms: Callable[[], int] | None,
+        get_clock: Callable[[], Clock] | None,
     ) -> dict[str, Any]:
         """The options of one job of the task `name`. Those that `using` has given win. Without
-        `now_ms`, the options are the same at any time, and `max_wait` does not apply."""
+        `get_clock`, the options are the same at any time, and `max_wait` does not apply."""
         computed: dict[str, Any] = {}
         if self._group is not None and "group" not in given:
             computed["group"] = ":".join(map(str, self._group.values_in(arguments)))
         if self._key is not None and "deduplication" not in given:
-            computed |= self._key_options(name, self._key.values_in(arguments), now_ms)
+            computed |= self._key_options(name, self._key.values_in(arguments), get_clock)
         options = merged_options(computed, given)
         if "deduplication" in options and options["deduplication"] is None:
             del options["deduplication"]  # A flow refuses even `None`.
@@ -142,7 +145,7 @@ class Rules:
             checked_name(options["group"], f"the value for {self._group.title}")
 
     def _key_options(
-        self, name: str, values: list[str | None], now_ms: Callable[[], int] | None
+        self, name: str, values: list[str | None], get_clock: Callable[[], Clock] | None
     ) -> dict[str, Any]:
         # A digest fits any length, and shows no argument that the dashboard should hide.
         digest = self._sha256(json.dumps([name, *values]).encode()).hexdigest()
@@ -150,10 +153,19 @@ class Rules:
         delay_ms = self._debounce_ms
         if delay_ms is None:
             return {"deduplication": Deduplication(key)}
-        if self._window_ms and now_ms:
+        if self._window_ms and get_clock:
             # Only the calls of one time window replace each other, and their job is due by its end.
-            # The digest shifts the windows, so that they do not end together for all keys.
-            window, passed_ms = divmod(now_ms() + int(digest[:12], 16), self._window_ms)
+            window, passed_ms = divmod(_window_time_ms(get_clock(), digest), self._window_ms)
             key = f"{key}:{window:x}"
             delay_ms = min(delay_ms, self._window_ms - passed_ms)
         return {"deduplication": Deduplication(key, mode="replace"), "delay": delay_ms / 1000}
+
+
+def _window_time_ms(clock: Clock, digest: str) -> int:
+    """The time since the start of a key's first window."""
+    now = clock.timeline_ms()
+    first_calls: dict[str, int] | None = getattr(clock, "_first_calls", None)
+    if first_calls is not None:  # The clock is the `VirtualClock` of a test suite.
+        return now - first_calls.setdefault(digest, now)
+    # The digest shifts the windows, so that they do not end together for all keys.
+    return now + int(digest[:12], 16)

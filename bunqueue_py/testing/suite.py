@@ -16,7 +16,7 @@ from bunqueue_py._util.durations import ms_to_datetime
 from bunqueue_py.client import redirection
 from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.client.redirection import Application
-from bunqueue_py.clock import SystemClock
+from bunqueue_py.clock import SystemClock, is_date_set_by_test
 from bunqueue_py.config import ManagerConfig
 from bunqueue_py.errors import BunqueueError
 from bunqueue_py.storage.choice import storage_key
@@ -113,6 +113,9 @@ class _LazyHarness(Harness):
         # Existing tests compute times from the system's clock, whether it is real or frozen.
         super().__init__(start=ms_to_datetime(SystemClock().wall_ms()), **self._options)
         self._simulation.is_of_suite = True
+        if not is_date_set_by_test():
+            # Otherwise the real time would decide whether `max_wait` splits a test's calls.
+            self._clock._first_calls = {}
 
 
 class _Scope:

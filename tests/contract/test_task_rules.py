@@ -227,3 +227,22 @@ def test_a_value_without_a_stable_text_is_refused(tasks, value):
 def test_mistakes_are_refused_at_the_import(tasks, options, error, text):
     with pytest.raises(error, match=text):
         tasks.task(**options)(work)
+
+
+def test_a_subclass_of_date_has_the_key_and_group_of_the_date(tasks):
+    class Day(date):
+        def __str__(self):
+            return "a day"
+
+    task = tasks.task(unique_by="customer", group_by="customer")(work)
+    assert task.spec(Day(2030, 1, 2)).options == task.spec("2030-01-02").options
+
+
+def test_dates_keep_their_keys_under_freezegun(tasks):
+    task = tasks.task(unique_by="customer", group_by="customer")(work)
+    day = date(2030, 1, 2)
+    first = task.delay(day)
+    with pytest.importorskip("freezegun").freeze_time(day):
+        assert task.delay(day).id == task.delay(date.today()).id == first.id
+        with pytest.raises(TypeError, match="takes text"):
+            task.delay(datetime.now())

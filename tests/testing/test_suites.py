@@ -237,6 +237,29 @@ def test_the_clock_starts_at_the_frozen_time(run_suite, freeze):
     run_suite("recording", freeze + dedent(FROZEN))
 
 
+def test_max_wait_does_not_depend_on_the_real_time(run_suite):
+    tests = """
+        @tasks.task(queue="index", unique_by="doc", debounce=5, max_wait=60)
+        def index(doc):
+            seen.append(doc)
+
+        def test_no_burst_is_split(bunqueue):
+            for _ in range(3):
+                for doc in range(200):
+                    index.delay(doc)
+                bunqueue.advance(seconds=2)
+            bunqueue.drain()
+            assert len(seen) == 200
+
+        def test_steady_calls_run_once_in_each_window(bunqueue):
+            for second in range(0, 130, 2):
+                assert len(seen) == second // 60
+                index.delay(1)
+                bunqueue.advance(seconds=2)
+    """
+    run_suite("recording", tests)
+
+
 def test_an_eager_suite(run_suite):
     tests = """
     def test_a_job_runs_at_once():
@@ -418,7 +441,7 @@ def test_the_suite_of_the_manual_passes(tmp_path):
         if named := re.match(r"# (\w+\.py)\n", block.code):
             with (tmp_path / named[1]).open("a", encoding="utf-8") as file:
                 file.write(block.code + "\n")
-    assert "5 passed" in python(tmp_path, "-m", "pytest", "-q")
+    assert "6 passed" in python(tmp_path, "-m", "pytest", "-q")
     assert not (tmp_path / "jobs.db").exists()
 
 
