@@ -241,7 +241,7 @@ def test_max_wait_does_not_depend_on_the_real_time(run_suite):
     tests = """
         @tasks.task(queue="index", unique_by="doc", debounce=5, max_wait=60)
         def index(doc):
-            seen.append(doc)
+            seen.append("index")
 
         def test_no_burst_is_split(bunqueue):
             for _ in range(3):
@@ -249,11 +249,11 @@ def test_max_wait_does_not_depend_on_the_real_time(run_suite):
                     index.delay(doc)
                 bunqueue.advance(seconds=2)
             bunqueue.drain()
-            assert len(seen) == 200
+            assert seen.count("index") == 200
 
         def test_steady_calls_run_once_in_each_window(bunqueue):
             for second in range(0, 130, 2):
-                assert len(seen) == second // 60
+                assert seen.count("index") == second // 60
                 index.delay(1)
                 bunqueue.advance(seconds=2)
     """
