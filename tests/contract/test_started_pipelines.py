@@ -112,9 +112,12 @@ def test_a_wait_before_the_start_does_not_make_a_placeholder_unused(h, caplog, r
     @own.task
     def parent():
         pipeline = late.result_of()
-        steps.sleep("pause", 60)
-        if is_started:
-            steps.start("all", pipeline)
+        try:
+            steps.sleep("pause", 60)
+            if is_started:
+                steps.start("all", pipeline)
+        finally:
+            del pipeline  # Otherwise the placeholder of the first run would outlive the test.
 
     parent.delay()
     with own.workers():
