@@ -61,13 +61,18 @@ def progress_text(counts: JobCounts) -> str:
     return ", ".join(parts)
 
 
+def may_quote_failure(reason: str | None, error: str | None) -> bool:
+    """Whether the error can come from a dependency, or from a child of `steps.start`."""
+    return reason == "dependency_failed" or (error or "").startswith("StepFailedError: ")
+
+
 def first_failure(manager: BaseManager, reason: str | None, error: str | None) -> Job | None:
     """For a job that has failed because of a dependency, returns the job that failed first. Returns
     `None` for other failures, and if that job has since been retried or deleted."""
     job = None
     for _ in range(_MAX_READS):
         # The error quotes that of each stage, so following it is cheaper than reading the flow.
-        ids = _FAILED_DEPENDENCY.findall(error or "") if reason == "dependency_failed" else []
+        ids = _FAILED_DEPENDENCY.findall(error or "") if may_quote_failure(reason, error) else []
         if not ids:
             return job
         job = manager.get_job(ids[-1])

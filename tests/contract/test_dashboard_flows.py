@@ -5,7 +5,7 @@ from html import unescape
 
 import pytest
 
-from bunqueue_py import FlowNode, FlowProducer, JobSpec, QueueManager, Tasks
+from bunqueue_py import FlowNode, FlowProducer, JobSpec, QueueManager, Tasks, steps
 from tests.support.dashboard import NASTY, OWN, addresses, client, crawl, press
 
 
@@ -177,3 +177,23 @@ def test_the_first_failure_is_found_in_a_shortened_error(manager, stages, error)
         last = manager.push("q", depends_on=[last])
     manager.fail(manager.pull("q"), error)
     assert "download failed: bad" in client(manager).get(f"?page=job&id={last.id}").text
+
+
+def test_the_job_that_started_a_pipeline_names_the_task_that_failed_first(h):
+    tasks = Tasks(h.manager)
+
+    @tasks.task(attempts=1)
+    def upload(file): ...
+
+    @tasks.task(queue="end")
+    def publish():
+        return steps.start("all", upload.result_of(upload.result_of("a"))).result()
+
+    h.fail_next(upload, OSError("bad"))
+    with tasks.workers():
+        job = publish.delay()
+        h.drain(raise_errors=False)
+    web = client(h.manager)
+    for address in ("jobs&queue=end", "dead-letters&queue=end", f"job&id={job.id}"):
+        assert "upload failed: OSError: bad" in text_of(web.get(f"?page={address}").text)
+    assert "in publish" in web.get(f"?page=job&id={job.id}").text
