@@ -61,6 +61,9 @@ class JobNotFoundError(_JobError, LookupError):
 class JobStateError(_JobError):
     """The job exists, but its state does not allow this call."""
 
+    #: why `Flow.retry` has refused, and the name of the job
+    _obstacle: tuple[str, str] | None = None
+
 
 class DuplicateJobError(_JobError):
     """The job cannot run again: its deduplication key `key` now belongs to another unfinished job,

@@ -4,7 +4,7 @@ job which is added during the confirmation is safe."""
 from __future__ import annotations
 
 from argparse import Namespace
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from itertools import groupby
 
 from bunqueue_py._util.display import counted
@@ -15,12 +15,12 @@ from bunqueue_py.cli.output import say
 from bunqueue_py.cli.progress import showing_progress
 from bunqueue_py.cli.values import STATES, UNFINISHED
 from bunqueue_py.client.base_manager import BaseManager
-from bunqueue_py.client.cancel_order import MAX_CANCEL_BATCH, in_cancel_order
+from bunqueue_py.client.flow_report import unfinished_in
+from bunqueue_py.model.bulk import batches, cancel_all
 from bunqueue_py.model.search import SearchTerms, job_filter
 from bunqueue_py.types import JobState
 
 MAX_MATCHES = 1_000_000
-BATCH = 500
 
 
 def selected_queues(args: Namespace, manager: BaseManager) -> list[str]:
@@ -56,46 +56,40 @@ def select(args: Namespace, terms: SearchTerms) -> dict[str, str]:
 def remove(args: Namespace, ids: Sequence[str]) -> tuple[int, int]:
     """Returns how many of the jobs were removed, and how many no longer existed."""
     states = _states(args)
+    done = 0
     missing = 0
-
-    def remove_batch(part: Sequence[str]) -> int:
-        nonlocal missing
-        removed = manager._engine.remove_jobs(args.all, part, states)
-        if removed < len(part):
-            kept = manager._engine.get_many(part)
-            missing += len(part) - removed - len(kept)
-        return removed
-
-    with find_location(args).open_for_writing() as manager:
-        done = _in_batches("removed", ids, BATCH, remove_batch)
+    with (
+        find_location(args).open_for_writing() as manager,
+        showing_progress("removed", len(ids), lambda: done),
+    ):
+        for batch in batches(ids):
+            removed = manager._engine.remove_jobs(args.all, batch, states)
+            done += removed
+            if removed < len(batch):
+                kept = manager._engine.get_many(batch)
+                missing += len(batch) - removed - len(kept)
     return done, missing
 
 
 def cancel(args: Namespace, queue_by_id: dict[str, str], reason: str) -> int:
     """Returns how many of the jobs were cancelled."""
     states = _states(args)
+    done = 0
 
-    def cancel_batch(part: Sequence[str]) -> int:
-        return sum(
-            engine.cancel_jobs(queue, list(ids), states, reason)
-            for queue, ids in groupby(part, queue_by_id.__getitem__)
+    def cancel_batch(batch: Sequence[str]) -> int:
+        nonlocal done
+        cancelled = sum(
+            manager._engine.cancel_jobs(queue, list(ids), states, reason)
+            for queue, ids in groupby(batch, queue_by_id.__getitem__)
         )
+        done += cancelled
+        return cancelled
 
     with find_location(args).open_for_writing() as manager:
-        engine = manager._engine
-        ordered = in_cancel_order(engine, sorted(set(queue_by_id.values())), list(queue_by_id))
-        return _in_batches("cancelled", ordered, min(BATCH, MAX_CANCEL_BATCH), cancel_batch)
+        unfinished = unfinished_in(manager._engine, set(queue_by_id.values()))
+        with showing_progress("cancelled", len(queue_by_id), lambda: done):
+            return cancel_all(cancel_batch, reversed(queue_by_id), unfinished)
 
 
 def _states(args: Namespace) -> list[JobState]:
     return [JobState(name) for name in STATES.get(args.state, UNFINISHED)]
-
-
-def _in_batches(
-    action: str, ids: Sequence[str], size: int, change: Callable[[Sequence[str]], int]
-) -> int:
-    done = 0
-    with showing_progress(action, len(ids), lambda: done):
-        for start in range(0, len(ids), size):
-            done += change(ids[start : start + size])
-    return done

@@ -14,6 +14,7 @@ from bunqueue_py.client.arguments import id_of_job
 from bunqueue_py.client.edges import edges_of, retried_error
 from bunqueue_py.errors import LockError
 from bunqueue_py.job import Job
+from bunqueue_py.model.bulk import batches
 from bunqueue_py.model.links import MET
 from bunqueue_py.model.rows import CURRENT_JOB
 from bunqueue_py.types import JobState
@@ -23,7 +24,6 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 
-_PAGE = 500
 _MIN_DELAY_S = 1
 _MAX_DELAY_S = 60
 
@@ -88,8 +88,8 @@ def delay_for_inputs(manager: BaseManager, run: Job, input_ids: list[str]) -> fl
     completed and is being retried. `None` if there is no such input."""
     met = {other for other, status in edges_of(run) if status == MET}
     ids = [other for other in input_ids if other in met]
-    for start in range(0, len(ids), _PAGE):
-        for other in manager._engine.get_many(ids[start : start + _PAGE]):
+    for batch in batches(ids):
+        for other in manager._engine.get_many(batch):
             if other.finished_at is None:
                 # Wait until the input is due. After that, each delay is about twice the last one.
                 distance = abs((other.run_at - manager.now).total_seconds())

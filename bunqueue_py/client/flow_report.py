@@ -1,20 +1,23 @@
-"""What the command and the dashboard tell an operator about a flow."""
+"""What the command and the dashboard read about flows, and tell an operator."""
 
 from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import NamedTuple
 
+from bunqueue_py.client.arguments import MAX_PAGE
 from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.client.edges import edges_of
 from bunqueue_py.client.readonly import ReadonlyManager
+from bunqueue_py.engines.operations import Queries
 from bunqueue_py.errors import JobStateError
 from bunqueue_py.job import Job
+from bunqueue_py.model.bulk import Unfinished
 from bunqueue_py.model.failure import CANCELLED_REASONS, one_line
-from bunqueue_py.model.steps import AT_MOST_ONCE
-from bunqueue_py.types import JobCounts
+from bunqueue_py.model.search import ALL_JOBS
+from bunqueue_py.types import JobCounts, JobState
 
 MAX_NAMED = 10
 """The most jobs that a list of related jobs names."""
@@ -35,6 +38,19 @@ def dependents_of(manager: BaseManager, job_id: str) -> Dependents:
     above = manager._engine.dependents_above(job_id)
     last = {other for others in above.values() for other in others if other not in above}
     return Dependents(sorted(above.get(job_id, ())), sorted(last))
+
+
+def unfinished_in(engine: Queries, queues: Collection[str]) -> Unfinished:
+    """Reads what `cancel_all` must know about the jobs of those queues."""
+    dependencies = {
+        job.id: (*job.depends_on, *job.children_ids)
+        for queue in sorted(queues)
+        for job in engine.iter_jobs(queue, [JobState.WAITING_CHILDREN])
+    }
+    running: set[str] = set()
+    for queue in queues:
+        running.update(engine.select_ids(queue, [JobState.ACTIVE], ALL_JOBS, None, MAX_PAGE))
+    return Unfinished(dependencies, running)
 
 
 def counts_of(manager: BaseManager, jobs: Sequence[Job]) -> JobCounts:
@@ -96,22 +112,16 @@ def retry_flow(
     try:
         return manager._flow(job_id).retry(include_cancelled=include_cancelled)
     except JobStateError as error:
-        if error.job_id is None:
-            raise
-        obstacle = manager.get_job(error.job_id)
-        if obstacle is None:
-            why = f"the flow needs job {error.job_id}, which was deleted. Start the flow anew"
-        elif any(
-            row.name.startswith(AT_MOST_ONCE) for row in manager._engine.read_steps(obstacle.id)
-        ):
-            why = (
-                f"job {obstacle.id} ({obstacle.name}) may run at most once, and has started. Check "
-                "whether its work was done. If not, retry that job by itself, and then the flow"
-            )
-        elif obstacle.failed_reason in CANCELLED_REASONS and not include_cancelled:
-            why = (
-                f"job {obstacle.id} ({obstacle.name}) was {obstacle.failed_reason}. {if_cancelled}"
-            )
-        else:
-            raise
+        match error._obstacle:
+            case ("deleted", _):
+                why = f"the flow needs job {error.job_id}, which was deleted. Start the flow anew"
+            case ("at_most_once", name):
+                why = (
+                    f"job {error.job_id} ({name}) may run at most once, and has started. Check "
+                    "whether its work was done. If not, retry that job by itself, and then the flow"
+                )
+            case (reason, name) if reason in CANCELLED_REASONS:
+                why = f"job {error.job_id} ({name}) was {reason}. {if_cancelled}"
+            case _:
+                raise
         raise JobStateError(f"nothing was retried: {why}", job_id=error.job_id) from None

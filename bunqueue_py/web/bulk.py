@@ -4,32 +4,27 @@ for all that match the filters of the Jobs page (`do=cancel-matching`)."""
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from datetime import datetime
 from itertools import islice
 from typing import NamedTuple
 
 from bunqueue_py.client.base_manager import BaseManager
-from bunqueue_py.client.cancel_order import MAX_CANCEL_BATCH, in_cancel_order
+from bunqueue_py.client.flow_report import unfinished_in
 from bunqueue_py.engines.operations import Operations
 from bunqueue_py.engines.values import ALL_STATES
 from bunqueue_py.errors import JobNotFoundError, JobStateError
 from bunqueue_py.job import Job
-from bunqueue_py.model.links import dependencies_first
+from bunqueue_py.model.bulk import batches, cancel_all, retry_all
 from bunqueue_py.types import JobState
 from bunqueue_py.web.hiding import awaited_signal
 from bunqueue_py.web.job_list import JobList
 
 MAX_JOBS = 100_000
 """The most jobs in one action, so that its request ends before a browser or proxy gives up."""
-BATCH = 500
 
 States = Sequence[JobState]
-
-
-def _batches(ids: Sequence[str], size: int) -> Iterator[Sequence[str]]:
-    return (ids[start : start + size] for start in range(0, len(ids), size))
 
 
 def _promote(engine: Operations, jobs: list[Job], states: States) -> int:
@@ -41,16 +36,15 @@ def _promote(engine: Operations, jobs: list[Job], states: States) -> int:
 
 
 def _retry(engine: Operations, jobs: list[Job], states: States) -> int:
-    # A job is refused until its dependencies have been retried.
     needs = {job.id: (*job.depends_on, *job.children_ids) for job in reversed(jobs)}
-    return sum(map(engine.retry_jobs, _batches(list(dependencies_first(needs)), BATCH)))
+    return retry_all(engine.retry_jobs, needs.keys(), needs)
 
 
 def _cancel(engine: Operations, jobs: list[Job], states: States) -> int:
-    ids = in_cancel_order(engine, sorted({job.queue for job in jobs}), [job.id for job in jobs])
-    return sum(
-        engine.cancel_jobs(None, batch, states, "in the dashboard")
-        for batch in _batches(ids, MAX_CANCEL_BATCH)
+    return cancel_all(
+        lambda ids: engine.cancel_jobs(None, ids, states, "in the dashboard"),
+        [job.id for job in reversed(jobs)],
+        unfinished_in(engine, {job.queue for job in jobs}),
     )
 
 
@@ -61,7 +55,7 @@ def _remove(engine: Operations, jobs: list[Job], states: States) -> int:
     return sum(
         engine.remove_jobs(queue, batch, states)
         for queue, ids in by_queue.items()
-        for batch in _batches(ids, BATCH)
+        for batch in batches(ids)
     )
 
 

@@ -87,8 +87,8 @@ def test_selected_jobs_run_now_or_are_cancelled(manager):
     [("Run all now", "waiting"), ("Cancel all", "failed"), ("Remove all", "unknown")],
 )
 def test_an_action_changes_only_the_confirmed_matches(manager, monkeypatch, tab, label, state):
-    monkeypatch.setattr(bulk, "BATCH", 1)
-    monkeypatch.setattr(bulk, "MAX_CANCEL_BATCH", 2)
+    monkeypatch.setattr("bunqueue_py.model.bulk.BATCH", 1)
+    monkeypatch.setattr("bunqueue_py.model.bulk.MAX_CANCEL_BATCH", 2)
     meant = [fail_once(manager, queue) for queue in "aab"]
     other = fail_once(manager, name="other")
     web = client(manager)

@@ -17,14 +17,13 @@ from bunqueue_py import (
     ValidationError,
     steps,
 )
-from bunqueue_py.client import flow as flow_module
 from bunqueue_py.model.links import INLINE_EDGES
 from bunqueue_py.testing import Harness
 
 
 @pytest.fixture(autouse=True)
 def small_pages(monkeypatch):
-    monkeypatch.setattr(flow_module, "_PAGE", 3)
+    monkeypatch.setattr("bunqueue_py.model.bulk.BATCH", 3)
 
 
 def states(job):

@@ -49,9 +49,9 @@ BULK_MUTATIONS = (
     ),
     Mutation(
         "bulk: running jobs are cancelled first",
-        "client/cancel_order.py",
-        r"fromkeys\(running, 1\)",
-        "fromkeys(running, 0)",
+        "model/bulk.py",
+        r"job_id in jobs\.running",
+        "False",
         SELECTION,
     ),
     Mutation(
