@@ -8,7 +8,6 @@ from typing import Any, cast
 
 from bunqueue_py.cli.output import command_line, say
 from bunqueue_py.client.base_manager import BaseManager
-from bunqueue_py.client.edges import edges_of
 from bunqueue_py.client.flow_report import (
     MAX_NAMED,
     counts_of,
@@ -17,6 +16,7 @@ from bunqueue_py.client.flow_report import (
     retry_flow,
 )
 from bunqueue_py.job import Job
+from bunqueue_py.model.edges import edges_of
 from bunqueue_py.model.failure import CANCELLED_REASONS, one_line
 from bunqueue_py.model.links import FAIL, UNMET, links_from, policy_of, status_of
 

@@ -1,4 +1,4 @@
-"""Checks of the arguments that many calls have: a queue, a job, job states, pages and limits."""
+"""Checks of the arguments that many calls have: a queue, job states, pages and limits."""
 
 from __future__ import annotations
 
@@ -7,11 +7,10 @@ from typing import overload
 
 from bunqueue_py._util.durations import to_ms
 from bunqueue_py._util.reprs import shown
-from bunqueue_py.engines.values import ALL_STATES
 from bunqueue_py.errors import ValidationError
-from bunqueue_py.job import Job, UncommittedJob
 from bunqueue_py.model.checks import QueueObject, checked_int, checked_iterable, name_of_queue
 from bunqueue_py.model.limits import MAX_PER_WINDOW
+from bunqueue_py.model.state_words import ALL_STATES
 from bunqueue_py.types import Duration, JobState, StateName
 
 MAX_COUNT = 1 << 40
@@ -29,24 +28,6 @@ def name_to_look_up(queue: QueueObject | str | None) -> str | None:
     """`name_of_queue`, but any text is accepted: the engine answers for an invalid name, as for any
     queue that does not exist."""
     return queue if queue is None or isinstance(queue, str) else name_of_queue(queue)
-
-
-def identify(job: Job | str, token: str | None) -> tuple[str, str | None]:
-    """Returns the id and token of a job given as a `Job` or by id. `token` overrides the job's
-    token."""
-    if job.__class__ is Job:
-        return job._id, job.token if token is None else token
-    if isinstance(job, UncommittedJob):
-        job._find_in_queue()
-    if isinstance(job, Job):
-        return job.id, job.token if token is None else token
-    if not isinstance(job, str):
-        raise ValidationError(f"job must be a Job or a job id, not {shown(job)}")
-    return job, token
-
-
-def id_of_job(job: Job | str) -> str:
-    return identify(job, None)[0]
 
 
 def checked_states(states: States) -> tuple[JobState, ...]:

@@ -10,11 +10,10 @@ from __future__ import annotations
 from collections.abc import Callable, Container
 from typing import TYPE_CHECKING, TypeVar
 
-from bunqueue_py.client.arguments import id_of_job
-from bunqueue_py.client.edges import edges_of, retried_error
 from bunqueue_py.errors import LockError
-from bunqueue_py.job import Job
+from bunqueue_py.job import Job, id_of_job
 from bunqueue_py.model.bulk import batches
+from bunqueue_py.model.edges import edges_of, retried_error
 from bunqueue_py.model.links import MET
 from bunqueue_py.model.rows import CURRENT_JOB
 from bunqueue_py.types import JobState

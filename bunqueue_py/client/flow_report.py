@@ -9,12 +9,12 @@ from typing import NamedTuple
 
 from bunqueue_py.client.arguments import MAX_PAGE
 from bunqueue_py.client.base_manager import BaseManager
-from bunqueue_py.client.edges import edges_of
 from bunqueue_py.client.readonly import ReadonlyManager
 from bunqueue_py.engines.operations import Queries
 from bunqueue_py.errors import JobStateError
 from bunqueue_py.job import Job
 from bunqueue_py.model.bulk import Unfinished
+from bunqueue_py.model.edges import edges_of
 from bunqueue_py.model.failure import CANCELLED_REASONS, one_line
 from bunqueue_py.model.search import ALL_JOBS
 from bunqueue_py.types import JobCounts, JobState

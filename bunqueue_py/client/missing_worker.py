@@ -10,11 +10,10 @@ from contextlib import contextmanager, suppress
 
 from bunqueue_py._util.log_calls import log
 from bunqueue_py._util.threads import spawn
-from bunqueue_py.client.arguments import id_of_job
 from bunqueue_py.engines.interface import Engine
 from bunqueue_py.engines.rules.explain import NO_WORKER
 from bunqueue_py.errors import BunqueueError, WaitTimeoutError
-from bunqueue_py.job import Job
+from bunqueue_py.job import Job, id_of_job
 from bunqueue_py.types import JobState
 
 _log = logging.getLogger("bunqueue_py.jobs")

@@ -27,14 +27,13 @@ from bunqueue_py.client.arguments import (
     checked_rate_limit,
     checked_state,
     checked_states,
-    id_of_job,
 )
 from bunqueue_py.client.cancelled_retries import warn_of_cancelled_jobs
 from bunqueue_py.client.iteration import load_in_pages
 from bunqueue_py.client.schedulers import QueueSchedulers
 from bunqueue_py.engines.values import CLEANABLE
 from bunqueue_py.errors import ValidationError
-from bunqueue_py.job import DlqEntry, Job, SearchResult, dlq_entry
+from bunqueue_py.job import DlqEntry, Job, SearchResult, dlq_entry, id_of_job
 from bunqueue_py.model.checks import checked_bool, checked_int, checked_iterable
 from bunqueue_py.model.figures import MinuteCount, ending_index
 from bunqueue_py.model.options import (

@@ -11,16 +11,6 @@ from bunqueue_py.job import Job
 from bunqueue_py.model.figures import Distribution, ManagerStats, Totals
 from bunqueue_py.types import JobState, LimitStatus, Outcome, RateLimit
 
-ALL_STATES = (
-    JobState.WAITING,
-    JobState.PRIORITIZED,
-    JobState.DELAYED,
-    JobState.WAITING_CHILDREN,
-    JobState.ACTIVE,
-    JobState.COMPLETED,
-    JobState.FAILED,
-)
-
 CLEANABLE = (
     JobState.WAITING,
     JobState.PRIORITIZED,

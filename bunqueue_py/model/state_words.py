@@ -1,8 +1,18 @@
-"""The words that the command and the dashboard use for the states of jobs."""
+"""The states that a job can have, and the words of the command and the dashboard for them."""
 
 from __future__ import annotations
 
-from bunqueue_py.types import StateName
+from bunqueue_py.types import JobState, StateName
+
+ALL_STATES = (
+    JobState.WAITING,
+    JobState.PRIORITIZED,
+    JobState.DELAYED,
+    JobState.WAITING_CHILDREN,
+    JobState.ACTIVE,
+    JobState.COMPLETED,
+    JobState.FAILED,
+)
 
 STATES_BY_WORD: dict[str, tuple[StateName, ...]] = {
     "waiting": ("waiting", "prioritized"),

@@ -6,8 +6,8 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
-from bunqueue_py.client.edges import edges_of
 from bunqueue_py.job import Job
+from bunqueue_py.model.edges import edges_of
 from bunqueue_py.model.failure import CANCELLED_REASONS
 
 FOLD_FROM = 5

@@ -10,11 +10,10 @@ from bunqueue_py._util.reprs import shown
 from bunqueue_py.client.arguments import MAX_PAGE
 from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.client.later_jobs import find_later
-from bunqueue_py.engines.values import ALL_STATES
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.job import Job, SearchResult
 from bunqueue_py.model.search import SearchTerms, is_selected, job_filter
-from bunqueue_py.model.state_words import STATES_BY_WORD
+from bunqueue_py.model.state_words import ALL_STATES, STATES_BY_WORD
 from bunqueue_py.types import JobState
 from bunqueue_py.web.hiding import Hider, RedactedJob, record_of
 from bunqueue_py.web.render import state_name

@@ -17,13 +17,13 @@ from bunqueue_py.engines.postgres.query import (
 )
 from bunqueue_py.engines.postgres.rows import record_of
 from bunqueue_py.engines.rules.errors import active_jobs_error, cancel_text
-from bunqueue_py.engines.values import ALL_STATES
 from bunqueue_py.job import Job
 from bunqueue_py.model.checks import checked_name, checked_queue_name
 from bunqueue_py.model.failure import CANCELLED_REASONS
 from bunqueue_py.model.job import survives_drain
 from bunqueue_py.model.links import continues_parent, dependencies_first
 from bunqueue_py.model.settings import DeadLetterFilter, DlqSettings, StallSettings
+from bunqueue_py.model.state_words import ALL_STATES
 from bunqueue_py.types import FailureReason, JobState
 
 if TYPE_CHECKING:

@@ -16,7 +16,7 @@ from bunqueue_py.errors import (
     StorageError,
     ValidationError,
 )
-from bunqueue_py.job import Job
+from bunqueue_py.job import Job, not_found_error
 from bunqueue_py.model.failure import Failure, bounded
 from bunqueue_py.types import FailureReason
 
@@ -47,12 +47,6 @@ def trimmed_text(queue: str, max_entries: int) -> str:
     return (
         f"the oldest dead letters of queue {queue!r} are being deleted: there are more than "
         f"max_entries ({max_entries:,}). To keep more, call queue.dlq.configure(max_entries=...)"
-    )
-
-
-def not_found_error(job_id: str) -> JobNotFoundError:
-    return JobNotFoundError(
-        f"there is no job {job_id!r}: it never existed or was removed", job_id=job_id
     )
 
 

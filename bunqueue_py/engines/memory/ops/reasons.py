@@ -12,11 +12,11 @@ from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.records import JobRecord
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.rules import explain
-from bunqueue_py.engines.rules.errors import not_found_error
 from bunqueue_py.engines.rules.health import overdue_of
 from bunqueue_py.engines.runtime.scans import HandlerScan, scan_interval_ms
 from bunqueue_py.engines.runtime.worker_registry import RunningHandler, WorkerEntry
 from bunqueue_py.errors import WaitTimeoutError
+from bunqueue_py.job import not_found_error
 from bunqueue_py.model.job import ACTIVE, COMPLETED, PENDING
 from bunqueue_py.model.limits import Limits
 from bunqueue_py.types import JobState

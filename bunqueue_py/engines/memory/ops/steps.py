@@ -19,8 +19,8 @@ from bunqueue_py.engines.memory.ops.requeue import requeue_run, wake_for_job
 from bunqueue_py.engines.memory.ops.step_rows import awaited_step, check_room, find_step, put_step
 from bunqueue_py.engines.memory.shard.records import JobRecord
 from bunqueue_py.engines.memory.state import State
-from bunqueue_py.engines.rules.errors import not_found_error
 from bunqueue_py.errors import LockError
+from bunqueue_py.job import not_found_error
 from bunqueue_py.model.job import ACTIVE, BLOCKED, PENDING, REMOVED
 from bunqueue_py.model.steps import StepKind, StepRow, StepState, StepStatus
 

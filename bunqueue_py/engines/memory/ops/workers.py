@@ -31,7 +31,7 @@ from bunqueue_py.engines.memory.shard.records import Delivery, JobRecord
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.rules.errors import cancel_text, looked_up_error
 from bunqueue_py.engines.runtime.worker_registry import WorkerEntry
-from bunqueue_py.engines.values import ALL_STATES, NOT_ISSUED
+from bunqueue_py.engines.values import NOT_ISSUED
 from bunqueue_py.errors import JobNotFoundError, LockError, ManagerClosedError
 from bunqueue_py.model.cancel import (
     CLOSING,
@@ -43,6 +43,7 @@ from bunqueue_py.model.cancel import (
 from bunqueue_py.model.failure import Failure
 from bunqueue_py.model.job import ACTIVE, COMPLETED, FAILED, REMOVED
 from bunqueue_py.model.logs import LogLine
+from bunqueue_py.model.state_words import ALL_STATES
 from bunqueue_py.types import FailureReason, JobState
 
 # -- workers start and leave -----------------------------------------------------------------------

@@ -1,13 +1,13 @@
-"""What a job's snapshot says about its dependencies. Steps use this without loading an engine."""
+"""What a job's snapshot says about its dependencies."""
 
 from __future__ import annotations
 
 from bunqueue_py.errors import ResultExpiredError
-from bunqueue_py.job import Job
 from bunqueue_py.model.links import MET, UNLINKED, links_from, status_of
+from bunqueue_py.model.rows import JobSnapshot
 
 
-def had_completed(job: Job, other: str) -> bool:
+def had_completed(job: JobSnapshot, other: str) -> bool:
     """Whether the snapshot shows that the job's dependency has completed."""
     return (other, MET) in edges_of(job)
 
@@ -19,7 +19,7 @@ def retried_error(job_id: str, other: str) -> ResultExpiredError:
     )
 
 
-def edges_of(job: Job) -> list[tuple[str, int]]:
+def edges_of(job: JobSnapshot) -> list[tuple[str, int]]:
     """The id and the status of each dependency in the snapshot."""
     if job._extras is None or job._extras.links is None:
         return []
