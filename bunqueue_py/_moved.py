@@ -10,6 +10,7 @@ from types import ModuleType
 
 FORMER_MODULES = {
     "aio": "client.aio",
+    "client.flow": "flow",
     "client.job": "job",
     "client.job_log_filter": "job",
     "client.worker": "workers.worker",

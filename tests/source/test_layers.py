@@ -51,7 +51,7 @@ LAYERS = [
     "engines.rules",
     "engines.values",
     "engines.runtime  engines.__init__",
-    "job  config  storage",
+    "job+flow  config  storage",  # A job returns its flow, and a flow its jobs.
     "model",
     "_util.service_start  _util.signals  _util.thread_pool  _util.log_calls",
     "serializers  _util.sync  _util.threads",

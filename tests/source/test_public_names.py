@@ -61,6 +61,8 @@ def test_a_star_import_gives_only_the_public_names() -> None:
     ("module", "name"),
     [
         ("bunqueue_py.aio", "AsyncCalls"),
+        ("bunqueue_py.client.flow", "AsyncFlow"),
+        ("bunqueue_py.client.flow", "Flow"),
         ("bunqueue_py.client.job", "Job"),
         ("bunqueue_py.client.job_log_filter", "JobLogFilter"),
         ("bunqueue_py.client.worker", "Worker"),
