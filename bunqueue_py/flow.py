@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Sequence
 from functools import partial
+from typing import Protocol, TypeVar
 
-from bunqueue_py import _lazy_types as lazy_types
 from bunqueue_py._util.reprs import shown
 from bunqueue_py.errors import JobStateError, ValidationError
 from bunqueue_py.job import Job, id_of_job, not_found_error
@@ -14,22 +14,40 @@ from bunqueue_py.model.bulk import Unfinished, batches, cancel_all, retry_all
 from bunqueue_py.model.edges import edges_of
 from bunqueue_py.model.failure import CANCELLED_REASONS
 from bunqueue_py.model.failure_calls import ON_FAILURE_TAG
-from bunqueue_py.model.links import (
-    FAIL,
-    MET,
-    UNMET,
-    WAIT,
-    links_from,
-    policy_of,
-)
+from bunqueue_py.model.links import FAIL, MET, UNMET, WAIT, links_from, policy_of
 from bunqueue_py.model.options import checked_bool
 from bunqueue_py.model.rows import DATA
 from bunqueue_py.model.state_words import ALL_STATES
 from bunqueue_py.model.steps import AT_MOST_ONCE, StepRow
 from bunqueue_py.types import JobCounts, JobState
 
+T = TypeVar("T")
+
 _KEPT_DATA_BYTES = 1_000
 """Longer data is read again on first access. Otherwise a large flow could fill the memory."""
+
+
+class FlowEngine(Protocol):
+    """The part of an engine that a `Flow` uses. `Operations` documents the methods."""
+
+    def get_job(self, job_id: str, /) -> Job | None: ...
+    def get_many(self, job_ids: Sequence[str], /) -> list[Job]: ...
+    def ids_below(self, job_id: str, /) -> list[str]: ...
+    def completed_before_deletion(self, job_ids: Sequence[str], /) -> list[str]: ...
+    def read_steps(self, job_id: str, /) -> list[StepRow]: ...
+    def key_owner(self, queue: str, key: str, /) -> str | None: ...
+    def retry_jobs(self, job_ids: Sequence[str], /) -> int: ...
+    def cancel_jobs(
+        self, queue: str | None, job_ids: Sequence[str], states: Sequence[JobState], why: str, /
+    ) -> int: ...
+
+
+class FlowManager(Protocol):
+    """Everything that a `Flow` needs of its manager."""
+
+    @property
+    def _engine(self) -> FlowEngine: ...
+    async def _call_async(self, call: Callable[[], T], /) -> T: ...
 
 
 class Flow:
@@ -46,7 +64,7 @@ class Flow:
     (2, 2, 2)
     """
 
-    def __init__(self, manager: lazy_types.BaseManager, job: Job | str) -> None:
+    def __init__(self, manager: FlowManager, job: Job | str) -> None:
         self._manager = manager
         self._last_job = job
 

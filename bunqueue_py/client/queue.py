@@ -14,11 +14,10 @@ from typing import TYPE_CHECKING, Any, Literal
 
 from typing_extensions import Unpack
 
-from bunqueue_py import _lazy_types as lazy_types
 from bunqueue_py._util.durations import optional_datetime, timeout_to_ms, to_ms
 from bunqueue_py._util.log_calls import log
 from bunqueue_py._util.reprs import shown
-from bunqueue_py.client import redirection
+from bunqueue_py.client import lazy_types, redirection
 from bunqueue_py.client.arguments import (
     States,
     check_page,

@@ -8,8 +8,8 @@ from collections.abc import Callable, Collection, Hashable
 from typing import Any, NamedTuple
 from weakref import WeakKeyDictionary, WeakSet
 
-from bunqueue_py import _lazy_types as lazy_types
 from bunqueue_py._util.callers import level_of_application
+from bunqueue_py.client import lazy_types
 from bunqueue_py.config import ManagerConfig
 
 

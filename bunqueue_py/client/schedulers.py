@@ -8,7 +8,7 @@ from datetime import datetime
 from typing import Any, TypeVar
 from zoneinfo import ZoneInfo
 
-from bunqueue_py import _lazy_types as lazy_types
+from bunqueue_py.client import lazy_types
 from bunqueue_py.engines.interface import Engine
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.job import Job

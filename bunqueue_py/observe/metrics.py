@@ -7,7 +7,6 @@ from itertools import islice
 from math import inf
 from typing import NamedTuple
 
-from bunqueue_py import _lazy_types as lazy_types
 from bunqueue_py.engines.interface import Engine
 from bunqueue_py.engines.rules.stats import (
     COUNTED,
@@ -21,6 +20,7 @@ from bunqueue_py.model.figures import (
     Totals,
     sum_totals,
 )
+from bunqueue_py.observe import lazy_types
 from bunqueue_py.observe.task_runs import OTHERS, TaskRuns, TaskTotals
 
 MAX_LABELLED = 100

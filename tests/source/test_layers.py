@@ -51,11 +51,11 @@ LAYERS = [
     "engines.rules",
     "engines.values",
     "engines.runtime  engines.__init__",
-    "job+flow  config  storage",  # A job returns its flow, and a flow its jobs.
+    "job+flow+_lazy_types  config  storage",  # A job returns its flow, and a flow its jobs.
     "model",
     "_util.service_start  _util.signals  _util.thread_pool  _util.log_calls",
     "serializers  _util.sync  _util.threads",
-    "clock  _lazy_types",
+    "clock",
     "_util+errors",  # they import each other: errors check their arguments
     "types",
     "_moved",
@@ -193,8 +193,6 @@ def upward_imports(source: Source, modules: frozenset[str]) -> list[str]:
     for imported in source.imports():
         module = own_module(imported, modules)
         there = None if module is None else layer_of(module)
-        if source.name == "_lazy_types":
-            continue
         if there is not None and there != here and DEPTH[there] <= DEPTH[here]:
             complaints.append(
                 f"{source.name or PACKAGE}:{imported.line}: {here} may not import {there}"
@@ -327,6 +325,7 @@ def test_the_dependency_groups_and_the_extra_dev_have_the_same_bounds() -> None:
         ("engines.memory.engine", "from bunqueue_py.engines import readonly"),
         ("engines.memory.engine", "from bunqueue_py.client.manager import QueueManager"),
         ("client.queue", "from bunqueue_py import Worker"),
+        ("_lazy_types", "from bunqueue_py.client.queue import Queue"),
         ("workers.observers.runs", "from bunqueue_py.workers.executors import base"),
         ("workers.executors.base", "from bunqueue_py.workers.processes import parent"),
         ("workers.options", "from bunqueue_py.workers.worker import Worker"),

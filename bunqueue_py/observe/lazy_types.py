@@ -1,0 +1,8 @@
+"""The classes that signatures of this package name without importing them. See `_lazy_types`."""
+
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from bunqueue_py.observe.collector import QueueCollector as QueueCollector
+else:
+    from bunqueue_py._lazy_types import __getattr__ as __getattr__
