@@ -166,6 +166,7 @@ def test_the_first_use_may_come_from_many_threads_or_at_exit(tmp_path):
         'assert {"QueueManager", "Worker", "steps", "errors"} <= set(dir(bunqueue_py))',
         "assert bunqueue_py.manager.QueueManager is bunqueue_py.QueueManager",
         "import bunqueue_py.client.worker; assert bunqueue_py.client.worker.Worker",
+        "assert bunqueue_py.client.flow.Flow is bunqueue_py.Flow",
         "from bunqueue_py.postgres.storage import PostgresStorage",
         r"assert pickle.loads(b'cbunqueue_py.model.health\nWorkerInfo\n.')",
         "assert b'storage.memory' in pickle.dumps(bunqueue_py.MemoryStorage())",
