@@ -18,7 +18,6 @@ from bunqueue_py._util.sync import LEAF, make_lock
 from bunqueue_py._util.thread_pool import ThreadPool
 from bunqueue_py._util.threads import ExitForkedChild
 from bunqueue_py.engines.interface import Engine, FinishAckAndClaim
-from bunqueue_py.engines.runtime.worker_registry import RunningHandler
 from bunqueue_py.errors import BunqueueError, ManagerClosedError, RateLimited, StorageError
 from bunqueue_py.job import Job
 from bunqueue_py.model.cancel import CLOSING
@@ -26,10 +25,10 @@ from bunqueue_py.model.fail_fast import fail_fast
 from bunqueue_py.model.no_waiting import without_waiting
 from bunqueue_py.model.steps import IN_BATCH
 from bunqueue_py.workers.event_loop import GRACE_MS, LoopThread, SharedLoop
+from bunqueue_py.workers.executors.async_calls import AsyncExecutorStatus, HandlerCall
 from bunqueue_py.workers.executors.base import (
     Executor,
     ExecutorSetup,
-    ExecutorStatus,
     Finished,
     Shutdown,
     Source,
@@ -52,50 +51,6 @@ MAX_CLAIM = 256
 """Maximum number of jobs claimed at once."""
 CHECK_S = 0.25
 """How often a waiting `close()` checks whether the event loop is closed."""
-
-
-class HandlerCall:
-    """One call of the handler, for one job or a batch.
-
-    `unfinished`: the jobs whose runs have not ended, by token. `reason`: why the task was
-    cancelled. `has_started`: whether the task has started to run. `returned`: whether the handler
-    has ended, though its outcome may not be reported yet.
-    """
-
-    __slots__ = ("has_started", "jobs", "reason", "returned", "task", "unfinished")
-
-    def __init__(self, jobs: Sequence[Job]) -> None:
-        self.jobs = jobs
-        self.unfinished: dict[str, Job] = {str(job.token): job for job in jobs}
-        self.reason: str | None = None
-        self.task: asyncio.Task[None] | None = None
-        self.has_started = self.returned = False
-
-
-class AsyncExecutorStatus(ExecutorStatus):
-    """The status of an `AsyncExecutor`, which has running calls in place of slots."""
-
-    def __init__(
-        self, setup: ExecutorSetup, calls: set[HandlerCall], done: threading.Event
-    ) -> None:
-        super().__init__(setup)
-        self._calls = calls
-        self._done = done
-        #: the calls that hang and have given up their places. Only the loop changes this
-        self.replaced: set[HandlerCall] = set()
-
-    @property
-    def busy(self) -> int:
-        return len(self._calls) - len(self.replaced)
-
-    @property
-    def alive(self) -> bool:
-        is_loop_closed = self.loop is not None and self.loop.is_closed()
-        return not (self.lost or self._done.is_set() or is_loop_closed)
-
-    def running(self) -> list[RunningHandler]:
-        calls = self._calls.copy()
-        return [self._handler_of(job, job._started_ms) for call in calls for job in call.jobs]
 
 
 class AsyncExecutor(Executor):
