@@ -4,14 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from collections.abc import Sequence
+from collections import deque
+from collections.abc import Callable, Sequence
 
 from bunqueue_py.engines.runtime.worker_registry import RunningHandler
 from bunqueue_py.job import Job
-from bunqueue_py.workers.executors.base import (
-    ExecutorSetup,
-    ExecutorStatus,
-)
+from bunqueue_py.workers.executors.base import ExecutorSetup, ExecutorStatus
 
 
 class HandlerCall:
@@ -30,6 +28,40 @@ class HandlerCall:
         self.reason: str | None = None
         self.task: asyncio.Task[None] | None = None
         self.has_started = self.returned = False
+
+
+class RunningCalls:
+    """The calls of one executor, and the runs among them whose outcomes are still to report."""
+
+    def __init__(self) -> None:
+        #: the calls by token; a batch is listed under each of its tokens. Only the loop adds calls
+        self.by_token: dict[str, HandlerCall] = {}
+        self.running: set[HandlerCall] = set()
+        #: the token and the reason of each run that was ended from outside
+        self.interrupts: deque[tuple[str, str]] = deque()
+
+    def add(self, call: HandlerCall) -> None:
+        for token in call.unfinished:
+            self.by_token[token] = call
+        self.running.add(call)
+
+    def take_unfinished(self, call: HandlerCall, token: str) -> bool:
+        """Returns whether the caller must report the outcome of the run with that token: True
+        exactly once for each token."""
+        self.by_token.pop(token, None)
+        return call.unfinished.pop(token, None) is not None
+
+    def unfinished_jobs(self) -> list[Job]:
+        calls = self.by_token.copy().items()
+        return [job for token, call in calls if (job := call.unfinished.get(token)) is not None]
+
+    def handle_interrupts(self, cancel: Callable[[HandlerCall, str], None]) -> None:
+        while self.interrupts:
+            token, reason = self.interrupts.popleft()
+            call = self.by_token.get(token)
+            # Cancel a batch handler only when the runs of all its jobs have ended.
+            if call is not None and self.take_unfinished(call, token) and not call.unfinished:
+                cancel(call, reason)
 
 
 class AsyncExecutorStatus(ExecutorStatus):

@@ -6,16 +6,11 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import threading
-from collections import deque
 from collections.abc import Callable, Mapping, Sequence
 from contextvars import Context, copy_context
 from functools import partial
 from typing import Any
 
-from bunqueue_py._util.cpython import running_loop
-from bunqueue_py._util.log_calls import LogThrottle
-from bunqueue_py._util.sync import LEAF, make_lock
-from bunqueue_py._util.thread_pool import ThreadPool
 from bunqueue_py._util.threads import ExitForkedChild
 from bunqueue_py.engines.interface import Engine, FinishAckAndClaim
 from bunqueue_py.errors import BunqueueError, ManagerClosedError, RateLimited, StorageError
@@ -25,7 +20,9 @@ from bunqueue_py.model.fail_fast import fail_fast
 from bunqueue_py.model.no_waiting import without_waiting
 from bunqueue_py.model.steps import IN_BATCH
 from bunqueue_py.workers.event_loop import GRACE_MS, LoopThread, SharedLoop
-from bunqueue_py.workers.executors.async_calls import AsyncExecutorStatus, HandlerCall
+from bunqueue_py.workers.executors.async_acks import AsyncAcks
+from bunqueue_py.workers.executors.async_calls import AsyncExecutorStatus, HandlerCall, RunningCalls
+from bunqueue_py.workers.executors.async_loop import ExecutorLoop
 from bunqueue_py.workers.executors.base import (
     Executor,
     ExecutorSetup,
@@ -61,8 +58,8 @@ class AsyncExecutor(Executor):
     on other threads.
 
     `_serve` repeats `_round`, which claims jobs and starts a task with `_run` for each. The acks of
-    one iteration of the loop gather in `_unacked`, and `_flush_and_claim` sends them with the next
-    claim if it can. Otherwise `_ack_soon` sends them: in one call, or on PostgreSQL one by one.
+    one iteration of the loop gather in `_acks`, and `_flush_and_claim` sends them with the next
+    claim if it can. Otherwise `_acks` sends them: in one call, or on PostgreSQL one by one.
     """
 
     def __init__(
@@ -74,39 +71,25 @@ class AsyncExecutor(Executor):
         super().__init__(setup)
         self._handler = handler
         self._batch = setup.options.batch
-        self._loop: asyncio.AbstractEventLoop | None = None
+        self._loop = ExecutorLoop(self._name, setup.engine.clock.timeline_ms)
         self._source: Source
         #: set when a call has ended, and at a pause or stop
         self._changed = asyncio.Event()
-        #: the calls by token; a batch is listed under each of its tokens. Only the loop adds calls
-        self._calls: dict[str, HandlerCall] = {}
-        self._running_calls: set[HandlerCall] = set()
-        #: completed jobs, to be acked together at the end of this iteration of the loop
-        self._unacked: list[Finished] = []
-        #: when `beat` sends `_unacked` if a handler blocks the loop. Set only with `ack_calls`
-        self._unacked_due_ms: int | None = None
-        self._unacked_lock = make_lock(f"acks of {self._name}", LEAF)
+        self._calls = RunningCalls()
+        self._acks = AsyncAcks(
+            setup, self._loop, self._changed, lambda: self._engine, self._ack, self._flush_and_claim
+        )
         self._is_claiming = False
-        #: the calls that `_send_soon` has passed to a thread, and that have not returned
-        self._sending: set[asyncio.Future[None]] = set()
-        #: the calls in `_sending` that carry one ack over a network. No claim waits for these calls
-        self._single_acks: set[asyncio.Future[None]] = set()
         #: the ids of unfinished jobs that were requeued when the worker closed
         self._requeued: list[str] = []
-        self._interrupts: deque[tuple[str, str]] = deque()
-        self._throttle = LogThrottle("bunqueue_py.worker", setup.engine.clock.timeline_ms)
         self._done = threading.Event()
         self.status: AsyncExecutorStatus = AsyncExecutorStatus(
-            setup, self._running_calls, self._done
+            setup, self._calls.running, self._done
         )
-        self.status.count_active = lambda: len(self._calls)
+        self.status.count_active = lambda: len(self._calls.by_token)
         self.status.window = self._window
-        #: when the heartbeat pinged the loop; `None` once the loop has answered
-        self._pinged_ms: int | None = None
-        self._loop_thread_id: int | None = None
         #: set for the workers of a `TaskWorkers`, before they start
         self.shared_loop: SharedLoop | None = None
-        self._own_loop: LoopThread | None = None
         self._context: Context = Context()
         self._serve_task: asyncio.Task[None] | None = None
         self._shutdown_task: asyncio.Task[Any] | None = None
@@ -115,7 +98,7 @@ class AsyncExecutor(Executor):
 
     def switch_engine(self, engine: Engine) -> None:
         super().switch_engine(engine)
-        self._call_soon(self._leave_old_engine)
+        self._loop.call_soon(self._leave_old_engine)
 
     @without_waiting()
     def _leave_old_engine(self) -> None:
@@ -131,13 +114,11 @@ class AsyncExecutor(Executor):
         """Starts the executor on the shared loop, or else on a loop and thread of its own."""
         shared = self.shared_loop
         if shared is None:
-            shared = self._own_loop = LoopThread(
+            shared = self._loop.own_thread = LoopThread(
                 f"{self._name}-loop", [self._options.concurrency], self._report, self._abort
             )
-        # Do not wait for the loop, which another worker's handler may be blocking. Set `_loop`
-        # afterwards, so that no other callback of this executor comes first.
-        shared.loop.call_soon_threadsafe(self._start_serving)
-        self._loop = self.status.loop = shared.loop
+        self._loop.start(shared, self._start_serving)
+        self.status.loop = shared.loop
 
     def start_on_running_loop(self) -> None:
         """Starts the executor on the running event loop, with the caller's context variables."""
@@ -145,29 +126,28 @@ class AsyncExecutor(Executor):
         self._start_serving()
 
     def _start_serving(self) -> None:
-        self._loop = self.status.loop = asyncio.get_running_loop()
-        self._loop_thread_id = threading.get_ident()
+        self.status.loop = self._loop.use_running()
         self._source = Source(self._engine, self._engine.async_handle())
         self._serve_task = self._context.copy().run(asyncio.create_task, self._serve())
-        if (own_loop := self._own_loop) is not None:
+        if (own_loop := self._loop.own_thread) is not None:
             self._serve_task.add_done_callback(lambda _: own_loop.stop())
 
     def pause(self) -> None:
         """Takes no more jobs until `resume`."""
         self.status.paused = True
-        self._call_soon(self._state_changed)
+        self._loop.call_soon(self._state_changed)
 
     def resume(self) -> None:
         self.status.paused = False
-        self._call_soon(self._state_changed)
+        self._loop.call_soon(self._state_changed)
 
     def stop(self) -> None:
         """Takes no more jobs, and notifies running handlers."""
         first = not self.stopping
         self.stopping = True
-        self._call_soon(self._state_changed)
+        self._loop.call_soon(self._state_changed)
         if first:
-            self._announce_closing(self._unfinished_jobs())
+            self._announce_closing(self._calls.unfinished_jobs())
 
     def shut_down(self, deadline: int | None) -> Shutdown:
         """Called after `stop`. Waits for the handlers until the deadline (timeline ms), then
@@ -176,50 +156,41 @@ class AsyncExecutor(Executor):
         If this is called on the event loop, it cannot wait. It returns at once, and the shutdown
         continues in the background.
         """
-        if self._loop is None:
+        if self._loop.event_loop is None:
             return Shutdown([], all_returned=True)
         if self.runs_caller:
-            self._call_soon(lambda: self._shut_down_in_background(deadline))
-            return Shutdown([], all(call.returned for call in self._running_calls.copy()))
-        if self._loop_is_stuck:
+            self._loop.call_soon(lambda: self._shut_down_in_background(deadline))
+            return Shutdown([], all(call.returned for call in self._calls.running.copy()))
+        if self._loop.is_stuck and not self._done.is_set():
             self._abort()
         elif self._wait(deadline):
             self._close_threads(GRACE_MS / 1000)
         else:
-            self._call_soon(self._cancel_all)
+            self._loop.call_soon(self._cancel_all)
             if not self._wait(self._engine.clock.timeline_ms() + GRACE_MS):
                 self._abort()
             return Shutdown(self._requeued, all_returned=False)
         return Shutdown(self._requeued, all_returned=not self._requeued)
 
     def _shut_down_in_background(self, deadline: int | None) -> None:
-        assert self._loop is not None
+        assert self._loop.event_loop is not None
         if not self._done.is_set():
-            self._shutdown_task = self._loop.create_task(self.shut_down_async(deadline))
+            self._shutdown_task = self._loop.event_loop.create_task(self.shut_down_async(deadline))
 
     def _wait(self, deadline: int | None) -> bool:
         now = self._engine.clock.timeline_ms
         seconds = None if deadline is None else max(0, deadline - now()) / 1000
-        if self._own_loop is not None:
-            return self._own_loop.join(seconds)
+        if self._loop.own_thread is not None:
+            return self._loop.own_thread.join(seconds)
         while not self._done.wait(CHECK_S if seconds is None else min(seconds, CHECK_S)):
             # A loop that was closed never sets `_done`, so check for that here.
-            if self._loop_is_stuck:
+            if self._loop.is_stuck and not self._done.is_set():
                 self._abort()
             if seconds is not None:
                 seconds -= CHECK_S
                 if seconds <= 0:
                     return self._done.is_set()
         return True
-
-    @property
-    def _loop_is_stuck(self) -> bool:
-        """Whether the application's loop is closed, or cannot run while this thread waits."""
-        loop = self._loop
-        if loop is None or self._own_loop is not None or self._done.is_set():
-            return False
-        on_loop_thread = self._loop_thread_id == threading.get_ident()
-        return loop.is_closed() or (on_loop_thread and not loop.is_running())
 
     async def shut_down_async(self, deadline: int | None) -> Shutdown:
         """`shut_down` as a coroutine on the same loop."""
@@ -238,7 +209,7 @@ class AsyncExecutor(Executor):
                 self._cancel_all()
                 done, _ = await asyncio.wait([serve_task], timeout=GRACE_MS / 1000)
                 if not done:
-                    await self._send_and_wait(self._abort)
+                    await self._acks.send_and_wait(self._abort)
         return Shutdown(self._requeued, all_returned=False)
 
     @property
@@ -248,7 +219,7 @@ class AsyncExecutor(Executor):
         if self._threads is not None and self._threads.runs_caller:
             return not self._done.is_set()
         try:
-            return asyncio.get_running_loop() is self._loop and not self._done.is_set()
+            return asyncio.get_running_loop() is self._loop.event_loop and not self._done.is_set()
         except RuntimeError:  # no loop runs on this thread
             return False
 
@@ -257,16 +228,16 @@ class AsyncExecutor(Executor):
         if self.stopping or self.status.paused:
             engine, handle = self._source
             engine.cancel_wait(self._queue, handle)
-            self._flush()
+            self._acks.flush()
         self._changed.set()
 
     def _report_all_abandoned(self) -> None:
-        for call in self._running_calls.copy():
+        for call in self._calls.running.copy():
             self._report_abandoned(call.jobs, self._stack_in(call))
 
     def _cancel_all(self) -> None:
         self._report_all_abandoned()
-        for call in set(self._calls.copy().values()):
+        for call in set(self._calls.by_token.copy().values()):
             self._cancel(call, CLOSING)
 
     def _abort(self) -> None:
@@ -274,10 +245,10 @@ class AsyncExecutor(Executor):
         more, or a handler does not end."""
         self.stopping = True
         self._report_all_abandoned()
-        for call in set(self._calls.copy().values()):
+        for call in set(self._calls.by_token.copy().values()):
             call.reason = call.reason or CLOSING
             self._release_all(call)
-        for call in self._running_calls.copy():
+        for call in self._calls.running.copy():
             self._end_isolation(call, call.jobs[0])
         with fail_fast():
             self._requeue_isolated()
@@ -299,11 +270,11 @@ class AsyncExecutor(Executor):
             # If the loop starts tasks eagerly, this lets `_start_serving` finish first.
             await asyncio.sleep(0)
             # This starts the thread for calls, which a close during Python's exit could not do.
-            self._send_soon(lambda: None)
+            self._acks.send_soon(lambda: None)
             await self._claim_until_stopped()
             if self._isolated and self._is_open:
                 await self._off_loop(self._requeue_isolated)
-            while self._running_calls or self._unacked or self._sending:
+            while self._calls.running or self._acks.held or self._acks.sending:
                 await self._until_changed()
             if self._unsent and self._is_open:
                 await self._off_loop(self._resend_at_close)
@@ -311,7 +282,7 @@ class AsyncExecutor(Executor):
             # The whole loop is shutting down. Cancel the handlers, so that their jobs are requeued.
             self.stopping = True
             self._cancel_all()
-            while self._running_calls or self._unacked or self._sending:
+            while self._calls.running or self._acks.held or self._acks.sending:
                 await self._until_changed()
             raise
         except GeneratorExit:
@@ -320,11 +291,11 @@ class AsyncExecutor(Executor):
             raise
         finally:
             if not collected:
-                self._flush()
-                await self._send_and_wait(self._end)
+                self._acks.flush()
+                await self._acks.send_and_wait(self._end)
 
     def _end(self) -> None:
-        if self._running_calls or self._unsent or self._isolated:
+        if self._calls.running or self._unsent or self._isolated:
             self._abort()
         self._close_threads()
         self._done.set()
@@ -346,8 +317,8 @@ class AsyncExecutor(Executor):
                 await self._sleep(pause_ms / 1000)
 
     async def _sleep(self, seconds: float) -> None:
-        assert self._loop is not None
-        timer = self._loop.call_later(seconds, self._changed.set)
+        assert self._loop.event_loop is not None
+        timer = self._loop.event_loop.call_later(seconds, self._changed.set)
         try:
             await self._until_changed()
         finally:
@@ -364,7 +335,8 @@ class AsyncExecutor(Executor):
             await self._engine.off_loop(self._requeue_isolated)
             return
         # A job keeps its place until its outcome is sent, and an ack may bring the next jobs.
-        is_reporting = self._is_sending() or (self._unacked and self._engine.claims_with_acks)
+        acks = self._acks
+        is_reporting = acks.delays_claim() or (acks.held and self._engine.claims_with_acks)
         if self.status.paused or capacity <= 0 or is_reporting:
             await self._until_changed()
             return
@@ -393,11 +365,7 @@ class AsyncExecutor(Executor):
             await self._engine.off_loop(lambda: self._requeue_unstarted(jobs))
 
     def _free_places(self) -> int:
-        return self._options.concurrency - self.status.busy - len(self._single_acks)
-
-    def _is_sending(self) -> bool:
-        """Whether a call is under way that the next claim must wait for."""
-        return len(self._sending) > len(self._single_acks)
+        return self._options.concurrency - self.status.busy - len(self._acks.single)
 
     def _launch_unless_isolating(self, calls: Sequence[HandlerCall]) -> bool:
         """Returns False if another job must run alone now. The caller then requeues the jobs."""
@@ -407,7 +375,7 @@ class AsyncExecutor(Executor):
         for call in calls:
             self._isolation.leave(call)
             for job in call.jobs:
-                self._calls.pop(str(job.token), None)
+                self._calls.by_token.pop(str(job.token), None)
         return False
 
     async def _serve_isolation(self) -> bool:
@@ -437,8 +405,8 @@ class AsyncExecutor(Executor):
             self._launch(call)
         if calls:
             # The loop calls `_check_begun` after each new task has had its chance to start.
-            assert self._loop is not None
-            self._loop.call_soon(self._check_begun, calls)
+            assert self._loop.event_loop is not None
+            self._loop.event_loop.call_soon(self._check_begun, calls)
 
     async def _claim(self, limit: int, timeout_ms: int | None = None) -> list[Job]:
         engine, handle = self._source
@@ -467,7 +435,7 @@ class AsyncExecutor(Executor):
         if not jobs:
             return []
         waiting = HandlerCall(jobs)
-        self._calls.update(dict.fromkeys(waiting.unfinished, waiting))
+        self._calls.by_token.update(dict.fromkeys(waiting.unfinished, waiting))
         self._schedule_beat(now())
         until = now() + batch.max_wait_ms
         try:
@@ -475,7 +443,7 @@ class AsyncExecutor(Executor):
                 for job in await self._claim(size - len(jobs), until - now()):
                     jobs.append(job)
                     waiting.unfinished[str(job.token)] = job
-                    self._calls[str(job.token)] = waiting
+                    self._calls.by_token[str(job.token)] = waiting
                 if self.status.paused:
                     break
         except ManagerClosedError:
@@ -486,47 +454,45 @@ class AsyncExecutor(Executor):
             raise  # A task that is being garbage-collected must not clean up; see `_run`.
         except BaseException:
             for token in list(waiting.unfinished):
-                self._calls.pop(token, None)
+                self._calls.by_token.pop(token, None)
             self._release_unstarted(jobs)
             raise
         for token in list(waiting.unfinished):
             if token in self._end_reasons:  # `_handle_interrupts` may not have run yet.
-                self._take_unfinished(waiting, token)
+                self._calls.take_unfinished(waiting, token)
         return list(waiting.unfinished.values())
 
     @without_waiting()
     def _release_unstarted(self, jobs: Sequence[Job]) -> None:
         items = [(job.id, job.token) for job in jobs]
-        self._send_soon(lambda: self._engine.release_unstarted(items))
+        self._acks.send_soon(lambda: self._engine.release_unstarted(items))
 
     def _requeue_unstarted(self, jobs: Sequence[Job], engine: Engine | None = None) -> None:
         if jobs:
-            self._send_soon(partial(super()._requeue_unstarted, jobs, engine))
+            self._acks.send_soon(partial(super()._requeue_unstarted, jobs, engine))
 
     @without_waiting()
     def _announce_closing(self, jobs: Sequence[Job]) -> None:
         super()._announce_closing(jobs)
 
     def _launch(self, call: HandlerCall) -> None:
-        assert self._loop is not None
-        for token in call.unfinished:
-            self._calls[token] = call
-        self._running_calls.add(call)
+        assert self._loop.event_loop is not None
+        self._calls.add(call)
         self._schedule_beat(self._engine.clock.timeline_ms())
         self._emit_active(call.jobs)
         if self.stopping:
             self._announce_closing(list(call.unfinished.values()))
         context = self._context.copy()
-        call.task = context.run(self._loop.create_task, self._run(call))
+        call.task = context.run(self._loop.event_loop.create_task, self._run(call))
         for token in call.unfinished if self._end_reasons else ():
             if reason := self._end_reasons.get(token):
-                self._interrupts.append((token, reason))
-                self._call_soon(self._handle_interrupts)
+                self._calls.interrupts.append((token, reason))
+                self._loop.call_soon(self._handle_interrupts)
 
     # -- calls of the handler ------------------------------------------------------------------
 
     async def _run(self, call: HandlerCall) -> None:
-        assert self._loop is not None
+        assert self._loop.event_loop is not None
         call.has_started = True
         collected = False
         # `_launch` sets `call.task` too, but an eager task runs before `create_task` returns.
@@ -548,7 +514,7 @@ class AsyncExecutor(Executor):
                 await self._raised(call, error)
         else:
             self._note_return(call)
-            collected = self._loop.is_closed()
+            collected = self._loop.event_loop.is_closed()
             if not collected:
                 await self._returned(call, result)
         finally:
@@ -557,7 +523,7 @@ class AsyncExecutor(Executor):
             # requeued when `beat` or `shut_down` finds the loop closed.
             if not collected:
                 for token in list(call.unfinished):
-                    self._take_unfinished(call, token)
+                    self._calls.take_unfinished(call, token)
                 if (note := call.jobs[0]._run.steps) is not None:
                     note.forget_errors()
                 self._end_call(call)
@@ -568,10 +534,10 @@ class AsyncExecutor(Executor):
 
     def _end_call(self, call: HandlerCall) -> None:
         self.status.replaced.discard(call)
-        self._running_calls.discard(call)
+        self._calls.running.discard(call)
         if self._isolation.tokens:
-            self._flush()
-            self._send_soon(partial(self._end_isolation, call, call.jobs[0]))
+            self._acks.flush()
+            self._acks.send_soon(partial(self._end_isolation, call, call.jobs[0]))
         else:
             self._isolation.leave(call)
         self._changed.set()
@@ -581,12 +547,12 @@ class AsyncExecutor(Executor):
         run in such a task, so nothing else would clean up after it."""
         for call in calls:
             if not call.has_started:
-                self._send_soon(partial(self._release_all, call))
+                self._acks.send_soon(partial(self._release_all, call))
                 self._end_call(call)
 
     async def _raised(self, call: HandlerCall, error: BaseException) -> None:
         if issubclass(type(error), asyncio.CancelledError) and await self._is_closing(call):
-            await self._send_and_wait(partial(self._release_all, call))
+            await self._acks.send_and_wait(partial(self._release_all, call))
             return
         await self._finish_all(call, [RunError(error)] * len(call.jobs))
 
@@ -618,26 +584,12 @@ class AsyncExecutor(Executor):
         if isinstance(outcome, RunError):
             await self._fail(call, job, outcome.error, work_done=outcome.work_done)
             return
-        if not self._take_unfinished(call, str(job.token)):
+        if not self._calls.take_unfinished(call, str(job.token)):
             return
         if self._needs_own_ack(job):
             await self._off_loop(lambda: self._ack([(job, outcome)]))
             return
-        with self._unacked_lock:
-            self._unacked.append((job, outcome))
-            if len(self._unacked) > 1:
-                return
-        assert self._loop is not None
-        self._loop.call_soon(self._flush_and_claim)
-        if self._engine.ack_calls is not None:
-            self._unacked_due_ms = due_ms = self._engine.clock.timeline_ms() + self._engine.batch_ms
-            self._engine.beat_at(due_ms)
-
-    def _take_unacked(self) -> list[Finished]:
-        with self._unacked_lock:
-            batch, self._unacked = self._unacked, []
-            self._unacked_due_ms = None
-        return batch
+        self._acks.hold(job, outcome)
 
     async def _fail(
         self, call: HandlerCall, job: Job, error: BaseException, *, work_done: bool = False
@@ -645,10 +597,10 @@ class AsyncExecutor(Executor):
         while self._expects_stop(error):
             with contextlib.suppress(asyncio.CancelledError):  # The outcome must still be reported.
                 await asyncio.sleep(POLL_S)
-        if not self._take_unfinished(call, str(job.token)):
+        if not self._calls.take_unfinished(call, str(job.token)):
             return
         if issubclass(type(error), RateLimited):
-            self._flush()
+            self._acks.flush()
 
         def end() -> None:
             try:
@@ -662,7 +614,7 @@ class AsyncExecutor(Executor):
             await self._off_loop(end)
         else:
             with without_waiting():
-                self._send_soon(end)
+                self._acks.send_soon(end)
 
     def _end_may_block(self, job: Job) -> bool:
         return self._engine.may_block and (_waits_for_disk(job) or self._engine.uses_network)
@@ -678,17 +630,11 @@ class AsyncExecutor(Executor):
         may_be_locked = self._engine.uses_network and job._options.repeat is not None
         return self._engine.may_block and (_waits_for_disk(job) or may_be_locked)
 
-    def _take_unfinished(self, call: HandlerCall, token: str) -> bool:
-        """Returns whether the caller must report the outcome of the run with that token: True
-        exactly once for each token."""
-        self._calls.pop(token, None)
-        return call.unfinished.pop(token, None) is not None
-
     @fail_fast()
     @without_waiting()
     def _release_all(self, call: HandlerCall) -> None:
         for token, job in call.unfinished.copy().items():
-            if not self._take_unfinished(call, token):
+            if not self._calls.take_unfinished(call, token):
                 continue
             # List the job before the release, so that a close on another thread sees it.
             self._requeued.append(job.id)
@@ -706,75 +652,17 @@ class AsyncExecutor(Executor):
         with contextlib.suppress(asyncio.CancelledError):
             await asyncio.shield(self._engine.off_loop(fn))
 
-    def _send_soon(
-        self, fn: Callable[[], None], threads: ThreadPool | None = None
-    ) -> asyncio.Future[None] | None:
-        """Calls `fn` now, unless it could make the loop wait for the owner of a shared file. Then a
-        thread calls it after the earlier ones, and this returns a future that never fails. If
-        `threads` are given, one of those calls it."""
-        thread = threads or self._engine.worker_calls
-        if thread is None or self._loop is None or running_loop() is not self._loop:
-            fn()
-            return None
-
-        def send() -> None:
-            try:
-                fn()
-            except ManagerClosedError:
-                pass
-            except BaseException as error:  # No caller is left to get the error.
-                self._report(error)
-
-        sending = thread.submit(send)
-        self._sending.add(sending)
-        sending.add_done_callback(self._note_sent)
-        return sending
-
-    def _note_sent(self, sending: asyncio.Future[None]) -> None:
-        self._sending.discard(sending)
-        self._single_acks.discard(sending)
-        self._flush_and_claim()
-        self._changed.set()
-
-    async def _send_and_wait(self, fn: Callable[[], None]) -> None:
-        """Returns when `fn` has, even if the task is cancelled: the callers are cleaning up."""
-        sending = self._send_soon(fn)
-        while sending is not None and not sending.done():
-            with contextlib.suppress(asyncio.CancelledError):
-                await asyncio.shield(sending)
-
-    def _flush(self) -> None:
-        self._ack_soon(self._take_unacked())
-
-    def _ack_soon(self, batch: list[Finished]) -> None:
-        if not batch:
-            return
-        if self._engine.ack_calls is not None:
-            self._ack_singly(batch)
-        else:
-            # The loop must not block if the journal is full. The next claim waits for room instead.
-            with without_waiting():
-                self._send_soon(partial(self._ack, batch))
-        self._changed.set()
-
-    def _ack_singly(self, batch: list[Finished]) -> None:
-        """Gives each ack a thread, so that one which waits for a lock delays no other job. The
-        engine still joins them into one call if it can."""
-        for finished in batch:
-            if sending := self._send_soon(partial(self._ack, [finished]), self._engine.ack_calls):
-                self._single_acks.add(sending)
-
     def _flush_and_claim(self) -> None:
-        """`_flush`, which also fills the free places if the engine can do both in one call."""
+        """Sends the acks, and also fills the free places if the engine can do both in one call."""
         capacity = min(self._free_places(), MAX_CLAIM)
         # A claim that is under way has asked for the free places already.
         has_room = capacity > 0 and not self._is_claiming and self._batch is None
-        if not (self._unacked and has_room and self._may_claim_with_acks()):
-            self._flush()
+        if not (self._acks.held and has_room and self._may_claim_with_acks()):
+            self._acks.flush()
             return
-        if self._is_sending():
-            return  # `_note_sent` sends all acks that have gathered by then in one call.
-        if not (batch := self._take_unacked()):
+        if self._acks.delays_claim():
+            return  # `_acks` calls this method again when the call under way has returned.
+        if not (batch := self._acks.take()):
             return
         items = [(job._id, job.token, data) for job, data in batch]
         try:
@@ -782,19 +670,21 @@ class AsyncExecutor(Executor):
                 items, self._queue, capacity, self._options.lease_ms, self._holder
             )
         except Exception:  # `_ack` reports the error, or keeps the acks to send them again.
-            self._ack_soon(batch)
+            self._acks.ack_soon(batch)
             return
         if is_answered:
             self._launch_claimed(self._claimed_with(batch, finish))
         else:
-            self._send_soon(partial(self._await_claimed, batch, finish), self._engine.ack_calls)
+            self._acks.send_soon(
+                partial(self._await_claimed, batch, finish), self._engine.ack_calls
+            )
 
     def _await_claimed(self, batch: list[Finished], finish: FinishAckAndClaim) -> None:
-        """Runs on the thread of `_send_soon`."""
+        """Runs on the thread of `_acks.send_soon`."""
         jobs = self._claimed_with(batch, finish)
-        assert self._loop is not None
+        assert self._loop.event_loop is not None
         try:
-            self._loop.call_soon_threadsafe(self._launch_claimed, jobs)
+            self._loop.event_loop.call_soon_threadsafe(self._launch_claimed, jobs)
         except RuntimeError:  # The loop is closed.
             self._requeue_unstarted(jobs)
 
@@ -803,9 +693,9 @@ class AsyncExecutor(Executor):
             return self._finish_ack_and_claim(batch, finish)
         except Exception:  # `_ack` reports the error, or keeps the acks to send them again.
             if self._engine.ack_calls is not None:
-                self._call_soon(partial(self._ack_singly, batch))
+                self._loop.call_soon(partial(self._acks.ack_singly, batch))
             else:
-                self._send_soon(partial(self._ack, batch))
+                self._acks.send_soon(partial(self._ack, batch))
             return []
 
     def _launch_claimed(self, jobs: list[Job]) -> None:
@@ -836,53 +726,42 @@ class AsyncExecutor(Executor):
     def _run_ended(self, job_id: str, token: str, reason: str) -> Callable[[], None] | None:
         after = super()._run_ended(job_id, token, reason)
         if after is not None:
-            self._interrupts.append((token, reason))
+            self._calls.interrupts.append((token, reason))
         return after
 
     def _after_run_ended(self, job: Job, reason: str, stack: Stack) -> None:
         super()._after_run_ended(job, reason, stack)
-        self._call_soon(self._handle_interrupts)
+        self._loop.call_soon(self._handle_interrupts)
 
     def _handle_interrupts(self) -> None:
-        while self._interrupts:
-            token, reason = self._interrupts.popleft()
-            call = self._calls.get(token)
-            # Cancel a batch handler only when the runs of all its jobs have ended.
-            if call is not None and self._take_unfinished(call, token) and not call.unfinished:
-                self._cancel(call, reason)
+        self._calls.handle_interrupts(self._cancel)
 
     def _job_of(self, token: str) -> Job | None:
-        call = self._calls.get(token)
+        call = self._calls.by_token.get(token)
         return None if call is None else call.unfinished.get(token)
-
-    def _call_soon(self, fn: Callable[[], None]) -> None:
-        loop = self._loop
-        if loop is not None:
-            with contextlib.suppress(RuntimeError):  # the loop is closed
-                loop.call_soon_threadsafe(fn)
 
     # -- handlers that hang --------------------------------------------------------------------
 
     def _stack_of(self, job: Job) -> Stack:
-        call = self._calls.get(str(job.token))
+        call = self._calls.by_token.get(str(job.token))
         return () if call is None else self._stack_in(call)
 
     def _stack_in(self, call: HandlerCall) -> Stack:
         if self._threads is not None and self._threads.runs(call.jobs[0]):
             return stack_of_thread(self._threads.thread_id_of(call.jobs[0]))
-        return stack_of_coroutine(call.task and call.task.get_coro(), self._loop_thread_id)
+        return stack_of_coroutine(call.task and call.task.get_coro(), self._loop.thread_id)
 
     def handlers_that_may_hang(self) -> Mapping[HandlerCall, Sequence[Job]]:
-        return {call: call.jobs for call in self._running_calls.copy() if not call.returned}
+        return {call: call.jobs for call in self._calls.running.copy() if not call.returned}
 
     def free_slot_of(self, runner: HandlerCall) -> bool:
         def free() -> None:
-            if runner in self._running_calls:
+            if runner in self._calls.running:
                 self.status.replaced.add(runner)
                 self._isolation.leave(runner)
                 self._changed.set()
 
-        self._call_soon(free)
+        self._loop.call_soon(free)
         return True
 
     def blocks_all_slots(self, runner: HandlerCall) -> bool:
@@ -892,58 +771,28 @@ class AsyncExecutor(Executor):
 
     # -- heartbeats ----------------------------------------------------------------------------
 
-    def _unfinished_jobs(self) -> list[Job]:
-        calls = self._calls.copy().items()
-        return [job for token, call in calls if (job := call.unfinished.get(token)) is not None]
-
     def _held_jobs(self) -> list[Job]:
         waiting = list(self._isolated.copy())
-        return waiting + self._unfinished_jobs() + [job for job, _ in tuple(self._unacked)]
+        return waiting + self._calls.unfinished_jobs() + [job for job, _ in tuple(self._acks.held)]
 
     def beat(self) -> tuple[int, int | None]:
         """See `Executor.beat`. Does not need the event loop, so jobs keep their locks while a
         handler blocks the loop."""
-        loop = self._loop
+        loop = self._loop.event_loop
         if loop is not None and loop.is_closed():
             if self._held_jobs() or self._unsent:
                 self._abort()
             return 0, None
-        acks_due_ms = self._take_over_late_acks()
+        acks_due_ms = self._acks.hand_over_late(self._keep_unsent)
         renewed, due = super().beat()
         if renewed:
-            self._check_loop(self._engine.clock.timeline_ms())
+            self._loop.ping(self._engine.clock.timeline_ms())
         if acks_due_ms is not None and (due is None or acks_due_ms < due):
             due = acks_due_ms
         return renewed, due
 
-    def _take_over_late_acks(self) -> int | None:
-        """Moves the acks that the loop has not sent in time to `_unsent`, or their jobs could time
-        out after their end. Returns when to look again."""
-        due_ms = self._unacked_due_ms
-        if due_ms is None or self._engine.clock.timeline_ms() < due_ms:
-            return due_ms
-        with self._unacked_lock:
-            if batch := self._unacked:
-                self._unsent[partial(self._ack, batch)] = [job for job, _ in batch]
-            self._unacked = []
-            self._unacked_due_ms = None
-        self._call_soon(self._changed.set)
-        return None
-
-    def _check_loop(self, now: int) -> None:
-        """Warns if the event loop has run nothing since the last heartbeat."""
-        if self._pinged_ms is not None:
-            self._throttle.warning(
-                f"worker {self._name!r}: a handler has blocked its event loop for "
-                f"{(now - self._pinged_ms) / 1000:g} s; the other handlers are waiting. Await the "
-                "blocking operation, or run it with asyncio.to_thread()"
-            )
-            return
-        self._pinged_ms = now
-        self._call_soon(self._answer_ping)
-
-    def _answer_ping(self) -> None:
-        self._pinged_ms = None
+    def _keep_unsent(self, batch: list[Finished]) -> None:
+        self._unsent[partial(self._ack, batch)] = [job for job, _ in batch]
 
 
 def _is_current(task: asyncio.Task[None] | None) -> bool:

@@ -1,0 +1,143 @@
+"""Sends the acks of an async worker without blocking its event loop."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+from collections.abc import Callable
+from functools import partial
+
+from bunqueue_py._util.cpython import running_loop
+from bunqueue_py._util.sync import LEAF, make_lock
+from bunqueue_py._util.thread_pool import ThreadPool
+from bunqueue_py.engines.interface import Engine
+from bunqueue_py.errors import ManagerClosedError
+from bunqueue_py.job import Job
+from bunqueue_py.model.no_waiting import without_waiting
+from bunqueue_py.workers.executors.async_loop import ExecutorLoop
+from bunqueue_py.workers.executors.base import ExecutorSetup, Finished
+
+
+class AsyncAcks:
+    """The acks that have not reached the engine, and the calls that must keep their order with
+    them. `engine` is a function because a worker can switch engines."""
+
+    def __init__(
+        self,
+        setup: ExecutorSetup,
+        loop: ExecutorLoop,
+        changed: asyncio.Event,
+        engine: Callable[[], Engine],
+        ack: Callable[[list[Finished]], None],
+        flush_and_claim: Callable[[], None],
+    ) -> None:
+        self._report = setup.report
+        self._loop = loop
+        self._changed = changed
+        self._engine = engine
+        self._ack = ack
+        self._flush_and_claim = flush_and_claim
+        #: completed jobs, to be acked together at the end of this iteration of the loop
+        self.held: list[Finished] = []
+        #: when a heartbeat sends `held` if a handler blocks the loop. Set only with `ack_calls`
+        self._due_ms: int | None = None
+        self._lock = make_lock(f"acks of {setup.name}", LEAF)
+        #: the calls that `send_soon` has passed to a thread, and that have not returned
+        self.sending: set[asyncio.Future[None]] = set()
+        #: the calls in `sending` that carry one ack over a network. No claim waits for these calls
+        self.single: set[asyncio.Future[None]] = set()
+
+    def hold(self, job: Job, result: bytes | None) -> None:
+        with self._lock:
+            self.held.append((job, result))
+            if len(self.held) > 1:
+                return
+        assert self._loop.event_loop is not None
+        self._loop.event_loop.call_soon(self._flush_and_claim)
+        engine = self._engine()
+        if engine.ack_calls is not None:
+            self._due_ms = due_ms = engine.clock.timeline_ms() + engine.batch_ms
+            engine.beat_at(due_ms)
+
+    def take(self) -> list[Finished]:
+        with self._lock:
+            batch, self.held = self.held, []
+            self._due_ms = None
+        return batch
+
+    def flush(self) -> None:
+        self.ack_soon(self.take())
+
+    def ack_soon(self, batch: list[Finished]) -> None:
+        if not batch:
+            return
+        if self._engine().ack_calls is not None:
+            self.ack_singly(batch)
+        else:
+            # The loop must not block if the journal is full. The next claim waits for room instead.
+            with without_waiting():
+                self.send_soon(partial(self._ack, batch))
+        self._changed.set()
+
+    def ack_singly(self, batch: list[Finished]) -> None:
+        """Gives each ack a thread, so that one which waits for a lock delays no other job. The
+        engine still joins them into one call if it can."""
+        for finished in batch:
+            if sending := self.send_soon(partial(self._ack, [finished]), self._engine().ack_calls):
+                self.single.add(sending)
+
+    def hand_over_late(self, keep: Callable[[list[Finished]], None]) -> int | None:
+        """Passes the acks that the loop has not sent in time to `keep`, or their jobs could time
+        out after their end. Returns when to look again."""
+        due_ms = self._due_ms
+        if due_ms is None or self._engine().clock.timeline_ms() < due_ms:
+            return due_ms
+        with self._lock:
+            if batch := self.held:
+                keep(batch)
+            self.held = []
+            self._due_ms = None
+        self._loop.call_soon(self._changed.set)
+        return None
+
+    def delays_claim(self) -> bool:
+        """Whether a call is under way that the next claim must wait for."""
+        return len(self.sending) > len(self.single)
+
+    def send_soon(
+        self, fn: Callable[[], None], threads: ThreadPool | None = None
+    ) -> asyncio.Future[None] | None:
+        """Calls `fn` now, unless it could make the loop wait for the owner of a shared file. Then a
+        thread calls it after the earlier ones, and this returns a future that never fails. If
+        `threads` are given, one of those calls it."""
+        thread = threads or self._engine().worker_calls
+        loop = self._loop.event_loop
+        if thread is None or loop is None or running_loop() is not loop:
+            fn()
+            return None
+
+        def send() -> None:
+            try:
+                fn()
+            except ManagerClosedError:
+                pass
+            except BaseException as error:  # No caller is left to get the error.
+                self._report(error)
+
+        sending = thread.submit(send)
+        self.sending.add(sending)
+        sending.add_done_callback(self._note_sent)
+        return sending
+
+    def _note_sent(self, sending: asyncio.Future[None]) -> None:
+        self.sending.discard(sending)
+        self.single.discard(sending)
+        self._flush_and_claim()
+        self._changed.set()
+
+    async def send_and_wait(self, fn: Callable[[], None]) -> None:
+        """Returns when `fn` has, even if the task is cancelled: the callers are cleaning up."""
+        sending = self.send_soon(fn)
+        while sending is not None and not sending.done():
+            with contextlib.suppress(asyncio.CancelledError):
+                await asyncio.shield(sending)
