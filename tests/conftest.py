@@ -3,9 +3,7 @@
 
 import gc
 import os
-import shutil
 import sys
-import tempfile
 from typing import Any
 
 import pytest
@@ -17,14 +15,12 @@ if "bunqueue_py" in sys.modules:
 os.environ["BUNQUEUE_CHECK_LOCKS"] = "1"
 os.environ.pop("BUNQUEUE_DATA_PATH", None)  # or the default manager would open someone's file
 
-# Tests start hundreds of interpreters. Where these may not write beside the sources what they have
-# compiled, each would compile the whole package anew, which is half of the time they take.
-COMPILED = None
+pytest.register_assert_rewrite("tests.support")
+
 if sys.dont_write_bytecode and "PYTHONPYCACHEPREFIX" not in os.environ:
-    COMPILED = sys.pycache_prefix = tempfile.mkdtemp(prefix="bunqueue-compiled-")
-    os.environ["PYTHONPYCACHEPREFIX"] = COMPILED
-    os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
-    sys.dont_write_bytecode = False
+    from tests.support.bytecode_cache import use_bytecode_cache
+
+    use_bytecode_cache()
 
 # With the default threshold, the collector would often visit all collected tests and their modules.
 gc.set_threshold(20_000)
@@ -47,7 +43,6 @@ settings.register_profile(
 )
 settings.load_profile("fixed")
 
-pytest.register_assert_rewrite("tests.support")
 pytest_plugins = ["tests.support.fixtures"]
 
 from tests.support.engines import ENGINES  # noqa: E402 - the settings come first
@@ -113,8 +108,3 @@ def pytest_terminal_summary(terminalreporter: Any) -> None:
             f"Left out: {len(left_out)} tests, which need `postgres` on the path "
             "or an address in BUNQUEUE_TEST_POSTGRES"
         )
-
-
-def pytest_unconfigure() -> None:
-    if COMPILED is not None:
-        shutil.rmtree(COMPILED, ignore_errors=True)
