@@ -20,7 +20,6 @@ from bunqueue_py.engines.postgres.schema import CURRENT
 from tests.engines.postgres import tools
 from tests.engines.postgres.tools import stored_level
 from tests.support import ROOT
-from tests.support.old_releases import export_release
 from tests.support.postgres_server import find_programs, needs_programs
 from tests.support.waiting import TIMEOUT, until
 
@@ -49,8 +48,8 @@ url = tools.url
 
 
 @pytest.fixture(scope="module")
-def packages(tmp_path_factory):
-    return {name: export_release(name, tmp_path_factory.mktemp("release")) for name in RELEASES}
+def packages(package_of):
+    return {name: package_of(name) for name in RELEASES}
 
 
 def open_with(package, url):

@@ -8,7 +8,6 @@ import pytest
 
 from bunqueue_py import FlowNode, FlowProducer, Queue, QueueManager, Worker
 from tests.support.data_handlers import REPORT, report_in_steps
-from tests.support.old_releases import export_release
 from tests.support.waiting import TIMEOUT
 
 pytestmark = [pytest.mark.slow, pytest.mark.posix]
@@ -26,8 +25,10 @@ with bq.QueueManager("jobs.db", share=True) as manager:
 
 
 @pytest.mark.parametrize("release", ["0.5", "0.6"])
-def test_an_older_owner_stores_newer_results_and_refuses_to_read_them(release, tmp_path):
-    package = export_release(release, tmp_path / "release")
+def test_an_older_owner_stores_newer_results_and_refuses_to_read_them(
+    package_of, release, tmp_path
+):
+    package = package_of(release)
     with subprocess.Popen(
         [sys.executable, "-c", OWNER],
         cwd=tmp_path,

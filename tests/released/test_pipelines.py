@@ -9,7 +9,6 @@ from contextlib import closing
 import pytest
 
 from bunqueue_py import JobFailedError, QueueManager, StorageError, Tasks, result_of
-from tests.support.old_releases import export_release
 from tests.support.waiting import TIMEOUT
 
 pytestmark = [pytest.mark.slow, pytest.mark.posix]
@@ -36,8 +35,8 @@ with bq.QueueManager("jobs.db", share=True) as manager:
 
 
 @pytest.fixture(scope="module")
-def package(tmp_path_factory):
-    return export_release("0.7", tmp_path_factory.mktemp("release"))
+def package(package_of):
+    return package_of("0.7")
 
 
 @pytest.fixture

@@ -21,7 +21,6 @@ from bunqueue_py import (
     __version__,
 )
 from tests.engines.postgres import tools
-from tests.support.old_releases import export_release
 from tests.support.waiting import TIMEOUT, until
 
 pytestmark = [pytest.mark.slow, pytest.mark.posix]  # Version 0.2 shares no file on Windows
@@ -63,13 +62,13 @@ url, run = tools.url, tools.run
 
 
 @pytest.fixture(scope="module")
-def old_package(tmp_path_factory):
-    return export_release(RELEASE, tmp_path_factory.mktemp("release"))
+def old_package(package_of):
+    return package_of(RELEASE)
 
 
 @pytest.fixture(scope="module")
-def protocol_8_package(tmp_path_factory):
-    return export_release(PROTOCOL_8_RELEASE, tmp_path_factory.mktemp("release"))
+def protocol_8_package(package_of):
+    return package_of(PROTOCOL_8_RELEASE)
 
 
 @contextmanager

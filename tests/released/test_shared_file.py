@@ -19,7 +19,7 @@ from bunqueue_py import JobState
 from bunqueue_py.client.later_jobs import find_later
 from bunqueue_py.model.search import job_filter
 from tests.support.dashboard import client, press
-from tests.support.old_releases import SHARING_RELEASES, export_release
+from tests.support.old_releases import SHARING_RELEASES
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.slow, pytest.mark.posix]
@@ -59,8 +59,8 @@ class Process(subprocess.Popen):
     scope="module",
     params=[OLDEST, *(pytest.param(each, marks=pytest.mark.long) for each in BETWEEN), NEWEST],
 )
-def released_package(request, tmp_path_factory):
-    return export_release(request.param, tmp_path_factory.mktemp("release"))
+def released_package(request, package_of):
+    return package_of(request.param)
 
 
 @pytest.fixture(params=["release_owns", "current_owns"])

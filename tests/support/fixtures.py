@@ -4,6 +4,7 @@ or `clock`, or with the marker `threads`."""
 import itertools
 import os
 import sys
+from functools import cache
 
 import pytest
 
@@ -14,7 +15,7 @@ from tests.support import ROOT
 from tests.support.checks import check, is_open
 from tests.support.engines import Schemas
 from tests.support.faulty_disk import Disk
-from tests.support.old_releases import COMMITS, SHARING_RELEASES
+from tests.support.old_releases import COMMITS, SHARING_RELEASES, export_release
 from tests.support.postgres_server import VARIABLE, any_server, is_available, own_database
 
 JOIN_GRACE = 2.0
@@ -97,6 +98,13 @@ def busy_switching():
     sys.setswitchinterval(1e-5)
     yield
     sys.setswitchinterval(before)
+
+
+@pytest.fixture(scope="session")
+def package_of(tmp_path_factory):
+    """`package_of(release)`: a folder with that release's package. Tests share the folder and must
+    not change it, because each new copy would have to be compiled."""
+    return cache(lambda release: export_release(release, tmp_path_factory.mktemp("release")))
 
 
 OLDEST_PAGES, *LATER_PAGES = [
