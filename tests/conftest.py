@@ -59,6 +59,11 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         "--engine", action="append", choices=ENGINES, help="runs tests/contract on this engine only"
     )
     parser.addoption(
+        "--quick",
+        action="store_true",
+        help="in tests/contract, reuses PostgreSQL sessions and skips on `file` what `shared` runs",
+    )
+    parser.addoption(
         "--payloads-on-disk",
         action="store_true",
         help="treats every payload as long, and leaves it to the file as soon as it is committed",

@@ -10,11 +10,13 @@ engine says why, with one of two markers:
     @pytest.mark.not_on("postgres", reason="...")               it depends on how an engine is built
 
 With BUNQUEUE_SLOW=short, each case of a large table runs in memory and on one other engine.
+With --quick, PostgreSQL sessions are reused, and `file` skips the cases that `shared` runs.
 """
 
 import os
 import shutil
 from collections import defaultdict
+from contextlib import closing
 from functools import cache
 from pathlib import Path
 from zlib import crc32
@@ -49,6 +51,14 @@ def engine_folder(tmp_path_factory):
     shutil.rmtree(folder, ignore_errors=True)
 
 
+@pytest.fixture(scope="session")
+def postgres_sessions(address):
+    from tests.support.postgres_sessions import Sessions  # It cannot be imported without libpq.
+
+    with closing(Sessions()) as sessions:
+        yield sessions
+
+
 @pytest.fixture(autouse=True)
 def engine(request, monkeypatch, no_leaked_threads):
     """The name of the engine on which `QueueManager()` and `Harness()` are in this test."""
@@ -59,6 +69,8 @@ def engine(request, monkeypatch, no_leaked_threads):
         opened = use_shared_files(monkeypatch, request.getfixturevalue("engine_folder"))
     elif request.param == "postgres":
         address, schemas = map(request.getfixturevalue, ("address", "schemas"))
+        if request.config.getoption("--quick"):
+            request.getfixturevalue("postgres_sessions").reuse(monkeypatch)
         opened = use_postgres(monkeypatch, address, schemas)
     yield request.param
     for manager in opened:
@@ -66,19 +78,38 @@ def engine(request, monkeypatch, no_leaked_threads):
             manager.close(0)
 
 
-def pytest_collection_modifyitems(items):
+def pytest_collection_modifyitems(config, items):
     items = [item for item in items if item.path.is_relative_to(HERE)]
     skip_exceptions(items)
     if os.environ.get("BUNQUEUE_SLOW") == "short":
         divide_large_tables(items)
+    if config.getoption("--quick"):
+        skip_repeats_on_file(items)
 
 
-def divide_large_tables(items):
+def tables_of(items):
+    """Returns the cases of each test on each engine."""
     tables = defaultdict(list)
     for item in items:
         tables[item.function, item.callspec.params["engine"]].append(item)
+    return tables
+
+
+def skip_repeats_on_file(items):
+    """The owner of a shared file is the engine `file`, and its file gets the same checks."""
+    tables = tables_of(items)
+    for (test, name), cases in tables.items():
+        shared_cases = tables.get((test, "shared"), [])
+        if name != "file" or len(cases) != len(shared_cases):
+            continue
+        for item, on_shared in zip(cases, shared_cases, strict=True):
+            if not on_shared.get_closest_marker("skip"):
+                item.add_marker(pytest.mark.skip(reason="with --quick, only on a shared file"))
+
+
+def divide_large_tables(items):
     others = [name for name in ENGINES if name != "memory"]
-    for (_, name), cases in tables.items():
+    for (_, name), cases in tables_of(items).items():
         if name == "memory" or len(cases) <= MANY_CASES:
             continue
         for number, item in enumerate(cases):

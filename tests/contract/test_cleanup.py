@@ -134,6 +134,7 @@ def test_completed_jobs_of_many_queues_are_deleted_oldest_first(
 
 
 @pytest.mark.not_on("postgres", reason="it looks into the memory engine")
+@pytest.mark.extra
 def test_an_expired_deduplication_key_is_deleted_without_being_looked_up(
     manager: QueueManager, queue: Queue, clock: VirtualClock
 ) -> None:
@@ -213,6 +214,7 @@ def test_a_limit_without_an_expiry_is_kept(
 
 
 @pytest.mark.differs_on("postgres", "Retention limits", reason="they apply at the next clean-up")
+@pytest.mark.extra
 def test_surplus_finished_jobs_are_deleted_in_several_steps_and_live_ones_are_kept(
     clock: VirtualClock,
 ) -> None:
@@ -468,6 +470,7 @@ def test_an_interrupted_clean_up_starts_again(
 
 @pytest.mark.not_on("postgres", reason="it looks into the memory engine")
 @pytest.mark.slow
+@pytest.mark.extra
 def test_a_clean_up_of_many_queues_is_split_into_bounded_passes(
     manager: QueueManager, clock: VirtualClock
 ) -> None:

@@ -262,6 +262,7 @@ def test_changes_by_maintenance_tasks_are_on_disk(tmp_path: Path) -> None:
             assert view.counts("offers").failed == 1
 
 
+@pytest.mark.extra
 def test_many_jobs_due_at_once_respect_their_limit() -> None:
     with Harness() as h:
         q = h.queue("import")
@@ -344,6 +345,7 @@ def test_advancing_over_idle_time_costs_nothing() -> None:
 
 @pytest.mark.not_on("postgres", reason="it needs tens of thousands of calls")
 @pytest.mark.slow
+@pytest.mark.extra
 def test_ten_thousand_jobs_spread_over_a_day_run_in_order() -> None:
     with Harness() as h:
         q = h.queue("q")

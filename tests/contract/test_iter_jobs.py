@@ -7,6 +7,7 @@ from collections import Counter
 from collections.abc import Callable
 from datetime import datetime, timedelta, timezone
 from functools import partial
+from importlib import import_module
 from itertools import islice
 from types import FrameType
 from typing import Any
@@ -31,6 +32,19 @@ from tests.support.internals import memory_engine
 START = datetime(2030, 1, 1, tzinfo=timezone.utc)
 PAGE = 500
 """How many jobs a walk reads at a time."""
+SMALL_PAGE = 50
+
+
+@pytest.fixture
+def small_pages(engine: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Lets a test cross as many page boundaries with a tenth of the jobs."""
+    monkeypatch.setattr("bunqueue_py.engines.memory.ops.query.PAGE", SMALL_PAGE)
+    monkeypatch.setattr("bunqueue_py.engines.shared.handlers.PAGE", SMALL_PAGE // 5)
+    monkeypatch.setattr("bunqueue_py.engines.shared.waits.PAGE", SMALL_PAGE // 5)
+    if engine == "postgres":
+        # Other modules import this constant, so they must be loaded before it changes.
+        import_module("bunqueue_py.engines.postgres.engine")
+        monkeypatch.setattr("bunqueue_py.engines.postgres.query.PAGE", SMALL_PAGE)
 
 
 @pytest.fixture
@@ -88,7 +102,10 @@ def ids(jobs: Any) -> list[str]:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("n", [0, 1, PAGE - 1, PAGE, PAGE + 1, 3 * PAGE + 10])
+@pytest.mark.parametrize(
+    "n", [0, 1, SMALL_PAGE - 1, SMALL_PAGE, SMALL_PAGE + 1, 3 * SMALL_PAGE + 10]
+)
+@pytest.mark.usefixtures("small_pages")
 def test_iter_jobs_yields_every_job_once(queue: Queue, n: int) -> None:
     jobs = [*finish(queue, n), *fill(queue, n)]
     assert ids(queue.iter_jobs()) == ids(jobs)
@@ -99,11 +116,12 @@ def test_iter_jobs_yields_every_job_once(queue: Queue, n: int) -> None:
     ["waiting", "prioritized", "delayed", "active", "completed", "failed", ("failed", "waiting")],
 )
 @pytest.mark.slow
+@pytest.mark.usefixtures("small_pages")
 def test_iter_jobs_yields_only_the_given_states(
     clock: VirtualClock, queue: Queue, states: Any
 ) -> None:
-    finish(queue, PAGE + 3)
-    fill(queue, PAGE + 3)
+    finish(queue, SMALL_PAGE + 3)
+    fill(queue, SMALL_PAGE + 3)
     clock.advance(seconds=103)  # some of what was delayed is due
     assert ids(queue.iter_jobs(states)) == ids(queue.get_jobs(states, limit=100_000))
 
@@ -125,8 +143,9 @@ def test_an_invalid_state_is_refused_at_the_call(queue: Queue, states: Any) -> N
         queue.iter_jobs(states)
 
 
+@pytest.mark.usefixtures("small_pages")
 def test_iter_jobs_ends_with_the_manager(manager: QueueManager, queue: Queue) -> None:
-    fill(queue, PAGE)
+    fill(queue, SMALL_PAGE)
     walk = queue.iter_jobs()
     next(walk)
     manager.close()
@@ -198,13 +217,14 @@ NEEDS_TOKEN = pytest.mark.not_on("postgres", reason="it reads a token from the m
     "change", [pytest.param(c, marks=NEEDS_TOKEN) if c == "release" else c for c in CHANGES]
 )
 @pytest.mark.slow
+@pytest.mark.usefixtures("small_pages")
 def test_a_job_that_changes_its_state_after_it_was_yielded_is_not_yielded_again(
     manager: QueueManager, queue: Queue, change: str
 ) -> None:
     """And jobs that do not move are yielded once, regardless of the others."""
     states, act = CHANGES[change]
-    finish(queue, PAGE // 2)
-    fill(queue, PAGE // 2)
+    finish(queue, SMALL_PAGE // 2)
+    fill(queue, SMALL_PAGE // 2)
     seen: Counter[str] = Counter()
     moved: set[str] = set()
     everybody = set(ids(queue.get_jobs(limit=100_000)))
@@ -213,20 +233,21 @@ def test_a_job_that_changes_its_state_after_it_was_yielded_is_not_yielded_again(
         if n % 3 == 0 and job.state in states:
             moved.add(job.id)
             act(manager, queue, job)
-    assert len(moved) > PAGE // 8
+    assert len(moved) > SMALL_PAGE // 8
     assert set(seen) == everybody, "those that moved had come before"
     assert max(seen.values()) == 1
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("change", ["promote", "up", "later", "discard", "remove"])
+@pytest.mark.usefixtures("small_pages")
 def test_a_job_that_changes_its_state_before_it_was_yielded_is_yielded_at_most_once(
     manager: QueueManager, queue: Queue, change: str
 ) -> None:
     states, act = CHANGES[change]
-    fill(queue, PAGE)
+    fill(queue, SMALL_PAGE)
     walk = queue.iter_jobs()
-    seen = Counter(job.id for job in islice(walk, PAGE + 10))
+    seen = Counter(job.id for job in islice(walk, SMALL_PAGE + 10))
     moved = set()
     for job in queue.get_jobs(limit=100_000)[::2]:
         if job.state in states and job.id not in seen:
@@ -262,11 +283,14 @@ def test_jobs_that_expired_together_are_yielded_once(
     assert ids(queue.iter_jobs("failed")) == ids(jobs)
 
 
+@pytest.mark.usefixtures("small_pages")
 def test_a_retried_job_is_yielded_once(
     clock: VirtualClock, manager: QueueManager, queue: Queue
 ) -> None:
-    jobs = queue.add_bulk([JobSpec("j", n, backoff=Backoff.fixed(0)) for n in range(2 * PAGE)])
-    held = manager.pull_batch("mail", PAGE + 20)
+    jobs = queue.add_bulk(
+        [JobSpec("j", n, backoff=Backoff.fixed(0)) for n in range(2 * SMALL_PAGE)]
+    )
+    held = manager.pull_batch("mail", SMALL_PAGE + 20)
     seen: Counter[str] = Counter()
     for n, job in enumerate(queue.iter_jobs()):
         seen[job.id] += 1
@@ -443,6 +467,7 @@ def test_a_page_of_delayed_jobs_excludes_those_that_are_due(
 
 
 @pytest.mark.slow
+@pytest.mark.extra
 def test_the_cost_of_iter_jobs_per_page_does_not_grow_with_the_queue(
     clock: VirtualClock, manager: QueueManager
 ) -> None:
@@ -473,6 +498,7 @@ def test_a_page_of_iter_jobs_does_not_copy_the_queue(
 
 
 @pytest.mark.slow
+@pytest.mark.extra
 def test_the_cost_of_iter_jobs_per_page_does_not_grow_with_the_groups(
     manager: QueueManager, queue: Queue
 ) -> None:
@@ -491,17 +517,20 @@ def test_the_cost_of_iter_jobs_per_page_does_not_grow_with_the_groups(
     assert max(pages[12 * PAGE]) <= 1.3 * max(pages[2 * PAGE])
 
 
+@pytest.mark.usefixtures("small_pages")
 def test_iter_jobs_continues_when_its_current_group_is_deleted(
     manager: QueueManager, queue: Queue
 ) -> None:
-    jobs = queue.add_bulk([JobSpec("job", i, group=f"g{i}") for i in range(3 * PAGE)])
+    jobs = queue.add_bulk([JobSpec("job", i, group=f"g{i}") for i in range(3 * SMALL_PAGE)])
     walk = queue.iter_jobs()
-    seen = [next(walk) for _ in range(PAGE)]
-    for job in jobs[PAGE - 5 : PAGE + 5]:
+    seen = [next(walk) for _ in range(SMALL_PAGE)]
+    for job in jobs[SMALL_PAGE - 5 : SMALL_PAGE + 5]:
         queue.remove(job)
-    again = queue.add_bulk([JobSpec("again", group=f"g{i}") for i in (0, PAGE, PAGE + 1)])
+    again = queue.add_bulk(
+        [JobSpec("again", group=f"g{i}") for i in (0, SMALL_PAGE, SMALL_PAGE + 1)]
+    )
     seen += walk
-    assert ids(seen) == ids([*jobs[:PAGE], *jobs[PAGE + 5 :]])
+    assert ids(seen) == ids([*jobs[:SMALL_PAGE], *jobs[SMALL_PAGE + 5 :]])
     assert not set(ids(again)) & set(ids(seen))
 
 
@@ -535,8 +564,9 @@ def fill_groups(queue: Queue, n: int, groups: int) -> list[Job]:
     )
 
 
-@pytest.mark.parametrize("groups", [1, 7, PAGE + 1])
-@pytest.mark.parametrize("n", [1, PAGE - 1, PAGE, PAGE + 1, 3 * PAGE + 10])
+@pytest.mark.parametrize("groups", [1, 7, SMALL_PAGE + 1])
+@pytest.mark.parametrize("n", [1, SMALL_PAGE - 1, SMALL_PAGE, SMALL_PAGE + 1, 3 * SMALL_PAGE + 10])
+@pytest.mark.usefixtures("small_pages")
 def test_iter_jobs_yields_every_job_of_every_group_once(queue: Queue, n: int, groups: int) -> None:
     jobs = fill_groups(queue, n, groups)
     plain = queue.add_bulk([JobSpec("job", i) for i in range(5)])
@@ -567,13 +597,14 @@ GROUP_CHANGES: dict[str, Callable[[QueueManager, Queue, Job], Any]] = {
 
 @pytest.mark.parametrize("groups", [1, 7])
 @pytest.mark.parametrize("change", GROUP_CHANGES)
+@pytest.mark.usefixtures("small_pages")
 def test_a_grouped_job_that_changes_its_position_is_yielded_at_most_once(
     manager: QueueManager, queue: Queue, change: str, groups: int
 ) -> None:
     """Whether it has come or not, and those that stay where they are come once."""
-    jobs = fill_groups(queue, 3 * PAGE, groups)
+    jobs = fill_groups(queue, 3 * SMALL_PAGE, groups)
     walk = queue.iter_jobs()
-    seen = Counter(job.id for job in islice(walk, PAGE + 10))
+    seen = Counter(job.id for job in islice(walk, SMALL_PAGE + 10))
     moved = jobs[::3]
     for job in moved:
         GROUP_CHANGES[change](manager, queue, job)
@@ -582,13 +613,14 @@ def test_a_grouped_job_that_changes_its_position_is_yielded_at_most_once(
     assert {job.id for job in jobs} - {job.id for job in moved} <= set(seen)
 
 
+@pytest.mark.usefixtures("small_pages")
 def test_iter_jobs_excludes_grouped_jobs_added_during_the_iteration(
     manager: QueueManager, queue: Queue
 ) -> None:
-    jobs = fill_groups(queue, 2 * PAGE, 3)
+    jobs = fill_groups(queue, 2 * SMALL_PAGE, 3)
     walk = queue.iter_jobs()
     seen = [next(walk).id]
-    for i in range(PAGE):
+    for i in range(SMALL_PAGE):
         queue.add("late", group=f"g{i % 5}", priority=i % 2)
     seen += [job.id for job in walk]
     assert sorted(seen) == ids(jobs)
@@ -642,6 +674,7 @@ def test_a_grouped_job_costs_at_most_50_percent_more_than_a_plain_job(
 
 
 @pytest.mark.slow
+@pytest.mark.extra
 def test_a_group_with_one_job_takes_less_than_two_kilobytes(manager: QueueManager) -> None:
     manager.push("q", group="first")
     specs = [JobSpec("job", group=f"g{i}") for i in range(1_000)]

@@ -178,6 +178,7 @@ def test_an_unreferenced_iterator_is_unsubscribed(queue: Queue) -> None:
 @pytest.mark.slow
 @pytest.mark.not_on("shared", reason="it counts the subscriptions of the owner")
 @pytest.mark.not_on("postgres", reason="it looks into the memory engine")
+@pytest.mark.extra
 def test_abandoned_iterators_take_no_memory_and_their_lost_events_stay_counted(
     queue: Queue, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -172,7 +172,12 @@ def test_a_back_off_of_zero_retries_at_once(manager: QueueManager, clock: Virtua
 
 @pytest.mark.parametrize(
     "backoff, base",
-    [(4, 4), (2.5, 2.5), (timedelta(minutes=1), 60), (None, 1)],
+    [
+        pytest.param(4, 4, marks=pytest.mark.extra),
+        (2.5, 2.5),
+        pytest.param(timedelta(minutes=1), 60, marks=pytest.mark.extra),
+        (None, 1),
+    ],
     ids=["int", "float", "timedelta", "default"],
 )
 def test_a_plain_duration_means_exponential_back_off_with_50_percent_jitter(
@@ -257,6 +262,7 @@ def test_a_delay_above_the_maximum_is_capped(manager: QueueManager, clock: Virtu
 
 
 @pytest.mark.slow
+@pytest.mark.extra
 def test_a_thousand_attempts_cause_no_overflow(manager: QueueManager, clock: VirtualClock) -> None:
     """The last wait would be 2**998 s without the cap"""
     waits = waits_of(manager, clock, attempts=1000, backoff=EXACT)

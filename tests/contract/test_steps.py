@@ -531,6 +531,7 @@ def test_misuse_makes_a_dead_letter_even_if_it_is_caught_and_is_never_stored(eff
 
 
 @pytest.mark.slow
+@pytest.mark.extra
 def test_a_job_has_at_most_ten_thousand_steps(h, start, effects):
     job = start(lambda job: [effects.step(str(n)) for n in range(10_001)])
     assert ("10,000 steps" in job.error, len(effects)) == (True, 10_000)

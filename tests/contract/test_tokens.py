@@ -563,6 +563,7 @@ def test_a_batch_of_heartbeats_returns_each_outcome_in_order_and_never_raises(
 
 
 @pytest.mark.slow
+@pytest.mark.extra
 def test_extending_a_lock_repeatedly_takes_no_memory(
     manager: QueueManager, clock: VirtualClock
 ) -> None:

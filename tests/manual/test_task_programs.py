@@ -119,7 +119,7 @@ def test_type_checkers_refuse_exactly_the_wrong_calls(checker):
 @pytest.mark.parametrize(
     "checker",
     [
-        ["mypy", "--config-file=", "--check-untyped-defs"],
+        pytest.param(["mypy", "--config-file=", "--check-untyped-defs"], marks=pytest.mark.extra),
         ["pyright", "--pythonpath", sys.executable],
     ],
     ids=lambda c: c[0],
