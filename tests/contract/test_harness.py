@@ -38,7 +38,8 @@ Make = Callable[..., Harness]
 ONCE = Backoff.fixed(10, jitter=0)
 
 
-@pytest.fixture(params=["memory", "sqlite"])
+# On the engines other than memory, "sqlite" only repeats other cases.
+@pytest.fixture(params=["memory", pytest.param("sqlite", marks=pytest.mark.extra)])
 def make(request: pytest.FixtureRequest, tmp_path: Path) -> Make:
     """Makes a harness on memory, or on a file of its own."""
     made = iter(range(100))
@@ -137,6 +138,7 @@ def test_a_timeout_ends_the_run_of_a_handler_that_never_returns(make: Make) -> N
         h.assert_completed(job)
 
 
+@pytest.mark.extra
 def test_a_handler_that_never_returns_blocks_its_slot_forever(make: Make) -> None:
     """As a thread would stay in it, and the beat renew its lock."""
     with make() as h:

@@ -36,7 +36,8 @@ Make = Callable[..., Harness]
 ONCE = Backoff.fixed(10, jitter=0)
 
 
-@pytest.fixture(params=["memory", "sqlite"])
+# On the engines other than memory, "sqlite" only repeats other cases.
+@pytest.fixture(params=["memory", pytest.param("sqlite", marks=pytest.mark.extra)])
 def make(request: pytest.FixtureRequest, tmp_path: Path) -> Make:
     """Makes a harness on memory, or on a file."""
     storage = None if request.param == "memory" else tmp_path / "jobs.db"
