@@ -38,7 +38,8 @@ Make = Callable[..., Harness]
 ONCE = Backoff.fixed(10, jitter=0)
 
 
-@pytest.fixture(params=["memory", "sqlite"])
+# On the engines other than memory, "sqlite" only repeats other cases.
+@pytest.fixture(params=["memory", pytest.param("sqlite", marks=pytest.mark.extra)])
 def make(request: pytest.FixtureRequest, tmp_path: Path) -> Make:
     """Makes a harness on memory, or on a file of its own."""
     made = iter(range(100))
@@ -137,6 +138,7 @@ def test_a_timeout_ends_the_run_of_a_handler_that_never_returns(make: Make) -> N
         h.assert_completed(job)
 
 
+@pytest.mark.extra
 def test_a_handler_that_never_returns_blocks_its_slot_forever(make: Make) -> None:
     """As a thread would stay in it, and the beat renew its lock."""
     with make() as h:
@@ -262,6 +264,7 @@ def test_changes_by_maintenance_tasks_are_on_disk(tmp_path: Path) -> None:
             assert view.counts("offers").failed == 1
 
 
+@pytest.mark.extra
 def test_many_jobs_due_at_once_respect_their_limit() -> None:
     with Harness() as h:
         q = h.queue("import")
@@ -344,6 +347,7 @@ def test_advancing_over_idle_time_costs_nothing() -> None:
 
 @pytest.mark.not_on("postgres", reason="it needs tens of thousands of calls")
 @pytest.mark.slow
+@pytest.mark.extra
 def test_ten_thousand_jobs_spread_over_a_day_run_in_order() -> None:
     with Harness() as h:
         q = h.queue("q")
