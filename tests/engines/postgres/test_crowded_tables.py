@@ -74,8 +74,9 @@ def test_group_concurrency_applies_to_groups_that_already_have_an_active_job(man
     assert manager.pull("q").group == "busy"
 
 
+@pytest.mark.parametrize("plans_again", [False, True])
 def test_claims_that_were_planned_for_one_group_do_not_read_all_groups(
-    opened, rows_read, sql, schema
+    opened, rows_read, sql, schema, plans_again
 ):
     with opened(background=False) as manager:
         sql(f"alter table {schema}.lane set (autovacuum_enabled = false)")
@@ -85,6 +86,8 @@ def test_claims_that_were_planned_for_one_group_do_not_read_all_groups(
         manager.ack(manager.pull("q"))
         manager.push_batch("q", ONE_JOB_PER_GROUP)
         for _ in range(20):
+            if plans_again:  # This discards the plans, but keeps the old statistics.
+                sql(f"alter table {schema}.lane set (autovacuum_enabled = false)")
             manager.ack(manager.pull("q"))
     # The first claim has to put each new group into the round-robin.
     assert rows_read("lane") < 5 * MANY

@@ -113,6 +113,17 @@ begin
   where ctid = any(lanes);
 end $$;
 
+-- The groups that come next in the round-robin. With the statistics of a quiet time, the planner
+-- would expect one lane, and would rather sort all lanes of the queue than use the index of turns.
+create or replace function _next_groups(queue_name text, only_group text, skipped text[], most bigint)
+returns text[] language plpgsql set enable_sort = off as $$
+begin
+  return array(
+    select name from lane where queue = queue_name and turn is not null and (name = only_group) is not false
+      and name <> all(skipped)
+    order by turn limit most);
+end $$;
+
 -- Locks the queue's lanes until the commit, and updates their positions in the round-robin.
 create or replace function _lock_lanes(q queue) returns void language plpgsql as $$
 declare
