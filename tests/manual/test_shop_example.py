@@ -38,6 +38,19 @@ def test_its_own_tests_pass(project):
     subprocess.run([sys.executable, "-m", "pytest"], cwd=project, check=True, timeout=TIMEOUT)
 
 
+def test_keep_starts_with_the_environment_of_its_unit(project, tmp_path, monkeypatch):
+    unit_file = project / "systemd" / "shop-keep.service"
+    unit = ConfigParser()
+    unit.read(unit_file)
+    state = tmp_path / "lib" / unit["Service"]["StateDirectory"]
+    state.mkdir(parents=True)
+    name, value = unit["Service"]["Environment"].split("=")
+    monkeypatch.setenv(name, value.replace("/var", str(tmp_path)))
+    with serve(project, *command_of(unit_file)) as keep:
+        keep.read_until("until SIGTERM")
+        assert (state / "jobs.db").exists()
+
+
 def test_receipts_are_sent_through_a_restart_and_a_kill(project, tmp_path, monkeypatch):
     monkeypatch.setenv("SHOP_DATA", str(tmp_path))
     monkeypatch.setenv("BUNQUEUE_KEEPER", "1")

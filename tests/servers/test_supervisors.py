@@ -41,20 +41,19 @@ def charge(seconds):
 """
 
 
-def recipe(section: str, command: str = "run") -> str:
+def recipe(section: str) -> str:
     page = (ROOT / "docs/deployment.md").read_text(encoding="utf-8")
-    codes = [block.code for block in blocks_of(page) if f"[{section}]" in block.code]
-    (code,) = [code for code in codes if f"bunqueue-py {command}" in code]
+    (code,) = [block.code for block in blocks_of(page) if f"[{section}]" in block.code]
     return code + "\n"
 
 
 def unit_for(command: str) -> str:
-    """The page has the unit for `keep`, and links to the example's unit for `run`."""
-    if command == "keep":
-        return recipe("Service", command)
+    """Returns the unit for this command, among those that the page links to."""
     page = (ROOT / "docs/deployment.md").read_text(encoding="utf-8")
-    (link,) = re.findall(r"\]\((\S+\.service)\)", page)
-    return (ROOT / "docs" / link).read_text(encoding="utf-8")
+    links = re.findall(r"\]\((\S+\.service)\)", page)
+    units = [(ROOT / "docs" / link).read_text(encoding="utf-8") for link in links]
+    (unit,) = [unit for unit in units if f"bunqueue-py {command}" in unit]
+    return unit
 
 
 def run(*command: str) -> str:
@@ -83,9 +82,10 @@ def test_systemd_accepts_the_units_of_the_example(name, tmp_path):
     assert name not in run("systemd-analyze", "verify", str(tmp_path / name))
 
 
-def test_the_unit_waits_for_jobs_and_never_reaches_the_start_limit():
+@pytest.mark.parametrize("command", ["run", "keep"])
+def test_the_unit_waits_for_jobs_and_never_reaches_the_start_limit(command):
     unit = ConfigParser()
-    unit.read_string(unit_for("run"))
+    unit.read_string(unit_for(command))
     assert unit.getint("Service", "TimeoutStopSec") > DEFAULT_CLOSE_TIMEOUT
     # By default, systemd allows five starts in ten seconds.
     assert unit.getint("Service", "RestartSec") * 5 > 10
