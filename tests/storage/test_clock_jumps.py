@@ -3,9 +3,7 @@
 import time
 from datetime import datetime, timedelta, timezone
 
-import freezegun
 import pytest
-import time_machine
 
 from bunqueue_py import KeepJobs, Queue, QueueManager
 from bunqueue_py.clock import SystemClock
@@ -54,8 +52,9 @@ def test_a_mocked_clock_does_not_warn(path, caplog, monkeypatch):
     assert "jumped ahead" not in caplog.text
 
 
-@pytest.mark.parametrize("freeze", [freezegun.freeze_time, time_machine.travel])
-def test_a_date_that_a_test_sets_does_not_warn(path, caplog, freeze):
+@pytest.mark.parametrize("module, name", [("freezegun", "freeze_time"), ("time_machine", "travel")])
+def test_a_date_that_a_test_sets_does_not_warn(path, caplog, module, name):
+    freeze = getattr(pytest.importorskip(module), name)
     with freeze(PAST, tick=True) as date, QueueManager(path, background=False) as manager:
         date.move_to(PAST + timedelta(days=10))
         write(manager)

@@ -28,7 +28,7 @@ STORED = Path(__file__).with_name("wire_format.json")
 
 #: The codec finds these classes in its modules, but no message has their objects.
 NOT_SENT = """Alarm Clock CronExpression DueTime JobRecord MaintenanceRegistry OptionsCache
-    QueueObject Request Tracing WorkerRegistry WorkerStatus""".split()
+    LazyFlow QueueObject Request Tracing WorkerRegistry WorkerStatus""".split()
 #: These classes are sent as a file stores them, which the tests in `tests/released/` pin.
 SENT_AS_STORED = ["Job", "Options", "Timing"]
 
