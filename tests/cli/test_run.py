@@ -59,6 +59,11 @@ def push(queue, name, **options):
         return manager.push(queue, {}, name=name, **options)
 
 
+def test_only_the_named_queue_gets_a_worker():
+    with service(*RUN, "--queue", "mail"), QueueManager("jobs.db", share="join") as manager:
+        assert [list(worker.queues) for worker in manager.health().workers] == [["mail"]]
+
+
 def test_the_first_lines_say_what_runs_and_a_shutdown_keeps_its_timeout():
     with QueueManager("jobs.db") as manager:  # There may be thousands of these, so none is read.
         manager.schedulers.upsert("default", "user:1", every=86_400)
