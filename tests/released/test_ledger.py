@@ -33,6 +33,7 @@ RELEASES = {
     "0.6": (2, 7),
     "0.7": (2, 7),
     "0.8": (2, 8),
+    "0.9": (2, 9),
 }
 IS_SHORT = os.environ.get("BUNQUEUE_SLOW") == "short"
 OLDEST, *LATER = RELEASES

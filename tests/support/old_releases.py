@@ -20,9 +20,10 @@ COMMITS = {
     "0.6": "19c7b6c",
     "0.7": "2436b7b",
     "0.8": "e273b21",
+    "0.9": "05c4d5d",
 }
 #: The processes of these releases can share a file with the current code.
-SHARING_RELEASES = ("0.5", "0.6", "0.7", "0.8")
+SHARING_RELEASES = ("0.5", "0.6", "0.7", "0.8", "0.9")
 
 
 def export_release(release, folder):

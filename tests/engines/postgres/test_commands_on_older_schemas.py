@@ -27,6 +27,7 @@ LEVELS = {
     "0.6": (2, 7),
     "0.7": (2, 7),
     "0.8": (2, 8),
+    "0.9": (2, 9),
 }
 OLDER_DUMPS = [
     dump for dump in sorted(HERE.glob("*/postgres.sql")) if LEVELS[dump.parent.name] < CURRENT
