@@ -1,5 +1,6 @@
 """Locks are taken in the order of the table; another order raises an error that names both."""
 
+import sys
 import threading
 
 import pytest
@@ -12,6 +13,7 @@ from bunqueue_py._util.sync import (
     STORAGE,
     WORKER,
     CheckingLock,
+    InterruptSafeLock,
     LockOrderError,
     check_no_lock_held,
     contention,
@@ -206,7 +208,8 @@ def test_locks_are_unchecked_unless_the_environment_variable_is_1(
     else:
         monkeypatch.setenv("BUNQUEUE_CHECK_LOCKS", value)
     lock = make_lock("shard 0", SHARD)
-    assert type(lock) is type(threading.Lock())
+    expected = InterruptSafeLock if sys.version_info[:2] == (3, 14) else type(threading.Lock())
+    assert type(lock) is expected
     with make_lock("results", LEAF), lock:  # against the table, which is not checked
         assert lock.locked()
 

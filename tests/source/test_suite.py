@@ -10,6 +10,7 @@ import pytest
 
 from tests.support import ROOT
 from tests.support.engines import ENGINES
+from tests.support.checks import steps as count_steps
 from tests.support.old_releases import COMMITS, export_release
 
 TABLES = {
@@ -88,6 +89,12 @@ def test_a_missing_release_fails_a_test_under_the_script_and_skips_it_otherwise(
         with pytest.raises(outcomes, match="commit 0000000") as raised:
             export_release("missing", tmp_path)
         assert raised.type is expected
+
+
+def test_a_count_of_no_steps_is_an_error():
+    assert count_steps(lambda: None) > 0
+    with pytest.raises(AssertionError, match="No steps were counted"):
+        count_steps(dict)
 
 
 @pytest.mark.slow
