@@ -36,6 +36,7 @@ from bunqueue_py import (
 )
 from bunqueue_py.engines.rules.health import ENDS
 from bunqueue_py.testing import Harness, VirtualClock
+from tests.released.releases import find_stored, read_compressed
 from tests.released.signatures import describe_package
 from tests.support import ROOT
 
@@ -146,8 +147,8 @@ def members_in_the_reference() -> dict[str, set[str] | None]:
 def undocumented(names: Iterable[str]) -> list[str]:
     """Those members of public classes that no release has had and that the reference omits."""
     released = set()
-    for file in (ROOT / "tests/released").glob("*/signatures.json"):
-        released.update(json.loads(file.read_bytes()))
+    for file in find_stored("signatures.json.gz"):
+        released.update(json.loads(read_compressed(file)))
     hidden = re.findall(r'"!(.*?)"', text_of(DOCS / "site/mkdocs.yml"))
     classes = members_in_the_reference()
     classes["OtherOptions"] = classes["JobOptions"]  # The reference shows inherited members.

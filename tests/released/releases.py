@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gzip
 import importlib.util
 import json
 import os
@@ -15,7 +16,20 @@ import pytest
 
 HERE = Path(__file__).resolve().parent
 
-STORIES = {path.parent: json.loads(path.read_bytes()) for path in HERE.glob("*/stories.json")}
+
+def find_stored(pattern: str) -> list[Path]:
+    """Returns the matching files of all releases, oldest first. 0.10 comes after 0.9."""
+    folders = sorted(HERE.glob("[0-9]*"), key=lambda folder: [*map(int, folder.name.split("."))])
+    return [path for folder in folders for path in sorted(folder.glob(pattern))]
+
+
+def read_compressed(path: Path) -> str:
+    return gzip.decompress(path.read_bytes()).decode("utf-8")
+
+
+STORIES = {
+    path.parent: json.loads(read_compressed(path)) for path in find_stored("stories.json.gz")
+}
 
 NEEDS_PYDANTIC = pytest.mark.skipif(not importlib.util.find_spec("pydantic"), reason="no pydantic")
 
@@ -33,7 +47,7 @@ JOURNAL_SIZE = 2 << 20
 
 FILES = [
     pytest.param(folder, name, marks=MARKS.get(name, []))
-    for folder, stories in sorted(STORIES.items())
+    for folder, stories in STORIES.items()
     for name in stories
 ]
 

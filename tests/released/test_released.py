@@ -15,7 +15,10 @@ tests/support/old_releases.py gives the commit of each.
     public.pickle        its public classes and functions
     signatures.json      its public signatures, written by signatures.py
 
-To add a release, write a program like the newest one for what is new, and run it.
+The `.sql` and `.json` files are stored compressed, with the suffix `.gz`. Read one with `gzip -dc`.
+
+To add a release, write a program like the newest one for what is new, and run it. Then run
+signatures.py, and `gzip -9n *.sql *.json` in the new folder.
 Leave out the programs and pages of which an earlier release has an exact copy.
 A stored file is never changed once its release is out. Nor is a program renamed, because stored
 payloads name their classes by module.
@@ -36,12 +39,20 @@ from pathlib import Path
 import pytest
 
 from bunqueue_py import QueueManager
-from tests.released.releases import FILES, HERE, STORIES, assert_same, copied, program_of
+from tests.released.releases import (
+    FILES,
+    HERE,
+    STORIES,
+    assert_same,
+    copied,
+    find_stored,
+    program_of,
+)
 from tests.support.old_releases import COMMITS
 
 LARGE = ("everything.sqlite", "values_json.sqlite", "values_pickle.sqlite")
 PAGES_WITH_TESTS = [
-    page for page in sorted(HERE.glob("*/docs/*.py")) if "\ndef test_" in page.read_text("utf-8")
+    page for page in find_stored("docs/*.py") if "\ndef test_" in page.read_text("utf-8")
 ]
 CAN_FORK = hasattr(os, "fork")  # or each program needs a new interpreter
 RUN = """
@@ -63,6 +74,11 @@ def test_each_release_has_a_folder_and_a_commit() -> None:
     assert {folder.name for folder in STORIES} == COMMITS.keys()
 
 
+def test_all_dumps_are_compressed() -> None:
+    """The other tests would overlook a dump that is not compressed."""
+    assert find_stored("*.sql") + find_stored("*.json") == []
+
+
 @pytest.mark.parametrize(("folder", "name"), FILES, ids=lambda value: getattr(value, "name", value))
 def test_a_file_from_a_release_keeps_its_contents_and_its_jobs_run(
     folder: Path, name: str, tmp_path: Path
@@ -73,14 +89,14 @@ def test_a_file_from_a_release_keeps_its_contents_and_its_jobs_run(
 
 @pytest.mark.parametrize(
     ("folder", "name"),
-    [(folder, name) for folder in sorted(STORIES) for name in LARGE if name in STORIES[folder]],
+    [(folder, name) for folder in STORIES for name in LARGE if name in STORIES[folder]],
     ids=lambda value: getattr(value, "name", value),
 )
 def test_a_large_file_from_a_release_opens_with_all_its_jobs(
     folder: Path, name: str, tmp_path: Path
 ) -> None:
     """The short form of the test above, which is slow for these files."""
-    program = program_of(min(STORIES))  # The later programs use this one for these files.
+    program = program_of(HERE / "0.1")  # The later programs use this one for these files.
     manager, _ = program.open_manager(copied(folder, name, tmp_path), program.LATER)
     with manager:
         assert manager.verify().problems == ()
@@ -88,7 +104,7 @@ def test_a_large_file_from_a_release_opens_with_all_its_jobs(
     assert ids == STORIES[folder][name]["opened"]["jobs"].keys()
 
 
-@pytest.mark.parametrize("path", sorted(HERE.glob("*/journal.sqlite")), ids=lambda p: p.parent.name)
+@pytest.mark.parametrize("path", find_stored("journal.sqlite"), ids=lambda p: p.parent.name)
 def test_the_last_calls_of_a_killed_release_are_only_in_its_journal(
     path: Path, tmp_path: Path
 ) -> None:
@@ -113,7 +129,7 @@ def test_a_file_of_schema_version_1_is_copied_and_migrated(tmp_path: Path) -> No
         assert connection.execute("PRAGMA user_version").fetchone() == (1,)
 
 
-@pytest.mark.parametrize("folder", sorted(STORIES), ids=lambda folder: folder.name)
+@pytest.mark.parametrize("folder", list(STORIES), ids=lambda folder: folder.name)
 def test_a_new_file_of_the_same_version_has_the_tables_of_the_release(
     folder: Path, tmp_path: Path
 ) -> None:
@@ -129,7 +145,7 @@ def test_a_new_file_of_the_same_version_has_the_tables_of_the_release(
     assert now > then or tables[0] == tables[1]
 
 
-@pytest.mark.parametrize("path", sorted(HERE.glob("*/public.pickle")), ids=lambda p: p.parent.name)
+@pytest.mark.parametrize("path", find_stored("public.pickle"), ids=lambda p: p.parent.name)
 def test_the_pickled_classes_and_functions_of_a_release_load(path: Path) -> None:
     extras = {"bunqueue_py.django": "django.tasks", "bunqueue_py.sentry": "sentry_sdk"}
     missing = {module for module, needed in extras.items() if not importlib.util.find_spec(needed)}
@@ -139,7 +155,7 @@ def test_the_pickled_classes_and_functions_of_a_release_load(path: Path) -> None
             assert pickle.loads(pickled) is getattr(importlib.import_module(module), attribute)
 
 
-@pytest.mark.parametrize("path", sorted(HERE.glob("*/public.pickle")), ids=lambda p: p.parent.name)
+@pytest.mark.parametrize("path", find_stored("public.pickle"), ids=lambda p: p.parent.name)
 def test_value_classes_keep_the_module_name_that_json_payloads_store(path: Path) -> None:
     for name, pickled in pickle.loads(path.read_bytes()).items():
         if name.count(".") == 1:
@@ -149,7 +165,7 @@ def test_value_classes_keep_the_module_name_that_json_payloads_store(path: Path)
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("folder", sorted(STORIES), ids=lambda folder: folder.name)
+@pytest.mark.parametrize("folder", list(STORIES), ids=lambda folder: folder.name)
 def test_the_code_of_the_docs_of_a_release_runs(folder: Path, tmp_path: Path) -> None:
     programs = sorted(folder.glob("docs/*.py"))
     if CAN_FORK:
@@ -162,7 +178,9 @@ def test_the_code_of_the_docs_of_a_release_runs(folder: Path, tmp_path: Path) ->
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    "folder", sorted({page.parents[1] for page in PAGES_WITH_TESTS}), ids=lambda folder: folder.name
+    "folder",
+    list(dict.fromkeys(page.parents[1] for page in PAGES_WITH_TESTS)),
+    ids=lambda folder: folder.name,
 )
 def test_the_tests_in_the_docs_of_a_release_pass(folder: Path, tmp_path: Path) -> None:
     pages = [str(page) for page in PAGES_WITH_TESTS if folder in page.parents]
@@ -170,7 +188,7 @@ def test_the_tests_in_the_docs_of_a_release_pass(folder: Path, tmp_path: Path) -
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("suite", sorted(HERE.glob("*/suite")), ids=lambda p: p.parent.name)
+@pytest.mark.parametrize("suite", find_stored("suite"), ids=lambda p: p.parent.name)
 def test_the_suite_in_the_docs_of_a_release_passes(suite: Path, tmp_path: Path) -> None:
     shutil.copytree(suite, tmp_path, dirs_exist_ok=True)
     run("-m", "pytest", "-q", cwd=tmp_path)

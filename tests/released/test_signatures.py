@@ -7,7 +7,7 @@ import pytest
 
 from bunqueue_py import QueueManager, SqliteStorage, StorageLockedError, TaskWorkers
 from bunqueue_py.testing import Harness, VirtualClock
-from tests.released.releases import HERE, STORIES
+from tests.released.releases import HERE, STORIES, read_compressed
 from tests.released.signatures import breaks, describe, describe_package, unavailable_modules
 from tests.support.waiting import TIMEOUT
 
@@ -19,9 +19,9 @@ def today():
         return describe("Webhooks", type(manager.webhooks)) | describe_package()
 
 
-@pytest.mark.parametrize("release", sorted(folder.name for folder in STORIES))
+@pytest.mark.parametrize("release", [folder.name for folder in STORIES])
 def test_the_public_signatures_of_a_release_still_hold(release, today):
-    stored = json.loads((HERE / release / "signatures.json").read_bytes())
+    stored = json.loads(read_compressed(HERE / release / "signatures.json.gz"))
     unavailable = unavailable_modules()
     stored = {name: each for name, each in stored.items() if not name.startswith(unavailable)}
     if release == "0.1":

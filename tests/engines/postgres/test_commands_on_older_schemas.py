@@ -11,7 +11,7 @@ import pytest
 
 from bunqueue_py.engines.postgres.schema import CURRENT
 from tests.engines.postgres import tools
-from tests.released.releases import HERE
+from tests.released.releases import find_stored, read_compressed
 from tests.support.dashboard import OWN
 from tests.support.servers import serve
 from tests.support.waiting import until
@@ -30,7 +30,7 @@ LEVELS = {
     "0.9": (2, 9),
 }
 OLDER_DUMPS = [
-    dump for dump in sorted(HERE.glob("*/postgres.sql")) if LEVELS[dump.parent.name] < CURRENT
+    dump for dump in find_stored("postgres.sql.gz") if LEVELS[dump.parent.name] < CURRENT
 ]
 
 
@@ -42,7 +42,7 @@ def old(request, address, sql, schema, monkeypatch):
     sql(f"create database {schema} template template0")
     try:
         with psycopg.connect(own, autocommit=True) as connection:
-            connection.execute(request.param.read_text(encoding="utf-8"))
+            connection.execute(read_compressed(request.param))
             connection.execute("update bunqueue.bunqueue_schema set virtual_clock = false")
             yield lambda query: connection.execute(query).fetchone()[0]
     finally:

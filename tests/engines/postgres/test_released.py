@@ -5,11 +5,11 @@ import json
 import psycopg
 import pytest
 
-from tests.released.releases import HERE, assert_same, program_of
+from tests.released.releases import assert_same, find_stored, program_of, read_compressed
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("dump", sorted(HERE.glob("*/postgres.sql")), ids=lambda p: p.parent.name)
+@pytest.mark.parametrize("dump", find_stored("postgres.sql.gz"), ids=lambda p: p.parent.name)
 def test_a_dump_from_a_release_keeps_its_contents_and_its_jobs_run(dump, address, sql, schema):
     if any(dump.parent.glob("models_*.py")):
         pytest.importorskip("pydantic")
@@ -17,8 +17,8 @@ def test_a_dump_from_a_release_keeps_its_contents_and_its_jobs_run(dump, address
     sql(f"create database {schema} template template0")
     try:
         with psycopg.connect(own, autocommit=True) as connection:
-            connection.execute(dump.read_text(encoding="utf-8"))
+            connection.execute(read_compressed(dump))
         found = program_of(dump.parent).postgres_story(own)
     finally:
         sql(f"drop database {schema} with (force)")
-    assert_same(found, json.loads(dump.with_suffix(".json").read_text(encoding="utf-8")))
+    assert_same(found, json.loads(read_compressed(dump.with_name("postgres.json.gz"))))
