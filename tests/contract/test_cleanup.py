@@ -418,6 +418,15 @@ def test_a_queue_that_is_used_now_and_then_is_kept(
     assert manager.queues() == []
 
 
+def test_a_queue_that_never_had_a_job_goes_with_the_next_clean_up(manager, clock) -> None:
+    manager.pull("unused")
+    Queue("resumed", manager).resume()
+    manager.push("other", remove_on_complete=True)
+    manager.ack(manager.pull("other"))
+    pass_time(manager, clock, 8000)
+    assert manager.queues() == []
+
+
 def test_empty_queues_can_be_kept_forever(clock: VirtualClock) -> None:
     config = ManagerConfig(empty_queue_after=None)
     with QueueManager(clock=clock, background=False, config=config) as manager:

@@ -33,6 +33,8 @@ def ensure_queue(state: State, shard: Shard, name: str) -> QueueState:
 
     def announce(queue: QueueState) -> None:
         begin_counting(state, queue)
+        if (after := state.periods.empty_queue_after) is not None:
+            state.expiries.note(name, state.now() + after)  # The queue may never get a job.
         if state.events.any:
             emit(state, queue, "queue_created", None, state.now())
 

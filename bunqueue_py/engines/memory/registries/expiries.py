@@ -20,14 +20,19 @@ class Expiries:
 
     def plan(self, queue: str, time_ms: int | None) -> None:
         """Has the queue cleaned up at that time (`None`: never), or earlier."""
-        if time_ms is None or time_ms >= self._times_ms.get(queue, NEVER):
+        if time_ms is not None:
+            self.note(queue, time_ms)
+            self.due.arm(time_ms)
+
+    def note(self, queue: str, time_ms: int) -> None:
+        """Like `plan`, but starts no thread: the time counts once another clean-up has run."""
+        if time_ms >= self._times_ms.get(queue, NEVER):
             return
         with self._lock:
             if len(self._heap) > 2 * len(self._times_ms):
                 self._heap = sorted((ms, name) for name, ms in self._times_ms.items())
             heappush(self._heap, (time_ms, queue))
             self._times_ms[queue] = min(time_ms, self._times_ms.get(queue, NEVER))
-        self.due.arm(time_ms)
 
     def take(self, now: int) -> str | None:
         """Removes and returns a queue that is due, or returns `None`."""
