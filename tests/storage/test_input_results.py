@@ -6,8 +6,10 @@ from contextlib import closing
 import pytest
 
 from bunqueue_py import FlowNode, FlowProducer, KeepJobs, ManagerConfig, ResultExpiredError
+from bunqueue_py.engines.memory.ops import cleanup, push
 from bunqueue_py.engines.memory.registries.results import TombstoneStore
 from bunqueue_py.testing import Harness
+from tests.support.checks import peak_bytes
 
 LONG = "long " * 5_000
 
@@ -122,3 +124,64 @@ def test_an_input_that_memory_has_forgotten_gives_its_result(tmp_path, monkeypat
         traffic(h)
         last = h.queue("last").add("last", depends_on=[first])
         assert last.children_values() == {first.id: result}
+
+
+@pytest.mark.parametrize("dependent_is", ["added early", "added late"])
+def test_results_stay_in_the_file_until_their_jobs_are_deleted(tmp_path, dependent_is):
+    result = "x" * 400_000
+    half_of_all = 20 * len(result)
+    with Harness(tmp_path / "jobs.db", config=ManagerConfig(**ARCHIVE)) as h:
+        ids = [h.queue("inputs").add("input").id for _ in range(40)]
+
+        def add_last():
+            h.queue("last").add("last", depends_on=ids)
+
+        if dependent_is == "added early":
+            add_last()
+        for _ in ids:
+            h.manager.ack(h.manager.pull("inputs"), result)
+        traffic(h)
+        if dependent_is == "added late":
+            assert peak_bytes(add_last) < half_of_all
+        assert peak_bytes(h.crash_and_restart) < half_of_all
+        assert (
+            peak_bytes(lambda: h.queue("inputs").clean(0, state="completed", limit=1)) < half_of_all
+        )
+        h.queue("inputs").obliterate()
+        h.crash_and_restart()
+        assert h.manager.pull("last").children_values() == dict.fromkeys(ids, result)
+
+
+@pytest.mark.parametrize("overtaken", ["the add", "the deletion"])
+def test_a_dependent_that_races_with_a_deletion_never_gets_none(tmp_path, monkeypatch, overtaken):
+    def after(module, name, action):
+        original = getattr(module, name)
+
+        def overtake(*args):
+            monkeypatch.setattr(module, name, original)
+            value = original(*args)
+            action()
+            return value
+
+        monkeypatch.setattr(module, name, overtake)
+
+    with Harness(tmp_path / "jobs.db", config=ManagerConfig(keep_results=1, **ARCHIVE)) as h:
+        first, second = completed(h, LONG), completed(h, LONG)
+        h.queue("other").add("other", depends_on=[second])
+        traffic(h)
+        h.crash_and_restart()
+
+        def add_last():
+            h.queue("last").add("last", depends_on=[first.id])
+
+        if overtaken == "the add":
+            after(push, "completed_on_file", h.queue("inputs").obliterate)
+            add_last()
+        else:
+            # The deletion reads the second result after it has passed over the first.
+            after(cleanup, "pin_result", add_last)
+            h.queue("inputs").obliterate()
+        with pytest.raises(ResultExpiredError):
+            h.manager.pull("last").children_values()
+        with pytest.raises(ResultExpiredError):
+            h.manager.get_result(first.id)

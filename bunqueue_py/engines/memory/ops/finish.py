@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from functools import partial
 
-from bunqueue_py.engines.memory.ops.archive import file_keeps_completed, leave_to_file
+from bunqueue_py.engines.memory.ops.archive import leave_to_file, stays_in_file
 from bunqueue_py.engines.memory.ops.counters import record_minute
 from bunqueue_py.engines.memory.ops.dependents import note_deletion, note_end, settle_met
 from bunqueue_py.engines.memory.ops.failure_calls import add_failure_call
@@ -367,10 +367,8 @@ def has_retention_age(record: JobRecord) -> bool:
 def delete_oldest_completed(state: State, queue: QueueState, limit: int) -> None:
     """Deletes the oldest `limit` completed jobs of the queue; each leaves a tombstone. If the file
     keeps completed jobs, they stay there, except for those with a retention of their own."""
-    kept = file_keeps_completed(state)
     for record in queue.completed.first(limit):
-        stays = kept and record.options.remove_on_complete is False
-        delete_record(state, queue, record, remember=True, on_file=stays)
+        delete_record(state, queue, record, remember=True, on_file=stays_in_file(state, record))
 
 
 def notify_if_empty(state: State, queue: QueueState, now: int) -> None:

@@ -3,7 +3,9 @@
 A job is deleted under its shard's lock, where the disk must not be read. So the result of a job
 with dependents must be pinned in memory before that. A completion pins its own result. This module
 serves dependents that come later: new jobs, retried jobs, and jobs that a restart has restored.
-Its functions are called without a lock.
+
+A job that only the file has is different: its deletion reads the disk anyway, so its result stays
+there until then. All functions here are called without a lock.
 """
 
 from __future__ import annotations
@@ -11,12 +13,14 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 
 from bunqueue_py.engines.memory.ops.archive import read_archived_job, read_kept_result
+from bunqueue_py.engines.memory.registries.results import Tombstone
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.errors import StorageCorruptError
 from bunqueue_py.model.job import COMPLETED
+from bunqueue_py.model.rows import ENTERED, QUEUE, RESULT_SIZE
 
 CompletedInputs = Mapping[str, bytes | None]
-"""The completed dependencies of new jobs by id, each with its result, if the file has one."""
+"""The completed dependencies of new jobs by id, each with its result, if that must be pinned."""
 NO_INPUTS: CompletedInputs = {}
 
 
@@ -24,26 +28,37 @@ def completed_on_file(state: State, job_ids: Iterable[str]) -> CompletedInputs:
     """Those of the jobs that the file has as completed, whether or not memory has them too."""
     if state.storage is None:
         return NO_INPUTS
-    found = {}
+    found: dict[str, bytes | None] = {}
     for job_id in job_ids:
         record = state.index.get(job_id)
         if record is None:
-            if read_archived_job(state, job_id) is not None:
-                found[job_id] = _read_result(state, job_id)
+            if (row := read_archived_job(state, job_id)) is not None:
+                found[job_id] = None
+                # Another thread may delete the job before its new dependent is registered. Without
+                # a tombstone, the lost result would then read as `None`.
+                tombstone = Tombstone(row[QUEUE], row[ENTERED], row[RESULT_SIZE] >= 0, None)
+                state.tombstones.put(job_id, tombstone)
         elif record.state == COMPLETED:
             found[job_id] = None if record.result_size < 0 else _read_result(state, job_id)
     return found
 
 
 def pin_results(state: State, job_ids: Iterable[str]) -> None:
-    """Pins the results of those of the jobs that have completed and have dependents."""
-    missing = (job_id for job_id in job_ids if job_id not in state.results.pinned)
-    for job_id, result in completed_on_file(state, missing).items():
-        if result is not None:
-            state.results.pin(job_id, result)
-            # The last dependent may have ended during the read.
-            if job_id not in state.dependencies.dependents:
-                state.results.unpin(job_id)
+    """Pins the results of those of the jobs that are completed, in memory, and have dependents."""
+    for job_id in job_ids:
+        record = state.index.get(job_id)
+        if record is not None and record.state == COMPLETED and record.result_size >= 0:
+            pin_result(state, job_id)
+
+
+def pin_result(state: State, job_id: str) -> None:
+    """Pins the result of a completed job, if the job has dependents."""
+    dependents = state.dependencies.dependents
+    if job_id in dependents and job_id not in state.results.pinned:
+        state.results.pin(job_id, _read_result(state, job_id))
+        # The last dependent may have ended during the read.
+        if job_id not in dependents:
+            state.results.unpin(job_id)
 
 
 def _read_result(state: State, job_id: str) -> bytes | None:

@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 
 from bunqueue_py._util.display import counted
 from bunqueue_py._util.lists import consume
+from bunqueue_py.engines.memory.ops.archive import stays_in_file
 from bunqueue_py.engines.memory.ops.cleanup import trim_completed
 from bunqueue_py.engines.memory.ops.counters import begin_counting, restore_minutes
 from bunqueue_py.engines.memory.ops.dependencies import apply_effects, review_all
@@ -105,7 +106,8 @@ def restore(
         hold_keys(part.others, now)
         deferred.attach_edges(state, part.others)
     deferred.keep_tombstones(state)
-    pin_results(state, state.dependencies.dependents)
+    inputs = filter(None, map(state.index.get, state.dependencies.dependents))
+    pin_results(state, (record.id for record in inputs if not stays_in_file(state, record)))
     _remember_starts(state, parts, now)
     for shard in state.shards.shards:
         with shard.lock:
@@ -122,6 +124,8 @@ def restore(
     for shard in state.shards.shards:
         shard.call_after()
     trim_completed(state)
+    # The other inputs come only now, because the trim has left most of them to the file.
+    pin_results(state, list(state.dependencies.dependents))
     log_unlogged(state, deferred.unlogged)
     if state.index:
         interrupted = counted(len(lost), "interrupted run")
