@@ -22,8 +22,7 @@ from bunqueue_py.cli.output import (
 )
 from bunqueue_py.cli.values import STATES
 from bunqueue_py.client.arguments import MAX_PAGE
-from bunqueue_py.client.base_manager import BaseManager
-from bunqueue_py.client.flow_report import error_summary
+from bunqueue_py.client.flow_report import FirstFailures
 from bunqueue_py.client.later_jobs import find_later
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.job import Job
@@ -55,7 +54,8 @@ def show_jobs(args: Namespace) -> int:
             search = manager.find_jobs(args.queue, STATES.get(args.state), **options)
         if not search.total and args.queue is not None:
             require_queues([args.queue], manager.queues())
-        rows = [] if args.json else [_cells(manager, job, now) for job in search.jobs]
+        failures = FirstFailures(manager)
+        rows = [] if args.json else [_cells(failures, job, now) for job in search.jobs]
     if args.json:
         print_json([job_fields(job) for job in search.jobs])
     elif search.jobs:
@@ -86,7 +86,7 @@ def _print_jobs(args: Namespace, rows: Sequence[dict[str, str]]) -> None:
     print_table(head, [[row[title] for title in head] for row in rows], ["since"], optional)
 
 
-def _cells(manager: BaseManager, job: Job, now: datetime) -> dict[str, str]:
+def _cells(failures: FirstFailures, job: Job, now: datetime) -> dict[str, str]:
     word = _WORDS[job.state]
     return {
         "id": job.id[-_SHORT_ID:] if is_screen() else job.id,
@@ -96,7 +96,7 @@ def _cells(manager: BaseManager, job: Job, now: datetime) -> dict[str, str]:
         "since": time_span((now - job.entered_at).total_seconds()),
         "attempt": f"{job.attempt} of {job.max_attempts}",
         "due": _due(job, now),
-        "last error": error_summary(manager, job.failed_reason, job.error),
+        "last error": failures.summary(job.failed_reason, job.error),
     }
 
 

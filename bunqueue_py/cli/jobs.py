@@ -43,7 +43,7 @@ from bunqueue_py.cli.output import (
 from bunqueue_py.cli.progress import showing_decrease, showing_progress
 from bunqueue_py.cli.values import STATES
 from bunqueue_py.client.base_manager import BaseManager
-from bunqueue_py.client.flow_report import error_summary
+from bunqueue_py.client.flow_report import FirstFailures
 from bunqueue_py.client.hung_jobs import RETRY_WARNING, HungJob, hung_jobs, hung_of_tasks
 from bunqueue_py.errors import (
     BunqueueError,
@@ -421,7 +421,8 @@ def _select_dead_letters(
         causes = manager.dlq_causes(args.all, older_than=until, **filters)
         if skip_cancelled:
             causes = _without_cancelled(causes)
-        errors = [error_summary(manager, each.cause, each.error) for each in causes[:MAX_CAUSES]]
+        failures = FirstFailures(manager)
+        errors = [failures.summary(each.cause, each.error) for each in causes[:MAX_CAUSES]]
     if not causes:
         raise BunqueueError(f"no dead letter of {args.all or 'any queue'} was found")
     queues = _queues_of(causes)

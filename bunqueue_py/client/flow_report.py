@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from typing import NamedTuple
 
 from bunqueue_py.client.arguments import MAX_PAGE
@@ -23,7 +23,7 @@ MAX_NAMED = 10
 """The most jobs that a list of related jobs names."""
 _FAILED_DEPENDENCY = re.compile(r"(?:child|dependency) ([0-9a-f-]{36}) of queue ")
 _MAX_READS = 10
-"""How many jobs `first_failure` reads. One is enough unless the error was shortened."""
+"""How many jobs are read for one error. One is enough unless the error was shortened."""
 
 
 class Dependents(NamedTuple):
@@ -82,26 +82,46 @@ def may_quote_failure(reason: str | None, error: str | None) -> bool:
     return reason == "dependency_failed" or (error or "").startswith("StepFailedError: ")
 
 
-def first_failure(manager: BaseManager, reason: str | None, error: str | None) -> Job | None:
-    """For a job that has failed because of a dependency, returns the job that failed first. Returns
-    `None` for other failures, and if that job has since been retried or deleted."""
-    job = None
-    for _ in range(_MAX_READS):
-        # The error quotes that of each stage, so following it is cheaper than reading the flow.
-        ids = _FAILED_DEPENDENCY.findall(error or "") if may_quote_failure(reason, error) else []
-        if not ids:
-            return job
-        job = manager.get_job(ids[-1])
-        if job is None or job.state != "failed":
-            return None
-        reason, error = job.failed_reason, job.error
-    return None
+class FirstFailures:
+    """Finds the job that failed first, for jobs that have failed because of a dependency.
+
+    A listing uses one instance, because thousands of its rows may lead to the same large job.
+    `error_of` returns a job's error as the listing may show it.
+    """
+
+    def __init__(
+        self, manager: BaseManager, error_of: Callable[[Job], str | None] = lambda job: job.error
+    ) -> None:
+        self._manager = manager
+        self._error_of = error_of
+        self._texts: dict[str, str] = {}
+
+    def describe(self, reason: str | None, error: str | None) -> str:
+        """The task that failed first, and its error. Empty for other failures, and if that job has
+        since been retried or deleted."""
+        job_id = _quoted_job(reason, error)
+        return "" if job_id is None else self._follow(job_id, _MAX_READS)
+
+    def summary(self, reason: str | None, error: str | None) -> str:
+        """The error in one line, which begins with the task that failed first, if any."""
+        return one_line(self.describe(reason, error) or error or "")
+
+    def _follow(self, job_id: str, reads_left: int) -> str:
+        if job_id not in self._texts and reads_left:
+            job = self._manager.get_job(job_id)
+            if job is None or job.state != "failed":
+                self._texts[job_id] = ""
+            elif earlier_id := _quoted_job(job.failed_reason, job.error):
+                self._texts[job_id] = self._follow(earlier_id, reads_left - 1)
+            else:
+                self._texts[job_id] = f"{job.name} failed: {self._error_of(job)}"
+        return self._texts.get(job_id, "")
 
 
-def error_summary(manager: BaseManager, reason: str | None, error: str | None) -> str:
-    """The error in one line, which begins with the task that failed first if that is another."""
-    first = first_failure(manager, reason, error)
-    return one_line((error or "") if first is None else f"{first.name} failed: {first.error}")
+def _quoted_job(reason: str | None, error: str | None) -> str | None:
+    # The error quotes that of each stage, so following it is cheaper than reading the flow.
+    ids = _FAILED_DEPENDENCY.findall(error or "") if may_quote_failure(reason, error) else []
+    return ids[-1] if ids else None
 
 
 def retry_flow(

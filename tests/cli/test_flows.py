@@ -4,10 +4,12 @@ import json
 import re
 import shlex
 from functools import partial
+from unittest.mock import patch
 
 import pytest
 
 from bunqueue_py import QueueManager, Tasks
+from bunqueue_py.client.base_manager import BaseManager
 from tests.support.commands import run_command
 
 
@@ -110,3 +112,11 @@ def test_tables_show_the_stored_error_once_the_first_job_is_deleted(run, path, b
     with QueueManager(path) as manager:
         manager.dlq_remove("q", broken[0])
     assert f"dependency {broken[0]}" in run("jobs")[1]
+
+
+def test_a_table_reads_the_job_that_failed_first_once(run, broken):
+    with patch.object(
+        BaseManager, "get_job", autospec=True, side_effect=BaseManager.get_job
+    ) as get:
+        assert run("jobs")[1].count("download failed: no answer") == 2
+    assert get.call_count == 1

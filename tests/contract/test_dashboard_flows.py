@@ -2,6 +2,7 @@
 
 import re
 from html import unescape
+from unittest.mock import call, patch
 
 import pytest
 
@@ -197,3 +198,12 @@ def test_the_job_that_started_a_pipeline_names_the_task_that_failed_first(h):
     for address in ("jobs&queue=end", "dead-letters&queue=end", f"job&id={job.id}"):
         assert "upload failed: OSError: bad" in text_of(web.get(f"?page={address}").text)
     assert "in publish" in web.get(f"?page=job&id={job.id}").text
+
+
+@pytest.mark.parametrize("page", ["jobs", "dead-letters"])
+def test_a_list_reads_the_job_that_failed_first_once(manager, page):
+    broken, _ = broken_pipeline(manager)
+    with patch.object(manager, "get_job", wraps=manager.get_job) as get_job:
+        text = client(manager).get(f"?page={page}&queue=end").text
+    assert text.count("convert failed: ValueError: bad") >= 2
+    assert get_job.call_args_list.count(call(broken.id)) == 1
