@@ -78,7 +78,8 @@ class KeyWarnings:
         else:
             option, key = "deduplication", terms.key
         running = current_snapshot()
-        if holder.name != spec.name:
+        # After a restart, a deleted job that still holds its key has no name.
+        if holder.name and holder.name != spec.name:
             lost = f"a call of {task.name!r} has added no job"
             self._warn(task, _SHARED_KEY, lost, holder.name, task.name, key, holder.queue)
         elif running is not None and running._id == holder.id:

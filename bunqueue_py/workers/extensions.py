@@ -44,6 +44,8 @@ class Extensions(NamedTuple):
     closes_when_stuck: bool = False
     #: the modules that the command has imported, which each worker process imports too
     modules: Sequence[str] = ()
+    #: whether the tasks run in processes; on the Harness, the worker's options do not say so
+    uses_processes: bool = False
 
     def merged_with(self, added: Extensions) -> Extensions:
         """Returns a copy in which the fields that `added` sets are replaced."""

@@ -3,6 +3,7 @@
 import pytest
 
 from bunqueue_py import Deduplication, Tasks
+from bunqueue_py.testing import Harness
 
 KEYS = [{"custom_id": "order-1"}, {"deduplication": Deduplication("order-1")}]
 REPLACING = {"deduplication": Deduplication("order-1", mode="replace")}
@@ -86,3 +87,14 @@ def test_deliberate_duplicates_are_silent(h, tasks, caplog):
     for task in (by_call, by_rule, daily):
         assert [task.delay(n).duplicate for n in (1, 2)][-1]
     assert caplog.messages == []
+
+
+def test_the_key_of_a_deleted_job_causes_no_warning_after_a_restart(path, caplog):
+    key = Deduplication("page-1", ttl=3600, hold="ttl")
+    with Harness(path) as h:
+        visit = Tasks(h.manager).task(work).using(deduplication=key, remove_on_complete=True)
+        visit.delay()
+        h.manager.ack(h.manager.pull(visit.queue))
+        h.crash_and_restart()
+        assert visit.delay().duplicate
+    assert "same key" not in caplog.text

@@ -5,7 +5,7 @@ from contextvars import copy_context
 
 import pytest
 
-from bunqueue_py import Queue, QueueManager, ValidationError, Worker
+from bunqueue_py import Queue, QueueManager, Tasks, ValidationError, Worker
 from bunqueue_py.testing import Harness
 from tests.testing import agreement_program as program
 
@@ -108,3 +108,16 @@ def test_the_harness_warns_of_prefetch_for_an_async_handler(caplog):
         jobs = [h.queue("q").add("a", "values") for _ in range(2)]
         assert h.drain().completed == jobs
     assert caplog.text.count("accepts prefetch only") == 1
+
+
+def test_the_harness_accepts_prefetch_for_an_async_process_task(caplog):
+    with Harness() as h:
+        tasks = Tasks(h.manager)
+
+        @tasks.task(executor="process")
+        async def render(): ...
+
+        with tasks.workers(prefetch=2):
+            job = render.delay()
+            assert h.drain().completed == [job]
+    assert "prefetch" not in caplog.text
