@@ -84,6 +84,7 @@ class QueueEvents(Emitter[EventType | Literal["*"]]):
             manager = get_default_manager()
         if not hasattr(manager, "backend"):
             raise ValidationError(f"manager must be a QueueManager, not {shown(manager)}")
+        manager._connect()
         self._engine: Engine = manager.backend
         self._queue = name
         self._engine.check_open()

@@ -8,7 +8,7 @@ import pytest
 pytestmark = pytest.mark.slow
 
 PROGRAM = """
-import asyncio, os
+import asyncio, os, threading
 from bunqueue_py import *
 
 {setup}
@@ -22,6 +22,18 @@ except ForkedManagerError:
 @tasks.task
 def double(n):
     return 2 * n
+
+def heard(subscribe):
+    has_heard = threading.Event()
+    listener = subscribe(lambda event: has_heard.set())
+    job = queue.add("in handler")
+    assert has_heard.wait(30)
+    return job
+
+def listen(callback):
+    events = QueueEvents(queue)
+    events.on("*", callback)
+    return events
 
 @tasks.task(queue="heavy", executor="process")
 def split():
@@ -62,6 +74,9 @@ def run(folder, program):
         (CONFIGURE, "double.delay(double.result_of(1))"),
         (CONFIGURE, "asyncio.run(double.aio.delay(1))"),
         (CONFIGURE, "queue.get_jobs()[0]"),
+        (CONFIGURE, "heard(listen)"),
+        (CONFIGURE, "heard(queue.manager.events.subscribe)"),
+        (CONFIGURE, "queue.add('in handler', queue.manager.webhooks.list())"),
         (ENVIRONMENT, "queue.add('in handler')"),
     ],
 )

@@ -33,6 +33,7 @@ from bunqueue_py import (
     Worker,
     steps,
 )
+from bunqueue_py.engines.postgres.database import Database
 from tests.engines.postgres.proxy import Proxy
 from tests.support.forks import WITHOUT_HOOKS, run
 from tests.support.postgres_server import Server, needs_programs
@@ -687,3 +688,22 @@ def test_a_transaction_step_waits_out_an_outage_to_learn_of_its_commit(server, p
         proxy.mend()
         with opened(server) as direct:
             assert direct.wait_for(job.id, TIMEOUT) == "paid"
+
+
+@pytest.mark.parametrize("is_awaited", [False, True])
+def test_an_endless_wait_outlasts_the_timeout_of_its_first_call(server, monkeypatch, is_awaited):
+    rows = Database.rows
+
+    def end_the_outage_after_the_call(database, *args, **kwargs):
+        monkeypatch.undo()
+        server.stop("fast")
+        try:
+            return rows(database, *args, **kwargs)
+        finally:
+            server.start()
+
+    with opened(server, timeout=2) as manager:
+        job = manager.push("q")
+        manager.ack(manager.pull("q"), "done")
+        monkeypatch.setattr(Database, "rows", end_the_outage_after_the_call)
+        assert (asyncio.run(manager.wait_for_async(job)) if is_awaited else job.result()) == "done"
