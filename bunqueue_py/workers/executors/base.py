@@ -106,6 +106,8 @@ class Slot:
     thread: threading.Thread | None = None
     #: A spare slot takes no jobs. When a handler hangs, its slot changes places with a spare one
     is_spare: bool = False
+    #: held while the heartbeat thread acks or requeues the slot's jobs, and while the slot closes
+    report_lock: threading.RLock = field(default_factory=threading.RLock)
 
     @property
     def has_jobs(self) -> bool:

@@ -319,8 +319,11 @@ class ThreadExecutor(Executor):
         last thread calls `Worker._finish`; without one, it reports that the worker has died."""
         try:
             self._requeue_isolated()
-            self._acks.send_with_joint(slot)
-            self._requeue_prefetched(slot)
+            # Without the lock, the worker could close while the heartbeat thread still has acks of
+            # this slot. Their jobs would run again, or their events would be lost.
+            with slot.report_lock:
+                self._acks.send_with_joint(slot)
+                self._requeue_prefetched(slot)
         except BunqueueError as error:
             self._report_lost(self._acks.jobs_of(slot), error)
             self._acks.discard(slot)
@@ -642,7 +645,8 @@ class ThreadExecutor(Executor):
         started_runs = []
         try:
             for slot in busy:
-                started_runs += self._check_slot(slot, now)
+                with slot.report_lock:
+                    started_runs += self._check_slot(slot, now)
             if started_runs:
                 self._engine.mark_begun(started_runs)
             if self._acks.joint:
