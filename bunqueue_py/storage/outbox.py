@@ -286,9 +286,9 @@ def _has_table(connection: sqlite3.Connection) -> bool:
     return bool(connection.execute(query).fetchall())
 
 
-def read_rows(database: str, after: int, timeout_s: float) -> Iterator[Row]:
-    """The committed rows whose number is above `after`. Each row is on disk before it is yielded.
-    Otherwise a power cut could keep the row's job and undo its transaction."""
+def read_rows(database: str, after: int, timeout_s: float, *, sync: bool = True) -> Iterator[Row]:
+    """The committed rows whose number is above `after`. With `sync`, each row is on disk before it
+    is yielded. Otherwise a power cut could keep the row's job and undo its transaction."""
     # A busy application commits more rows during each sync, so an empty page might never come.
     is_full = True
     while is_full:
@@ -296,7 +296,8 @@ def read_rows(database: str, after: int, timeout_s: float) -> Iterator[Row]:
         if not rows:
             return
         try:
-            _sync_commits(database)
+            if sync:
+                _sync_commits(database)
         except OSError as error:
             if error.errno not in _SYNC_UNAVAILABLE:
                 raise StorageError(f"its commits cannot be synced to disk: {error}") from error

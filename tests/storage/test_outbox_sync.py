@@ -9,7 +9,15 @@ from contextlib import closing
 
 import pytest
 
+from bunqueue_py import QueueManager
+from bunqueue_py.testing import Harness
 from tests.support.waiting import TIMEOUT
+
+
+@pytest.fixture
+def storage(tmp_path):
+    (tmp_path / "queue").mkdir()
+    return tmp_path / "queue" / "jobs.db"
 
 
 @pytest.fixture
@@ -114,3 +122,21 @@ def test_the_application_keeps_its_write_lock_through_a_sync(manager, shop, tmp_
             [sys.executable, "-c", program], cwd=tmp_path, capture_output=True, timeout=TIMEOUT
         )
     assert b"database is locked" in other.stderr
+
+
+def assert_job_arrives_without_a_sync(manager, shop):
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(os, "fsync", failing_with(errno.EIO))
+        assert commit_job(manager, shop).refresh().state == "waiting"
+
+
+@pytest.mark.parametrize("journal_mode", ["wal", "truncate"])
+def test_a_manager_in_memory_does_not_sync_commits(shop):
+    with QueueManager(background=False) as manager:
+        assert_job_arrives_without_a_sync(manager, shop)
+
+
+@pytest.mark.parametrize("has_file", [False, True])
+def test_a_harness_does_not_sync_commits(shop, storage, has_file):
+    with Harness(storage=storage if has_file else None) as harness:
+        assert_job_arrives_without_a_sync(harness.manager, shop)
