@@ -110,6 +110,8 @@ class Claims:
                 waits=inf if timeout_ms is None else slice_ms / 1000,
                 cancelled=lambda: handle.cancelled,
             )
+            if jobs and claim.holder_number is not None:
+                self._workers.note_claimed_jobs(queue)
             if jobs or handle.cancelled or now() >= deadline:
                 return jobs
 

@@ -25,6 +25,11 @@ from bunqueue_py.engines.shared.protocol import (
 
 FOLLOW_UP_MS = 50
 """How long a postponed report waits for a claim to carry it, before it is sent alone."""
+REFRESH_MS = 1_000
+"""A worker with jobs sends a report after this time without one."""
+WATCH_MS = 10_000
+"""How long those reports continue after the last job. Its outcome may be counted late, and an
+older report on another connection may reach the owner after a newer one."""
 
 
 @dataclass(eq=False, slots=True)
@@ -40,6 +45,9 @@ class _AttachedWorker:
     #: A report lists all running jobs, so the next one is postponed until this time.
     next_report_ms: int = 0
     owes_report: bool = False
+    #: The owner counts claimed jobs as active until the next report, so it needs even an equal one.
+    has_claimed: bool = False
+    watched_until_ms: int = 0
 
     def may_report(self, now: int) -> bool:
         last = self.last_report
@@ -48,6 +56,7 @@ class _AttachedWorker:
     def new_report(self, now: int) -> WorkerReport:
         status = self.status
         self.owes_report = False
+        self.has_claimed = False
         self.last_report = report = WorkerReport(
             number=self.number,
             concurrency=status.concurrency,
@@ -107,6 +116,7 @@ class Workers:
             if renewed:
                 self.report_workers(queue)
             self._follow_up(attached)
+            self._refresh(attached)
             self._report_hung(attached)
             return PassResult(renewed, due)
 
@@ -171,6 +181,29 @@ class Workers:
                 return
         self._postpone_report(attached)
 
+    def note_claimed_jobs(self, queue: str) -> None:
+        now = self._engine.clock.timeline_ms()
+        for attached in list(self._attached.values()):
+            if attached.queue == queue:
+                attached.has_claimed = True
+                attached.watched_until_ms = now + WATCH_MS
+        if self._engine.runs_threads:
+            self._engine.beat_at(now + REFRESH_MS)
+
+    def _refresh(self, attached: _AttachedWorker) -> None:
+        """Sends a report that no claim has carried. A worker with free slots is already waiting in
+        its next claim when its jobs end."""
+        if not self._engine.runs_threads:
+            return
+        now = self._engine.clock.timeline_ms()
+        if attached.status.active:
+            attached.watched_until_ms = now + WATCH_MS
+        if attached.next_report_ms >= attached.watched_until_ms:
+            return
+        if now >= attached.next_report_ms + REFRESH_MS:
+            self._calls.best_effort(Request(PeerWorkers.update_workers, [attached.new_report(now)]))
+        self._engine.beat_at(attached.next_report_ms + REFRESH_MS)
+
     def report_problem(self, status: WorkerStatus, problem: str | None) -> None:
         for attached in list(self._attached.values()):
             if attached.status is status:
@@ -194,7 +227,7 @@ class Workers:
             if self._engine.runs_threads and not attached.may_report(now):
                 self._postpone_report(attached)
                 continue
-            previous = attached.last_report
+            previous = None if attached.has_claimed else attached.last_report
             report = attached.new_report(now)
             if report.active or report != previous:
                 due.append(report)
