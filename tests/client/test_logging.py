@@ -294,9 +294,10 @@ def test_a_logging_handler_that_raises_does_not_break_a_call(
 def test_a_worker_logs_its_start_and_a_summary_at_its_end(caplog: pytest.LogCaptureFixture) -> None:
     with caplog.at_level(logging.INFO, "bunqueue_py"), QueueManager() as manager:
         queue = Queue("sums", manager)
-        queue.add_bulk([("n", [1, 2]), ("n", [3])])
-        queue.add("n", "text", attempts=1)
         with Worker(queue, lambda job: sum(job.data), name="adder", concurrency=2):
+            # A job that was added earlier could end before the start is logged.
+            queue.add_bulk([("n", [1, 2]), ("n", [3])])
+            queue.add("n", "text", attempts=1)
             queue.wait_until_empty(timeout=10)
         Worker(queue, lambda job: None, name="never started").close()
     started, first, second, closed = messages(caplog, logging.INFO)

@@ -85,7 +85,7 @@ def test_a_pull_waits_for_delayed_jobs_up_to_its_timeout(
     async def main() -> Any:
         nothing = await manager.aio.pull("q", timeout=0.01)
         manager.push("q", "late", delay=0.03)
-        job = await manager.aio.pull("q", timeout=5)
+        job = await manager.aio.pull("q", timeout=TIMEOUT)
         return nothing, job and job.data
 
     assert run(main) == (None, "late")

@@ -57,14 +57,15 @@ def waiting(manager: QueueManager, number: int) -> None:
 
 
 def stall_writer(manager: QueueManager, disk: Disk) -> None:
-    """Stops the disk in a commit of the writer, so that no call writes a commit itself."""
+    """Stops the disk in a commit of the writer, so that no call writes a commit itself. The
+    storage needs a long `max_lag`, or calls would be throttled before they wait for a commit."""
     disk.gate.clear()
     manager.pause("other")
     assert disk.reached.wait(60)
 
 
 def test_concurrent_durable_pushes_share_a_commit(disk: Disk, tmp_path: Path) -> None:
-    with QueueManager(SqliteStorage(tmp_path / "jobs.db")) as manager:
+    with QueueManager(SqliteStorage(tmp_path / "jobs.db", max_lag=HOUR)) as manager:
         manager.push("warm", durable=True)
         before = memory_engine(manager).state.storage.health().commits  # type: ignore[union-attr]
         stall_writer(manager, disk)
@@ -102,7 +103,7 @@ def test_continuous_durable_pushes_need_far_fewer_commits_than_pushes(
 
 
 def test_concurrent_durable_acks_share_a_commit(disk: Disk, tmp_path: Path) -> None:
-    with QueueManager(SqliteStorage(tmp_path / "jobs.db")) as manager:
+    with QueueManager(SqliteStorage(tmp_path / "jobs.db", max_lag=HOUR)) as manager:
         manager.push_batch("q", [("n", i) for i in range(3)])
         jobs = [manager.push("d", i, durable=True) for i in range(THREADS)]
         held = manager.pull_batch("d", THREADS)
@@ -122,7 +123,7 @@ def test_a_failed_commit_raises_in_all_waiting_threads_but_their_jobs_are_accept
     disk: Disk, tmp_path: Path
 ) -> None:
     path = tmp_path / "jobs.db"
-    with QueueManager(SqliteStorage(path)) as manager:
+    with QueueManager(SqliteStorage(path, max_lag=HOUR)) as manager:
         errors: list[StorageError] = []
 
         def push(i: int) -> None:
@@ -149,7 +150,7 @@ def test_every_durable_push_that_waits_during_close_returns_or_raises_correctly(
     disk: Disk, tmp_path: Path
 ) -> None:
     path = tmp_path / "jobs.db"
-    manager = QueueManager(SqliteStorage(path))
+    manager = QueueManager(SqliteStorage(path, max_lag=HOUR))
     kept: list[str] = []
     refused: list[int] = []
 

@@ -416,55 +416,59 @@ def test_the_timer_of_a_group_is_set_when_a_pull_for_it_arrives(
     none.takes("plain")
 
 
-def test_a_pull_whose_job_was_taken_waits_for_the_next_due_time(
-    manager: QueueManager, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_pull_whose_job_was_taken_waits_for_the_next_due_time() -> None:
     """Another thread takes the job for which it woke up, before it has the lock."""
-    clock = memory_engine(manager).state.clock
-    wait, stolen = clock.wait, []
+    both_wait = threading.Event()
+    stolen = []
 
-    def robbed(lock: Any, timeout_ms: int | None) -> bool:
-        came = wait(lock, timeout_ms)
-        if not came and not stolen:
-            stolen.append(manager.pull("q"))
-        return came
+    class Robbing(VirtualClock):
+        def wait(self, lock: Any, timeout_ms: int | None) -> bool:
+            assert both_wait.wait(TIMEOUT)
+            if timeout_ms is None or timeout_ms > 100:  # This pull has no timer for a job.
+                return bool(lock.acquire(timeout=TIMEOUT))
+            self.advance(milliseconds=timeout_ms)
+            if not stolen:
+                stolen.append(manager.pull("q"))
+            return False
 
-    monkeypatch.setattr(clock, "wait", robbed)
-    manager.push("q", 1, delay=0.05)
-    manager.push("q", 2, delay=0.1)
-    first, second = Waiting(manager), Waiting(manager)
-    first.takes(2)
-    assert [job.data for job in stolen] == [1]
-    assert second.sleeps
-    manager.push("q", 3)
-    second.takes(3)
+    with QueueManager(clock=Robbing(), background=False) as manager:
+        manager.push("q", 1, delay=0.05)
+        manager.push("q", 2, delay=0.1)
+        first, second = Waiting(manager), Waiting(manager)
+        both_wait.set()
+        first.takes(2)
+        assert [job.data for job in stolen] == [1]
+        assert second.sleeps
+        manager.push("q", 3)
+        second.takes(3)
 
 
-def test_ctrl_c_in_the_first_waiting_pull_passes_its_timer_to_the_next(
-    manager: QueueManager, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    clock = memory_engine(manager).state.clock
-    wait, strike = clock.wait, threading.Event()
+def test_ctrl_c_in_the_first_waiting_pull_passes_its_timer_to_the_next() -> None:
+    strike = threading.Event()
 
-    def interrupted(lock: Any, timeout_ms: int | None) -> bool:
-        if threading.current_thread() is victim:
-            assert strike.wait(TIMEOUT)
-            raise KeyboardInterrupt
-        return wait(lock, timeout_ms)
+    class Interrupting(VirtualClock):
+        def wait(self, lock: Any, timeout_ms: int | None) -> bool:
+            if threading.current_thread() is victim:
+                assert strike.wait(TIMEOUT)
+                raise KeyboardInterrupt
+            if timeout_ms is None or timeout_ms > 100:  # This pull has no timer for a job.
+                return bool(lock.acquire(timeout=TIMEOUT))
+            self.advance(milliseconds=timeout_ms)
+            return False
 
     def pull() -> None:
         with pytest.raises(KeyboardInterrupt):
             manager.pull("q", timeout=TIMEOUT)
 
-    monkeypatch.setattr(clock, "wait", interrupted)
-    manager.push("q", 1, delay=0.1)
     victim = threading.Thread(target=pull, daemon=True)
-    victim.start()
-    until(lambda: len(line(manager)) == 1, "the head stands in line")
-    behind = Waiting(manager)
-    strike.set()
-    behind.takes(1)
-    victim.join(TIMEOUT)
+    with QueueManager(clock=Interrupting(), background=False) as manager:
+        manager.push("q", 1, delay=0.1)
+        victim.start()
+        until(lambda: len(line(manager)) == 1, "the head stands in line")
+        behind = Waiting(manager)
+        strike.set()
+        behind.takes(1)
+        victim.join(TIMEOUT)
 
 
 # -- many at once ----------------------------------------------------------------------------
