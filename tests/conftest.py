@@ -43,7 +43,7 @@ settings.register_profile(
 )
 settings.load_profile("fixed")
 
-pytest_plugins = ["tests.support.fixtures"]
+pytest_plugins = ["tests.support.fixtures", "tests.support.isolation", "tests.support.stalls"]
 
 from tests.support.engines import ENGINES  # noqa: E402 - the settings come first
 from tests.support.payloads import force_payloads_to_disk  # noqa: E402 - the same
