@@ -472,6 +472,15 @@ def test_a_file_taken_by_another_owner_is_not_written_to(make: Callable[..., Ben
     trouble.clear()
 
 
+def test_the_first_check_of_the_ownership_needs_no_commit(
+    make: Callable[..., Bench], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("bunqueue_py.storage.sqlite.writer.spawn", lambda *_, **__: None)
+    asked: list[None] = []
+    make(threaded=True, guard=lambda: asked.append(None))
+    assert len(asked) == 1
+
+
 def test_a_persistent_failure_is_logged_once_at_its_start_and_once_at_its_end(
     bench: Bench, caplog: pytest.LogCaptureFixture
 ) -> None:
