@@ -35,6 +35,7 @@ from bunqueue_py import (
 )
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import check, waiters
+from tests.support.clocks import StandingClock
 from tests.support.waiting import TIMEOUT, until
 
 pytestmark = pytest.mark.threads
@@ -710,18 +711,21 @@ def test_a_pull_that_times_out_affects_no_other_waiting_pull(manager: QueueManag
 
 
 @pytest.mark.differs_on("postgres", "Claims", reason="waiting callers have no order")
-def test_the_first_waiting_pull_hands_over_its_timer_when_it_times_out(
-    manager: QueueManager,
-) -> None:
+def test_the_first_waiting_pull_hands_over_its_timer_when_it_times_out() -> None:
     """Only the head of the line holds the timer for the next due moment; it must be handed on."""
-    manager.push("q", "due", delay=0.1)
-    first = Call(lambda: manager.pull("q", timeout=0.03))
-    blocked(manager)
-    second = Call(lambda: manager.pull("q", timeout=TIMEOUT))
-    assert first.outcome() is None
-    began = time.monotonic()
-    assert second.outcome().data == "due"
-    assert time.monotonic() - began < TIMEOUT / 2
+    clock = StandingClock()
+    with QueueManager(clock=clock, background=False) as manager:
+        manager.push("q", "due", delay=0.1)
+        first = Call(lambda: manager.pull("q", timeout=0.03))
+        blocked(manager)
+        second = Call(lambda: manager.pull("q", timeout=TIMEOUT))
+        line_up(manager, 2)
+        clock.advance(seconds=0.05)
+        assert first.outcome() is None
+        clock.advance(seconds=0.05)
+        began = time.monotonic()
+        assert second.outcome().data == "due"
+        assert time.monotonic() - began < TIMEOUT / 2
 
 
 def test_a_closing_worker_passes_its_wake_up_to_the_next_worker(manager: QueueManager) -> None:

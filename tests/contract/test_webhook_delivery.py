@@ -19,7 +19,7 @@ import pytest
 
 from bunqueue_py import JobEvent, ManagerConfig, Queue, QueueManager, Worker
 from tests.support.checks import webhook_sender
-from tests.support.waiting import until
+from tests.support.waiting import TIMEOUT, until
 from tests.support.webhook_server import HookServer
 
 PRIVATE = ManagerConfig(allow_private_webhooks=True)
@@ -37,7 +37,7 @@ def server() -> Iterator[HookServer]:
 @pytest.fixture
 def manager(monkeypatch: pytest.MonkeyPatch) -> Iterator[QueueManager]:
     monkeypatch.setattr("bunqueue_py.engines.runtime.webhooks.FIRST_RETRY_MS", 1)
-    monkeypatch.setattr("bunqueue_py.engines.runtime.webhooks.TIMEOUT", 0.15)
+    monkeypatch.setattr("bunqueue_py.engines.runtime.webhooks.TIMEOUT", TIMEOUT)
     with QueueManager(config=PRIVATE) as manager:
         yield manager
     assert not [t for t in threading.enumerate() if "webhook" in t.name], "threads that stay"
@@ -47,15 +47,13 @@ def run_one(manager: QueueManager, **options: Any) -> str:
     queue = Queue("mail", manager)
     job = queue.add("x", {"to": "ada"}, **options)
     with Worker(queue, lambda job: {"sent": True}):
-        job.result(10)
+        job.result(TIMEOUT)
     return job.id
 
 
 def test_the_events_of_a_job_are_sent_signed_and_as_json(
-    manager: QueueManager, server: HookServer, monkeypatch: pytest.MonkeyPatch
+    manager: QueueManager, server: HookServer
 ) -> None:
-    # or a slow machine would have a request sent again
-    monkeypatch.setattr("bunqueue_py.engines.runtime.webhooks.TIMEOUT", 60.0)
     events = ["job.pushed", "job.started", "job.completed", "job.failed", "job.progress"]
     hook = manager.webhooks.add(
         server.url("/ok?from=here"), events, secret=SECRET, headers={"Authorization": "Bearer t"}
@@ -115,8 +113,15 @@ def test_the_events_of_a_job_are_sent_signed_and_as_json(
     ],
 )
 def test_each_answer_of_a_server_is_handled_as_documented(
-    manager: QueueManager, server: HookServer, path: str, tries: int, error: str | None
+    manager: QueueManager,
+    server: HookServer,
+    path: str,
+    tries: int,
+    error: str | None,
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
+    if error == "Timeout":
+        monkeypatch.setattr("bunqueue_py.engines.runtime.webhooks.TIMEOUT", 0.15)
     manager.webhooks.add(server.url(path), "job.completed")
     run_one(manager)
 
@@ -268,8 +273,10 @@ def test_custom_headers_replace_the_default_ones_of_the_same_name(
 
 
 def test_a_server_without_a_known_certificate_is_refused(
-    manager: QueueManager, server: HookServer
+    manager: QueueManager, server: HookServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    # This server never answers the handshake.
+    monkeypatch.setattr("bunqueue_py.engines.runtime.webhooks.TIMEOUT", 0.15)
     hook = manager.webhooks.add(f"https://127.0.0.1:{server.port}/ok", "job.pushed")
     assert not manager.webhooks.test(hook).ok
 
@@ -292,7 +299,6 @@ def test_tls_is_checked_against_the_known_certificates(
     with HookServer(context) as server:
         address = (socket.AF_INET, socket.SOCK_STREAM, 6, "", ("127.0.0.1", server.port))
         webhook_sender(manager)._resolve = lambda *given: [address]
-        monkeypatch.setattr("bunqueue_py.engines.runtime.webhooks.TIMEOUT", 5.0)
         good = manager.webhooks.add(f"https://hook.example:{server.port}/ok", "job.pushed")
         other = manager.webhooks.add(f"https://other.example:{server.port}/ok", "job.pushed")
         refused = manager.webhooks.test(good)

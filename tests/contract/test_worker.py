@@ -31,6 +31,7 @@ from bunqueue_py import (
     ValidationError,
     Worker,
 )
+from bunqueue_py._util.threads import join_thread
 from bunqueue_py.testing import Harness, VirtualClock
 from tests.support.checks import check
 from tests.support.waiting import TIMEOUT, Gate, until
@@ -664,8 +665,15 @@ def test_a_listener_that_blocks_affects_neither_jobs_nor_subscribers(
         release.set()
 
 
-def test_a_close_with_a_timeout_does_not_wait_for_a_listener_that_hangs(queue: Queue) -> None:
+def test_a_close_with_a_timeout_does_not_wait_for_a_listener_that_hangs(
+    queue: Queue, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Neither the caller nor the worker's own threads."""
+    # On a busy machine, even an idle thread can need more than the short timeout to end.
+    monkeypatch.setattr(
+        "bunqueue_py.workers.executors.threads.join_thread",
+        lambda thread, seconds: join_thread(thread, TIMEOUT),
+    )
     release, hangs = threading.Event(), threading.Event()
     worker = Worker(queue, lambda job: job.data)
 

@@ -13,25 +13,31 @@ from bunqueue_py.testing import Harness, SeededIds, VirtualClock
 from bunqueue_py.testing.pytest_plugin import no_thread_left
 from tests.support import ROOT
 from tests.support.checks import check, is_open
+from tests.support.clocks import StandingClock
 from tests.support.engines import Schemas
 from tests.support.faulty_disk import Disk
 from tests.support.old_releases import COMMITS, SHARING_RELEASES, export_release
 from tests.support.postgres_server import VARIABLE, any_server, is_available, own_database
+from tests.support.waiting import TIMEOUT
 
-JOIN_GRACE = 2.0
 _schema_numbers = itertools.count()
 
 
 @pytest.fixture(autouse=True)
 def no_leaked_threads():
-    """Fails the test after which a thread of ours is still alive, two seconds later."""
-    with no_thread_left(JOIN_GRACE):
+    """Fails the test after which a thread of ours does not end."""
+    with no_thread_left(TIMEOUT):
         yield
 
 
 @pytest.fixture
 def clock():
     return VirtualClock()
+
+
+@pytest.fixture
+def standing_clock():
+    return StandingClock()
 
 
 @pytest.fixture
@@ -47,11 +53,13 @@ def config():
 @pytest.fixture
 def manager(request, storage, config):
     """A manager on `clock`, without threads; with the marker `threads`, one with threads on the
-    real clock. Its indexes are checked at the end."""
+    real clock, or on `standing_clock` if the test has that. Its indexes are checked at the end."""
     options = {}
     if not request.node.get_closest_marker("threads"):
         clock = request.getfixturevalue("clock")
         options = {"clock": clock, "background": False, "_ids": SeededIds()}
+    elif "standing_clock" in request.fixturenames:
+        options = {"clock": request.getfixturevalue("standing_clock")}
     with QueueManager(storage, config=config, **options) as opened:
         yield opened
         if is_open(opened):

@@ -20,6 +20,8 @@ from bunqueue_py import (
     QueueManager,
     Worker,
 )
+from tests.support.checks import waiters
+from tests.support.clocks import StandingClock
 from tests.support.internals import memory_engine
 from tests.support.waiting import TIMEOUT, Gate, until
 
@@ -62,7 +64,9 @@ def test_heartbeats_keep_the_lock_of_a_handler_that_runs_longer_than_the_lock(qu
 
 
 @pytest.mark.parametrize("is_async", [False, True])
-def test_a_claim_does_not_postpone_a_heartbeat_that_is_due(queue, monkeypatch, is_async):
+def test_a_claim_does_not_postpone_a_heartbeat_that_is_due(
+    queue, monkeypatch, standing_clock, is_async
+):
     renewed = threading.Event()
     started = threading.Semaphore(0)
 
@@ -94,6 +98,7 @@ def test_a_claim_does_not_postpone_a_heartbeat_that_is_due(queue, monkeypatch, i
         executor = worker._executor
         beat = executor.beat
         monkeypatch.setattr(executor, "beat", beat_after_a_claim)
+        standing_clock.advance(seconds=0.3)
         assert renewed.wait(TIMEOUT)
     assert counts[0] > 0
 
@@ -232,6 +237,7 @@ def test_blocking_the_interpreter_briefly_loses_no_short_lock(queue: Queue, seco
 
 
 @pytest.mark.parametrize("prefetch", [1, 3])
+@pytest.mark.usefixtures("standing_clock")  # After 10 ms, the worker requeues prefetched jobs.
 def test_a_thread_claims_as_many_jobs_as_prefetch_specifies(queue: Queue, prefetch: int) -> None:
     gate = Gate()
     queue.add_bulk([("n", n) for n in range(10)])
@@ -266,7 +272,7 @@ def test_jobs_with_a_timeout_are_never_prefetched(queue: Queue) -> None:
 
 
 def test_prefetched_jobs_are_requeued_when_a_handler_is_slow_and_another_worker_waits(
-    queue: Queue,
+    queue: Queue, standing_clock: StandingClock
 ) -> None:
     """No worker is idle while the thread of a slow handler holds unstarted jobs."""
     slow, fast = Gate(), Gate()
@@ -276,6 +282,7 @@ def test_prefetched_jobs_are_requeued_when_a_handler_is_slow_and_another_worker_
         slow.await_begun()
         assert queue.counts().active == 4
         with Worker(queue, fast):
+            standing_clock.advance(seconds=0.01)
             assert [job.result(timeout=TIMEOUT) for job in jobs[1:]] == [1, 2, 3]
         assert jobs[0].refresh().state == "active"
         slow.open.set()
@@ -373,7 +380,9 @@ def test_an_outcome_without_a_waiting_caller_is_reported_after_a_short_delay(
         gate.open.set()
 
 
-def test_an_outcome_is_not_lost_when_its_thread_starts_a_long_job(queue: Queue) -> None:
+def test_an_outcome_is_not_lost_when_its_thread_starts_a_long_job(
+    queue: Queue, standing_clock: StandingClock
+) -> None:
     """Held outcomes are settled although their job's lock is shorter than the next handler."""
     gate = Gate()
     runs: list[str] = []
@@ -384,8 +393,9 @@ def test_an_outcome_is_not_lost_when_its_thread_starts_a_long_job(queue: Queue) 
     queue.add_bulk([("fast", 1), ("slow", 2)])
     with Worker(queue, {"fast": fast, "slow": gate}, prefetch=2, lock_duration=0.03):
         gate.await_begun()
-        let_pass(0.1)
-        assert queue.counts().completed == 1
+        standing_clock.advance(seconds=0.02)
+        until(lambda: queue.counts().completed == 1, "the outcome is sent before the lock expires")
+        standing_clock.advance(seconds=0.08)
         gate.open.set()
         queue.wait_until_empty(timeout=TIMEOUT)
     assert runs == ["fast"]
@@ -534,6 +544,7 @@ def test_closing_the_manager_waits_for_the_handlers_of_its_workers() -> None:
     gate.await_begun()
     waiting = threading.Thread(target=lambda: results.append(job.result(TIMEOUT)), daemon=True)
     waiting.start()
+    until(lambda: waiters(manager, "outcome", job.id), "the thread waits for the result")
     closing = threading.Thread(target=manager.close, daemon=True)
     closing.start()
     until(lambda: worker.is_closed, "the worker is closed")

@@ -6,21 +6,15 @@ import asyncio
 import contextvars
 import logging
 import threading
-from collections.abc import Iterator
 from typing import Any
 
 import pytest
 
 from bunqueue_py import Job, JobFailedError, JobLogFilter, Queue, QueueManager, Worker
-from tests.support.checks import check
+from tests.support.clocks import StandingClock
 from tests.support.waiting import TIMEOUT, until
 
-
-@pytest.fixture
-def queue() -> Iterator[Queue]:
-    with QueueManager() as manager:
-        yield Queue("q", manager)
-        check(manager)
+pytestmark = pytest.mark.threads
 
 
 class Plain:
@@ -78,11 +72,14 @@ def test_an_exception_in_a_plain_function_fails_its_job(queue: Queue) -> None:
         assert queue.add("quick").result(timeout=TIMEOUT)
 
 
-def test_a_plain_function_past_its_timeout_occupies_its_slot_until_it_returns(queue: Queue) -> None:
+def test_a_plain_function_past_its_timeout_occupies_its_slot_until_it_returns(
+    queue: Queue, standing_clock: StandingClock
+) -> None:
     plain = Plain()
     with Worker(queue, {"plain": plain, "*": quick}, concurrency=1):
         job = queue.add("plain", timeout=0.02, attempts=1)
         assert plain.begun.acquire(timeout=TIMEOUT)
+        standing_clock.advance(seconds=0.02)
         with pytest.raises(JobFailedError):
             job.result(timeout=TIMEOUT)
         other = queue.add("quick")

@@ -21,6 +21,7 @@ from bunqueue_py import (
     WaitForChildren,
     Worker,
 )
+from tests.support.clocks import StandingClock
 from tests.support.waiting import TIMEOUT, until
 
 pytestmark = pytest.mark.threads
@@ -113,11 +114,12 @@ def test_a_worker_counts_timeouts(
 
 @pytest.mark.parametrize("kind", ["coroutine", "plain among coroutines"])
 def test_a_handler_that_ignores_its_timeout_is_listed_as_overdue(
-    manager: QueueManager, queue: Queue, kind: str
+    manager: QueueManager, queue: Queue, kind: str, standing_clock: StandingClock
 ) -> None:
-    gate = threading.Event()
+    begun, gate = threading.Event(), threading.Event()
 
     async def stubborn(job: Job) -> None:
+        begun.set()
         while not gate.is_set():
             try:
                 await asyncio.sleep(0.001)
@@ -125,11 +127,14 @@ def test_a_handler_that_ignores_its_timeout_is_listed_as_overdue(
                 continue
 
     def plain(job: Job) -> None:
+        begun.set()
         assert gate.wait(TIMEOUT)
 
     handler: Any = stubborn if kind == "coroutine" else {"n": plain, "*": stubborn}
     with Worker(queue, handler, name="ada"):
         job = queue.add("n", timeout=0.01, attempts=1)
+        assert begun.wait(TIMEOUT)
+        standing_clock.advance(seconds=0.02)
         until(lambda: manager.health().overdue, "its time is up, and it runs on")
         (late,) = manager.health().overdue
         assert (late.job_id, late.worker, late.timeout) == (job.id, "ada", 0.01)
