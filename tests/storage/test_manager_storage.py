@@ -35,6 +35,8 @@ from bunqueue_py import (
     configure,
 )
 from bunqueue_py.testing import Harness
+from tests.support.internals import memory_engine
+from tests.support.journal import never_committing
 
 
 @pytest.fixture
@@ -567,3 +569,21 @@ def test_the_events_of_a_manager_can_be_replaced_in_a_test() -> None:
         with mock.patch.object(manager, "events") as fake:
             assert manager.events is fake
         assert manager.events is real
+
+
+def test_a_commit_leaves_the_dependents_to_the_call_that_failed_their_job(path: Path) -> None:
+    """If the writer took that work, `fail` could return while the dependents still wait."""
+    with never_committing(path) as manager:
+        dependent = manager.push("q", depends_on=[manager.push("q", attempts=1)])
+        job = manager.pull("q")
+        shard = memory_engine(manager).state.shards.of("q")
+        is_left = []
+
+        def commit_meanwhile() -> None:
+            manager.flush()
+            is_left.append(bool(shard.after))
+
+        shard.after.append(commit_meanwhile)
+        manager.fail(job, "no")
+        assert is_left == [True]
+        assert dependent.refresh().state == "failed"
