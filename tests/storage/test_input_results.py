@@ -6,7 +6,7 @@ from contextlib import closing
 import pytest
 
 from bunqueue_py import FlowNode, FlowProducer, KeepJobs, ManagerConfig, ResultExpiredError
-from bunqueue_py.engines.memory.ops import cleanup, push
+from bunqueue_py.engines.memory.ops import archive, cleanup, push
 from bunqueue_py.engines.memory.registries.results import TombstoneStore
 from bunqueue_py.testing import Harness
 from tests.support.checks import peak_bytes
@@ -185,3 +185,26 @@ def test_a_dependent_that_races_with_a_deletion_never_gets_none(tmp_path, monkey
             h.manager.pull("last").children_values()
         with pytest.raises(ResultExpiredError):
             h.manager.get_result(first.id)
+
+
+@pytest.mark.parametrize("delete", [clean, remove])
+@pytest.mark.parametrize("call", ["children_values", "get_result"])
+def test_an_input_that_is_deleted_during_the_read_gives_its_result(
+    tmp_path, monkeypatch, delete, call
+):
+    with Harness(tmp_path / "jobs.db", config=ManagerConfig(keep_results=1, **ARCHIVE)) as h:
+        first = completed(h, LONG)
+        traffic(h)
+        last = h.queue("last").add("last", depends_on=[first])
+
+        def delete_then_read(*args):
+            monkeypatch.undo()
+            delete(h, first)
+            return archive.read_kept_result(*args)
+
+        monkeypatch.setattr(archive, "read_kept_result", delete_then_read)
+        if call == "children_values":
+            assert last.children_values() == {first.id: LONG}
+        else:
+            assert h.manager.get_result(first.id) == LONG
+        assert h.manager.get_job(first.id) is None

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
-from bunqueue_py.engines.memory.ops.archive import read_archived_job, read_kept_result
+from bunqueue_py.engines.memory.ops.archive import find_result, read_archived_job
 from bunqueue_py.engines.memory.registries.results import Tombstone
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.errors import StorageCorruptError
@@ -62,8 +62,7 @@ def pin_result(state: State, job_id: str) -> None:
 
 
 def _read_result(state: State, job_id: str) -> bytes | None:
-    result = state.results.get(job_id)
     try:
-        return read_kept_result(state, job_id) if result is None else result
+        return find_result(state, job_id)
     except StorageCorruptError:
         return None  # Only the job that reads the damaged result should fail.
