@@ -10,7 +10,7 @@ from collections.abc import AsyncIterable, Iterable
 from typing import Protocol, TypedDict, TypeVar
 
 from bunqueue_py.job import Job
-from bunqueue_py.types import Duration
+from bunqueue_py.types import Duration, PathInput
 
 A = TypeVar("A", contravariant=True)
 B = TypeVar("B", contravariant=True)
@@ -23,6 +23,7 @@ Inputs = Iterable[A] | AsyncIterable[A]
 class MapOptions(TypedDict, total=False):
     window: int
     timeout: Duration | None
+    checkpoint: PathInput | None
 
 
 class Takes1(Protocol[A, T]):

@@ -148,6 +148,7 @@ nav:
           - internals/decisions/README.md
           - internals/decisions/at-most-once.md
           - internals/decisions/background-pauses.md
+          - internals/decisions/checkpoints.md
           - internals/decisions/clock.md
           - internals/decisions/coroutines-and-processes.md
           - internals/decisions/crash-safe-steps.md

@@ -1,0 +1,161 @@
+"""The file of `Task.map(checkpoint=...)`: encoded results, by the digests of their calls.
+
+This is a stored format; see `docs/internals/decisions/checkpoints.md`.
+"""
+
+from __future__ import annotations
+
+import os
+import sqlite3
+from array import array
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+from typing import NamedTuple
+from zlib import crc32
+
+from bunqueue_py.errors import SchemaVersionError, StorageCorruptError, StorageError
+
+_APPLICATION_ID = 0x62714331
+_VERSION = 1
+_SCHEMA = (
+    f"PRAGMA application_id = {_APPLICATION_ID}",
+    f"PRAGMA user_version = {_VERSION}",
+    "CREATE TABLE settings (serializer TEXT NOT NULL)",
+    "CREATE TABLE tasks (id INTEGER PRIMARY KEY, name TEXT UNIQUE, source, defaults, job_prefix)",
+    "CREATE TABLE calls (number INTEGER PRIMARY KEY, key BLOB UNIQUE NOT NULL)",
+    "CREATE TABLE results (number INTEGER PRIMARY KEY, task INTEGER, checksum INTEGER, data BLOB)",
+)
+
+
+class History(NamedTuple):
+    """What the file has of a task. `job_prefix` begins the custom ids of the task's jobs."""
+
+    results: int
+    has_other_source: bool
+    job_prefix: str
+
+
+class Checkpoint:
+    """One map's connection to the file. `enter`, `load` and `save` need a `transaction`."""
+
+    def __init__(self, path: str, serializer: str) -> None:
+        self._path = path
+        self._task_id = 0
+        #: by the number of a call, how often this map has had its digest. A dict of a million
+        #: digests would take 100 MB.
+        self._repeats = array("I")
+        with self._naming_file():
+            self._db = sqlite3.connect(path, 30, isolation_level=None, check_same_thread=False)
+            self._run = self._db.execute
+            try:
+                self._open(serializer)
+            except BaseException:
+                self.close()
+                raise
+
+    def _open(self, serializer: str) -> None:
+        # The first check avoids locking another program's file, and the second a race with a map.
+        if not self._run("PRAGMA page_count").fetchone()[0]:
+            with self.transaction():
+                if not os.path.getsize(self._path):
+                    for statement in _SCHEMA:
+                        self._run(statement)
+                    self._run("INSERT INTO settings VALUES (?)", (serializer,))
+                else:
+                    self._db.rollback()  # SQLite would take a file of one byte for a new one.
+        if self._run("PRAGMA application_id").fetchone()[0] != _APPLICATION_ID:
+            raise sqlite3.Error("the file holds other data. Choose another path")
+        if self._run("PRAGMA user_version").fetchone()[0] != _VERSION:
+            raise SchemaVersionError(f"the checkpoint {self._path} needs a newer bunqueue_py")
+        (stored,) = self._run("SELECT max(serializer) FROM settings").fetchone()
+        if stored != serializer:
+            raise sqlite3.Error(
+                f"it was written with the serializer {stored!r}, not {serializer!r}. Use that "
+                "serializer, or choose another path"
+            )
+        self._run("PRAGMA journal_mode = WAL")
+        self._run("PRAGMA synchronous = NORMAL")
+        # Digests are random, so each batch changes pages all over their index.
+        self._run("PRAGMA cache_size = -16000")
+        self._run("PRAGMA wal_autocheckpoint = 10000")
+
+    def close(self) -> None:
+        self._db.close()
+
+    @contextmanager
+    def _naming_file(self) -> Iterator[None]:
+        try:
+            yield
+        except sqlite3.Error as error:
+            text = f"cannot use the checkpoint {self._path}: {error}"
+            if type(error) is sqlite3.DatabaseError:
+                advice = "The file is damaged, or not a checkpoint. Choose another path"
+                raise StorageCorruptError(f"{text}. {advice}") from None
+            raise StorageError(text) from None
+
+    @contextmanager
+    def transaction(self) -> Iterator[None]:
+        with self._naming_file(), self._db:
+            self._db.rollback()  # Ctrl-C may have left a transaction open.
+            self._run("BEGIN IMMEDIATE")
+            yield
+
+    def choose_task(self, name: str, source: bytes, defaults: bytes) -> History:
+        """Sets the task whose results `save` stores. `source` and `defaults` are digests."""
+        with self.transaction():
+            self._run("INSERT OR IGNORE INTO tasks (name) VALUES (?)", (name,))
+            # A job that is still queued runs with today's defaults, whatever its digest says. With
+            # a new prefix, no later map takes that job's result.
+            self._run(
+                "UPDATE tasks SET defaults = ?, job_prefix = lower(hex(randomblob(8))) "
+                "WHERE name = ? AND defaults IS NOT ?",
+                (defaults, name, defaults),
+            )
+            self._task_id, first_source, job_prefix, results = self._run(
+                "SELECT id, source, job_prefix, (SELECT count(*) FROM results WHERE task = id) "
+                "FROM tasks WHERE name = ?",
+                (name,),
+            ).fetchone()
+            if not results:
+                self._run("UPDATE tasks SET source = ? WHERE name = ?", (source, name))
+        return History(results, bool(results) and first_source != source, job_prefix)
+
+    def enter(self, digest: bytes) -> tuple[int, bytes, bool]:
+        """Returns the number and key of a call, and whether the file had the call already. Equal
+        inputs are separate calls, so the key of a repeat ends with the count of earlier ones."""
+        number, is_known = self._number_of(digest)
+        if number >= len(self._repeats):
+            self._repeats += array("I", [0]) * (number + 1 - len(self._repeats))
+        earlier = self._repeats[number]
+        self._repeats[number] += 1
+        if earlier:
+            digest += b"%d" % earlier
+            number, is_known = self._number_of(digest)
+        return number, digest, is_known
+
+    def _number_of(self, key: bytes) -> tuple[int, bool]:
+        if row := self._run("SELECT number FROM calls WHERE key = ?", (key,)).fetchone():
+            return row[0], True
+        return self._run("INSERT INTO calls (key) VALUES (?)", (key,)).lastrowid or 0, False
+
+    def load(self, number: int, key: bytes) -> bytes | None:
+        """The call's result, if there is one. Raises `StorageCorruptError` if it is damaged."""
+        query = "SELECT checksum, CAST(data AS BLOB) FROM results WHERE number = ?"
+        if (row := self._run(query, (number,)).fetchone()) is None:
+            return None
+        data: bytes = row[1] or b""
+        if row[0] != _checksum(key, data):
+            raise StorageCorruptError(f"a result in {self._path} has a wrong checksum")
+        return data
+
+    def save(self, results: Iterable[tuple[int, bytes, bytes]]) -> None:
+        """Stores results, each given as the number and key of its call, and its data."""
+        self._db.executemany(
+            "INSERT OR REPLACE INTO results VALUES (?, ?, ?, ?)",
+            [(number, self._task_id, _checksum(key, data), data) for number, key, data in results],
+        )
+
+
+def _checksum(key: bytes, data: bytes) -> int:
+    # With the key in the checksum, a damaged index cannot lead to the result of another call.
+    return crc32(data, crc32(key))

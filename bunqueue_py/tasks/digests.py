@@ -1,0 +1,84 @@
+"""Identifies a task's calls across runs of a program.
+
+Checkpoints store these digests, so any change to them makes all stored calls run again.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import inspect
+import json
+import re
+from collections.abc import Callable
+from contextlib import suppress
+from enum import Enum
+from hashlib import sha256
+from typing import Any
+
+from bunqueue_py._util import models
+from bunqueue_py._util.signatures import signature_of
+from bunqueue_py.errors import SerializationError
+from bunqueue_py.model.options import JobSpec
+from bunqueue_py.serializers import JsonSerializer, Serializer
+
+_SCALARS = frozenset({str, int, float, bool, type(None)})
+
+
+class Digests:
+    def __init__(self, queue: str, fn: Callable[..., Any], serializer: Serializer) -> None:
+        self._queue = queue
+        self._serializer = serializer
+        #: by parameter, the digests of the defaults that can be stored
+        self._defaults: dict[str, bytes] = {}
+        for name, parameter in sorted(signature_of(fn).parameters.items()):
+            if parameter.default is not parameter.empty:
+                default = {name: parameter.default}
+                with suppress(Exception):  # The application's serializer may raise anything.
+                    self._defaults[name] = _digest(self._stable(default, serializer.dumps(default)))
+
+    def of_defaults(self) -> bytes:
+        return _digest(b"".join(self._defaults.values()))
+
+    def of_call(self, spec: JobSpec, encoded: bytes) -> bytes:
+        """Covers the task, the job's data, and the defaults that this call uses."""
+        given = spec.data if isinstance(spec.data, dict) else ()
+        defaults = [digest for name, digest in self._defaults.items() if name not in given]
+        head = f"{self._queue}\0{spec.name}\0{len(defaults)}\0".encode()
+        return _digest(b"".join([head, *defaults, self._stable(spec.data, encoded)]))
+
+    def _stable(self, value: Any, encoded: bytes) -> bytes:
+        """Tagged JSON, which begins with a space, has sets in an order that differs by process."""
+        if encoded[:1] == b" " and isinstance(self._serializer, JsonSerializer):
+            # Only a model's own JSON can store some of its values, such as a URL.
+            with suppress(SerializationError, RecursionError):
+                return b"\0" + json.dumps(self._with_sorted_sets(value)).encode()
+        return encoded
+
+    def _with_sorted_sets(self, value: Any) -> Any:
+        kind, convert = type(value), self._with_sorted_sets
+        if kind in _SCALARS:
+            return value
+        if kind in (set, frozenset):
+            return [kind.__name__, *sorted(map(convert, value), key=json.dumps)]
+        if kind in (list, tuple):
+            return [kind.__name__, *map(convert, value)]
+        if isinstance(value, dict):
+            return ["dict", *map(convert, value.items())]
+        if models.is_model(kind) or (dataclasses.is_dataclass(kind) and not issubclass(kind, Enum)):
+            fields_set = sorted(getattr(value, "model_fields_set", ()))
+            parts = convert(models._parts(value))
+            return ["object", kind.__module__, kind.__qualname__, fields_set, parts]
+        return ["encoded", self._serializer.dumps(value).decode()]
+
+
+def source_digest(fn: Callable[..., Any]) -> bytes:
+    """Leaves out the decorators, because job options do not change a result."""
+    try:
+        source = inspect.getsource(fn)
+    except (OSError, TypeError):  # The function was typed at a prompt, or the program is frozen.
+        source = ""
+    return _digest(re.split(r"(?m)^\s*(?:async )?def ", source, maxsplit=1)[-1].encode())
+
+
+def _digest(data: bytes) -> bytes:
+    return sha256(data).digest()[:16]

@@ -1,0 +1,153 @@
+"""The jobs of one `map`: adds them as the backlog allows, and keeps their results."""
+
+from __future__ import annotations
+
+from collections import OrderedDict, deque
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from typing import TYPE_CHECKING, Any
+
+from bunqueue_py.errors import BacklogFullError, BunqueueError, JobNotFoundError
+from bunqueue_py.job import Job
+from bunqueue_py.model.events import RawEvent
+from bunqueue_py.model.mailbox import DirectMailbox
+from bunqueue_py.model.options import JobSpec
+
+if TYPE_CHECKING:
+    from bunqueue_py.client.manager import QueueManager
+    from bunqueue_py.engines.interface import Engine
+    from bunqueue_py.tasks.task import Task
+
+
+class MapJobs:
+    """At most a window of jobs, each under the number that the caller has given to its call.
+
+    The engine's own results are limited, and later results may push earlier ones out. So a listener
+    keeps each result until the caller forgets its job. `reports_ends` also fills `ended`.
+    """
+
+    def __init__(
+        self, task: Task[..., Any], manager: QueueManager, size: int, *, reports_ends: bool = False
+    ) -> None:
+        self._task = task
+        self._manager = manager
+        self._reports_ends = reports_ends
+        # Half of `keep_results` is left to other jobs, so that the map's results do not expire.
+        self.size = min(size, max(1, manager._config.keep_results // 2))
+        self.added: OrderedDict[int, Job] = OrderedDict()
+        #: the calls that were read, but did not fit into the backlog yet
+        self.unadded: list[tuple[int, JobSpec]] = []
+        #: the encoded results that have arrived
+        self.results: dict[int, bytes] = {}
+        #: the calls whose jobs have completed or failed permanently
+        self.ended: deque[int] = deque()
+        self._numbers: dict[str, int] = {}
+        self._largest_result = 1
+        #: how few jobs must be left before `unadded` is tried again
+        self._retry_at = self.size
+        #: the jobs that end during an add, when the ids of the new jobs are not known yet
+        self._early: dict[str, bytes | None] | None = None
+        self._engine: Engine | None = None
+        self._unsubscribe: Callable[[], None] = lambda: None
+
+    def room(self) -> int:
+        """How many inputs to read now. Adding half a window at once is faster than single adds."""
+        fitting = self._manager._config.max_completed_bytes // 2 // self._largest_result
+        size = max(1, min(self.size, fitting))
+        count = len(self.added)
+        return size - count if count <= size // 2 and not self.unadded else 0
+
+    def should_add(self) -> bool:
+        return bool(self.unadded) and len(self.added) <= self._retry_at
+
+    def add(self) -> None:
+        """Adds as many jobs as the backlog takes. The others wait until our own jobs make room."""
+        count = len(self.unadded)
+        while True:
+            try:
+                self._push(dict(self.unadded[:count]))
+            except BacklogFullError:
+                if count > 1:
+                    count //= 2
+                    continue
+                if not self.added:
+                    raise
+            else:
+                del self.unadded[:count]
+            self._retry_at = len(self.added) // 2 if self.unadded else self.size
+            return
+
+    def _push(self, specs: dict[int, JobSpec]) -> None:
+        with self.tracking() as jobs:
+            try:
+                accepted = self._manager.push_batch(self._task.queue, list(specs.values()))
+            except BunqueueError as error:
+                if isinstance(part := getattr(error, "accepted", None), (list, tuple)):
+                    jobs.update(zip(specs, part, strict=False))
+                raise
+            jobs.update(zip(specs, accepted, strict=True))
+        for number, job in jobs.items():
+            if job.duplicate:
+                self._task._tasks._key_warnings.check(self._task, specs[number], job)
+
+    @contextmanager
+    def tracking(self) -> Iterator[dict[int, Job]]:
+        """The block puts the jobs that it adds or finds into the dict."""
+        self._listen()
+        jobs: dict[int, Job] = {}
+        self._early = early = dict[str, bytes | None]()
+        try:
+            yield jobs
+        finally:
+            self.added.update(jobs)
+            for number, job in jobs.items():
+                self._numbers.setdefault(job.id, number)
+                if job.id in early:
+                    self.note_end(number, early[job.id])
+            self._early = None
+
+    def _listen(self) -> None:
+        engine = self._manager.backend
+        # PostgreSQL evicts no results for their size, so there only `ended` needs a listener.
+        if engine is not self._engine and (self._reports_ends or not engine.uses_network):
+            self._unsubscribe()
+            self._engine = engine
+            types = frozenset({"completed", "failed"} if self._reports_ends else {"completed"})
+            mailbox = DirectMailbox(self._note_event)
+            self._unsubscribe = engine.listen(mailbox, self._task.queue, types)
+
+    def _note_event(self, event: RawEvent) -> None:
+        job_id, details = event[2], event[5] or {}
+        if job_id is None or details.get("terminal") is False:
+            return
+        if (early := self._early) is not None:
+            early[job_id] = details.get("result")
+        if (number := self._numbers.get(job_id)) is not None:
+            self.note_end(number, details.get("result"))
+
+    def note_end(self, number: int, result: bytes | None = None) -> None:
+        if result is not None:
+            self.results[number] = result
+            self._largest_result = max(self._largest_result, len(result))
+        if self._reports_ends:
+            self.ended.append(number)
+
+    def oldest(self) -> int:
+        return next(iter(self.added.keys()))
+
+    def forget(self, number: int) -> Job:
+        job = self.added.pop(number)
+        self._numbers.pop(job.id, None)
+        self.results.pop(number, None)
+        return job
+
+    def close(self) -> None:
+        """Removes the jobs that have not started."""
+        self._unsubscribe()
+        # A closed manager or an outage must not hide the error that has ended the map.
+        with suppress(BunqueueError):
+            for job in self.added.values():
+                with suppress(JobNotFoundError):
+                    # A duplicate belongs to whoever added it first.
+                    if not job.duplicate:
+                        self._manager.backend.remove_unstarted(job.id)

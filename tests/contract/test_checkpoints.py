@@ -1,0 +1,205 @@
+"""`map` and `amap` with a checkpoint. `tests/storage/test_checkpoint_file.py` covers the file."""
+
+import asyncio
+import logging
+import threading
+from contextlib import closing
+from unittest.mock import patch
+
+import pytest
+
+from bunqueue_py import (
+    BunqueueError,
+    Deduplication,
+    JobFailedError,
+    ManagerConfig,
+    Tasks,
+    ValidationError,
+    WaitTimeoutError,
+)
+from bunqueue_py.testing import Harness
+from tests.support.waiting import TIMEOUT, until
+
+pytestmark = pytest.mark.threads
+
+
+@pytest.fixture
+def tasks(manager):
+    return Tasks(manager, queue="q", attempts=1)
+
+
+@pytest.fixture
+def file(tmp_path):
+    return tmp_path / "answers.db"
+
+
+@pytest.fixture
+def calls():
+    return []
+
+
+@pytest.fixture
+def echo(tasks, calls):
+    @tasks.task
+    def echo(row):
+        calls.append(row)
+        if row == "bad":
+            raise ValueError(row)
+        return row
+
+    return echo
+
+
+@pytest.fixture(params=["map", "amap"])
+def mapped(request, file, calls):
+    """All results of `map` or `amap`. Afterwards, `calls` has only the calls of this map."""
+
+    async def collect(results):
+        return [result async for result in results]
+
+    def mapped(task, rows, timeout=TIMEOUT, **options):
+        calls.clear()
+        results = getattr(task, request.param)(rows, checkpoint=file, timeout=timeout, **options)
+        return list(results) if request.param == "map" else asyncio.run(collect(results))
+
+    return mapped
+
+
+@pytest.mark.parametrize("config", [ManagerConfig(keep_completed=2, keep_results=8)])
+def test_a_later_map_runs_only_the_missing_rows(tasks, echo, mapped, calls, file, caplog):
+    caplog.set_level(logging.INFO, "bunqueue_py")
+    rows = [*range(9), None, 1]
+    with tasks.workers():
+        assert mapped(echo, rows) == calls == rows
+        edited = ["new", *rows[::-1], 1, 1.0]
+        assert mapped(echo.using(priority=1), edited) == edited
+        assert calls == ["new", 1, 1.0]
+        assert "resuming with 11 results of 'echo'" in caplog.text
+        file.unlink()
+        assert mapped(echo, rows) == calls == rows
+    assert tasks.manager.counts().total == 0
+
+
+def test_only_a_failed_row_runs_again(tasks, echo, mapped, calls):
+    with tasks.workers():
+        first, failure, last = mapped(echo, [1, "bad", 2], return_exceptions=True)
+        assert (first, type(failure), last) == (1, JobFailedError, 2)
+        with pytest.raises(JobFailedError, match="bad"):
+            mapped(echo, [1, "bad", 2])
+    assert calls == ["bad"]
+    assert tasks.manager.counts().failed == 1
+
+
+def test_the_results_before_a_failure_are_yielded(tasks, echo, file):
+    results = []
+    with tasks.workers(), pytest.raises(JobFailedError):
+        results.extend(echo.map([1, 2, "bad", 3], checkpoint=file))
+    assert results == [1, 2]
+
+
+def test_a_source_may_reuse_its_object(tasks, echo, mapped):
+    def rows():
+        row = {}
+        for row["n"] in range(5):
+            yield row
+
+    with tasks.workers():
+        assert mapped(echo, rows()) == [{"n": n} for n in range(5)]
+
+
+def test_the_data_of_a_hook_counts(tasks, echo, mapped):
+    @tasks.enqueuing
+    def add_tenant(spec):
+        spec.data["row"] += tenant
+
+    with tasks.workers():
+        for tenant in "ab":
+            assert mapped(echo, ["x"]) == ["x" + tenant]
+
+
+def test_100_windows_run_behind_a_slow_row_although_many_fail(tasks, mapped):
+    last_has_run = threading.Event()
+
+    @tasks.task
+    def work(n):
+        if n == 0:
+            return last_has_run.wait(4 * TIMEOUT)
+        if n == 200:
+            last_has_run.set()
+        return n // (n % 2)
+
+    with tasks.workers(concurrency=2):
+        results = mapped(work, range(201), timeout=None, window=2, return_exceptions=True)
+    assert results[0] is True
+    assert results[1::2] == list(range(1, 200, 2))
+    assert {type(result) for result in results[2::2]} == {JobFailedError}
+
+
+def test_a_job_that_ends_after_its_map_does_not_run_again(tasks, calls, file):
+    may_end = threading.Event()
+
+    @tasks.task
+    def work(n):
+        calls.append(n)
+        assert n == 0 or may_end.wait(TIMEOUT)
+        return n
+
+    with tasks.workers(prefetch=1):
+        with closing(work.using(remove_on_complete=True).map(range(4), checkpoint=file)) as results:
+            next(results)
+            until(lambda: 1 in calls, "the second job")
+        may_end.set()
+        until(lambda: not tasks.manager.counts().active, "the end of the second job")
+        assert calls == [0, 1]
+        assert list(work.map(range(4), checkpoint=file)) == calls == [0, 1, 2, 3]
+
+
+def test_a_timeout_removes_the_waiting_jobs(tasks, echo, mapped):
+    with pytest.raises(WaitTimeoutError, match="no worker"):
+        mapped(echo, range(3), timeout=0.05)
+    assert tasks.manager.counts().total == 0
+
+
+@pytest.mark.parametrize(
+    "option",
+    [
+        {"unique_by": "row"},
+        {"deduplication": Deduplication("k")},
+        {"custom_id": "k"},
+        {"at_most_once": True},
+    ],
+)
+def test_options_that_drop_calls_are_refused(tasks, mapped, file, option):
+    @tasks.task(**option)
+    def work(row): ...
+
+    with pytest.raises(ValidationError, match=next(iter(option))):
+        mapped(work, [1])
+    assert not file.exists()
+
+
+def test_a_replaced_function_neither_reads_nor_writes_the_file(tasks, echo, mapped):
+    with tasks.workers():
+        mapped(echo, [1])
+        with patch.object(echo, "fn", return_value="fake"):
+            assert mapped(echo, [1, 2]) == ["fake", "fake"]
+        assert mapped(echo, [1, 2]) == [1, 2]
+
+
+@pytest.mark.not_on("shared", reason="immediate=True is for the jobs that the owner adds")
+def test_the_harness_resumes_without_the_file(mapped, calls, file):
+    file.write_text("not to be read")
+    with Harness(immediate=True) as h:
+        tasks = Tasks(h.manager)
+
+        @tasks.task
+        def work(n):
+            calls.append(n)
+
+        with tasks.workers():
+            mapped(work, [1])
+            mapped(work, [1, 2])
+        assert calls == [2]
+        with pytest.raises(BunqueueError, match="never"):
+            mapped(work, [3], timeout=None)
+    assert file.read_text() == "not to be read"

@@ -1,0 +1,192 @@
+"""The checkpoint of `map` as a stored format."""
+
+import sqlite3
+from contextlib import closing
+from dataclasses import dataclass
+from datetime import date
+
+import pytest
+
+from bunqueue_py import (
+    ManagerConfig,
+    PickleSerializer,
+    QueueManager,
+    SchemaVersionError,
+    StorageCorruptError,
+    StorageError,
+    Tasks,
+    ValidationError,
+)
+from bunqueue_py.storage.checkpoint import Checkpoint
+
+UNSTORABLE = object()
+
+
+@dataclass
+class Labels:
+    __module__ = "shop"
+    names: set
+
+
+def echo(row):
+    return row
+
+
+def with_default(default):
+    def ask(row=default, model=default, client=UNSTORABLE):
+        return model
+
+    return ask
+
+
+def run(path, fn, rows, classes=(), **config):
+    """Returns the results, and the number of calls that ran."""
+    config = ManagerConfig(**config)
+    for cls in classes:
+        config.serializer.register(cls)
+    with QueueManager(config=config) as manager:
+        tasks = Tasks(manager)
+        task = tasks.task(name="ask")(fn)
+        calls = []
+
+        @tasks.around
+        def count(job):
+            calls.append(job.id)
+            yield
+
+        with tasks.workers():
+            return list(task.map(rows, checkpoint=path)), len(calls)
+
+
+def sql(path, statement):
+    with closing(sqlite3.connect(path)) as connection, connection:
+        return connection.execute(statement).fetchall()
+
+
+def keys(path):
+    return [key.hex() for (key,) in sql(path, "SELECT key FROM calls ORDER BY number")]
+
+
+def test_the_digests_and_checksums_never_change(path):
+    letters = set("abcdefgh")
+    rows = ["é", "é", "é", letters, {frozenset(letters), (1, date(2030, 1, 2))}, Labels(letters)]
+    run(path, echo, rows, [Labels])
+    run(path, with_default(letters), ["é"])
+    assert keys(path) == [
+        "7964b643b712e16e5e47c8c4ecd2c2c9",
+        "7964b643b712e16e5e47c8c4ecd2c2c931",
+        "7964b643b712e16e5e47c8c4ecd2c2c932",
+        "28d6943f3ae815620e26a3c3aacf30ca",
+        "cab066ede93957e0ce0175d47ca621e9",
+        "d91c72b1f14c4cf7da25b314056dac8c",
+        "7f66e8cdce66824fb2a8a20b2939a2c8",
+    ]
+    assert sql(path, "SELECT * FROM results LIMIT 1") == [(1, 1, 2049348860, b'"\xc3\xa9"')]
+
+
+def test_the_digests_of_models_never_change(path):
+    pydantic = pytest.importorskip("pydantic")
+    review = pydantic.create_model(
+        "Review", __module__="shop", tags=(set[str], ...), stars=(int, 3)
+    )
+    page = pydantic.create_model("Page", __module__="shop", url=(pydantic.HttpUrl, ...))
+    letters = set("abcdefgh")
+    rows = [review(tags=letters), review(tags=letters, stars=3), page(url="https://example.com/")]
+    assert run(path, echo, rows, [review, page]) == (rows, 3)
+    assert keys(path) == [
+        "b089effe9ea2da836a86271f736ccfab",
+        "0d515ab261b16d2d77ca8a86f9856146",
+        "d632f6be3819917d882c1546198daf6d",
+    ]
+
+
+def test_a_changed_default_runs_the_row_again(path):
+    assert run(path, with_default("small"), [1]) == (["small"], 1)
+    assert run(path, with_default("large"), [1]) == (["large"], 1)
+    assert run(path, with_default("small"), [1]) == (["small"], 0)
+
+
+def test_changed_source_causes_a_warning(path, caplog):
+    def changed(row):
+        return -row
+
+    run(path, echo, [1])
+    run(path, echo, [1])
+    assert caplog.messages == []
+    assert run(path, changed, [1, 2]) == ([1, -2], 1)
+    assert caplog.text.count("source has changed") == 1
+
+
+@pytest.mark.parametrize(
+    "damage",
+    ["data = '7'", "data = NULL", "(data, checksum) = (SELECT data, checksum FROM results)"],
+)
+def test_damaged_results_count_as_missing(path, caplog, damage):
+    run(path, echo, [1, 2, 3])
+    sql(path, f"UPDATE results SET {damage} WHERE number > 1")
+    assert run(path, echo, [1, 2, 3]) == ([1, 2, 3], 2)
+    assert run(path, echo, [1, 2, 3]) == ([1, 2, 3], 0)
+    assert caplog.text.count("unreadable results") == 1
+
+
+def test_results_that_no_longer_decode_count_as_missing(path, caplog):
+    def label(row):
+        return Labels({row})
+
+    run(path, label, [1, 2], [Labels])
+    assert run(path, echo, [1, 2]) == ([1, 2], 2)
+    assert caplog.text.count("unreadable results") == 1
+
+
+def newer(path):
+    run(path, echo, [1])
+    sql(path, "PRAGMA user_version = 2")
+
+
+def pickled(path):
+    run(path, echo, [1], serializer=PickleSerializer(allow_unsafe=True))
+
+
+def truncated(path):
+    run(path, echo, [1])
+    path.write_bytes(path.read_bytes()[:9000])
+
+
+@pytest.mark.parametrize(
+    ("write", "error", "text"),
+    [
+        (lambda path: sql(path, "CREATE TABLE orders (id)"), StorageError, "other data"),
+        (lambda path: QueueManager(path).close(), StorageError, "other data"),
+        (lambda path: path.write_text("x"), StorageError, "other data"),
+        (lambda path: path.write_text("a,b\n" * 100), StorageCorruptError, "not a checkpoint"),
+        (truncated, StorageCorruptError, "damaged"),
+        (newer, SchemaVersionError, "newer"),
+        (pickled, StorageError, "'pickle', not 'json'"),
+    ],
+)
+def test_an_unusable_file_is_refused_and_left_alone(path, write, error, text):
+    write(path)
+    before = path.read_bytes()
+    with pytest.raises(error, match=f"{path.name}.*{text}"):
+        run(path, echo, [1])
+    assert path.read_bytes() == before
+
+
+def test_a_full_disk_is_an_error_and_keeps_the_stored_results(path, monkeypatch):
+    run(path, echo, [1])
+    save = Checkpoint.save
+
+    def save_without_space(checkpoint, results):
+        checkpoint._run("PRAGMA max_page_count = 1")
+        save(checkpoint, results)
+
+    with monkeypatch.context() as patched, pytest.raises(StorageError, match="disk is full"):
+        patched.setattr(Checkpoint, "save", save_without_space)
+        run(path, echo, [1, "x" * 50_000])
+    assert run(path, echo, [1, 2]) == ([1, 2], 1)
+
+
+@pytest.mark.parametrize("checkpoint", [True, ""])
+def test_the_checkpoint_must_be_a_path(checkpoint):
+    with pytest.raises(ValidationError, match="path"):
+        run(checkpoint, echo, [1])
