@@ -51,7 +51,8 @@ from tests.support.postgres_server import has_driver  # noqa: E402 - the same
 from tests.support.warning_filters import FILTERS  # noqa: E402 - the same
 from tests.support.wine_gaps import GAPS, IS_WINE  # noqa: E402 - the same
 
-collect_ignore = [] if has_driver() else ["engines/postgres"]
+NEED_LIBPQ = ["engines/postgres", "released/test_ledger.py", "released/test_rolling_upgrade.py"]
+collect_ignore = [] if has_driver() else NEED_LIBPQ
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -104,8 +105,9 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 
 def pytest_terminal_summary(terminalreporter: Any) -> None:
     if collect_ignore:
+        paths = ", ".join(f"tests/{path}" for path in collect_ignore)
         terminalreporter.write_line(
-            "Left out: tests/engines/postgres, which need libpq or pip install -e '.[postgres]'"
+            f"Left out: {paths}, which need libpq or pip install -e '.[postgres]'"
         )
     skipped = terminalreporter.stats.get("skipped", ())
     if left_out := [report for report in skipped if "no PostgreSQL" in str(report.longrepr)]:
