@@ -9,7 +9,7 @@ import os
 import sqlite3
 from array import array
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import NamedTuple
 from zlib import crc32
 
@@ -73,7 +73,9 @@ class Checkpoint:
                 f"it was written with the serializer {stored!r}, not {serializer!r}. Use that "
                 "serializer, or choose another path"
             )
-        self._run("PRAGMA journal_mode = WAL")
+        # This statement does not wait for another map's lock. The file works in either mode.
+        with suppress(sqlite3.OperationalError):
+            self._run("PRAGMA journal_mode = WAL")
         self._run("PRAGMA synchronous = NORMAL")
         # Digests are random, so each batch changes pages all over their index.
         self._run("PRAGMA cache_size = -16000")
@@ -119,6 +121,11 @@ class Checkpoint:
             if not results:
                 self._run("UPDATE tasks SET source = ? WHERE name = ?", (source, name))
         return History(results, bool(results) and first_source != source, job_prefix)
+
+    def abandon_jobs(self) -> None:
+        """Makes the next map choose a new prefix, so that it adopts none of the existing jobs."""
+        with self.transaction():
+            self._run("UPDATE tasks SET defaults = NULL WHERE id = ?", (self._task_id,))
 
     def enter(self, digest: bytes) -> tuple[int, bytes, bool]:
         """Returns the number and key of a call, and whether the file had the call already. Equal

@@ -164,10 +164,10 @@ class Window:
     def _results(self, inputs: Iterable[tuple[Any, ...]]) -> Generator[Any, None, None]:
         self._unread_warning.detach()
         calls = self._begin(self._task._tasks.manager)
-        rest = (calls.capture(arguments) for arguments in inputs)
+        rest = iter(inputs)
         try:
             while True:
-                if calls.take(islice(rest, calls.room())):
+                if calls.take(calls.capture(arguments) for arguments in islice(rest, calls.room())):
                     calls.work()
                 if not calls.unread():
                     return

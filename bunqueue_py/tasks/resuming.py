@@ -60,6 +60,11 @@ class _Input(NamedTuple):
     digest: bytes
 
 
+class _Call(NamedTuple):
+    key: bytes
+    spec: JobSpec
+
+
 class ResumableCalls:
     """`Calls` with a checkpoint. The checkpoint gives each call its number and key."""
 
@@ -88,11 +93,9 @@ class ResumableCalls:
         self._ready_bytes = 0
         #: the numbers and keys of the calls behind `ready`, in the order of the inputs
         self._order: deque[tuple[int, bytes]] = deque()
-        #: the keys of the calls that have no outcome yet
-        self._unfinished: dict[int, bytes] = {}
+        #: the calls that have no outcome yet
+        self._unfinished: dict[int, _Call] = {}
         self._failures: dict[int, JobFailedError] = {}
-        #: the job to add if an adopted job gives no result
-        self._adopted: dict[int, JobSpec] = {}
         self._idle_s = 0.0
         self._is_last_wait = False
         self._has_warned = False
@@ -132,13 +135,11 @@ class ResumableCalls:
         with self._lock:
             file = self._file or self._open()
             self._save_ended(file)
-            if not self.ready:
-                self._ready_bytes = 0
             # The calls are committed before their jobs exist, so a new call has no job to adopt.
             with file.transaction():
                 self._load_next(file)
-                missing = list(filter(None, (self._enter(file, each) for each in self._inputs)))
-            for number, spec, may_have_job in missing:
+                missing = [self._enter(file, each) for each in self._inputs]
+            for number, spec, may_have_job in filter(None, missing):
                 if not (may_have_job and self._adopt(number, spec)):
                     self.jobs.unadded.append((number, spec))
             if self.jobs.should_add():
@@ -168,7 +169,7 @@ class ResumableCalls:
         if is_known and self._reuse_result(file, number, key):
             return None
         self._order.append((number, key))
-        self._unfinished[number] = key
+        self._unfinished[number] = _Call(key, call.spec)
         # The source may have changed the arguments since their digest was computed.
         call.spec.data = self._manager.decode(call.data)
         custom_id = f"map-{self._job_prefix}-{key.hex()}"
@@ -205,8 +206,8 @@ class ResumableCalls:
             job = self._manager.get_job(queue=self._task.queue, custom_id=spec.options["custom_id"])
             if job is None or job.state is JobState.FAILED:
                 return False
+            job.duplicate = True  # The map that has added the job may still wait for it.
             found[number] = job
-            self._adopted[number] = spec
         if job.state is JobState.COMPLETED:
             self.jobs.note_end(number)
         return True
@@ -225,9 +226,9 @@ class ResumableCalls:
         except WaitTimeoutError:
             pass  # Somebody has retried the job, or an outage has ended the wait for it.
         except _NO_RESULT as error:
-            if number in self._adopted:
-                # The kill of the earlier run may have used the job's last attempt.
-                self.jobs.unadded.append((number, self._adopted.pop(number)))
+            if self.jobs.added[number].duplicate:
+                # The other map has removed its job, or a kill has used the job's last attempt.
+                self.jobs.unadded.append((number, self._unfinished[number].spec))
             elif isinstance(error, JobFailedError):
                 self._failures[number] = error.with_traceback(None)
                 del self._unfinished[number]
@@ -246,18 +247,20 @@ class ResumableCalls:
         if not results:
             return
         if self._task._stubs and not self._is_test:
+            file.abandon_jobs()
             raise ValidationError("task.fn was replaced during a map with a checkpoint")
         with file.transaction():
-            file.save((number, self._unfinished[number], data) for number, data in results.items())
+            file.save((n, self._unfinished[n].key, data) for n, data in results.items())
         job_ids = [self.jobs.forget(number).id for number in results]
         for number in results:
             del self._unfinished[number]
-            self._adopted.pop(number, None)
         self._idle_s = 0
         with suppress(BunqueueError):  # The retention limits delete the jobs that stay.
             self._manager.backend.remove_jobs(self._task.queue, job_ids, [JobState.COMPLETED])
 
     def _load_next(self, file: Checkpoint) -> None:
+        if not self.ready:
+            self._ready_bytes = 0
         while self._order and self._ready_bytes < _READY_BYTES:
             number, key = self._order[0]
             if number in self._unfinished:

@@ -117,6 +117,7 @@ def test_the_data_of_a_hook_counts(tasks, echo, mapped):
             assert mapped(echo, ["x"]) == ["x" + tenant]
 
 
+@pytest.mark.extra
 def test_100_windows_run_behind_a_slow_row_although_many_fail(tasks, mapped):
     last_has_run = threading.Event()
 
@@ -203,3 +204,142 @@ def test_the_harness_resumes_without_the_file(mapped, calls, file):
         with pytest.raises(BunqueueError, match="never"):
             mapped(work, [3], timeout=None)
     assert file.read_text() == "not to be read"
+
+
+def is_idle(tasks):
+    counts = tasks.manager.counts()
+    return counts.total == counts.completed + counts.failed
+
+
+def test_two_maps_may_use_one_file_at_once(tasks, echo, file):
+    first, second = (echo.map(range(12), checkpoint=file, window=6) for _ in range(2))
+    with tasks.workers():
+        assert list(zip(first, second, strict=True)) == [(n, n) for n in range(12)]
+
+
+@pytest.fixture
+def gate():
+    return threading.Event()
+
+
+@pytest.fixture
+def gated(tasks, calls, gate):
+    """A task whose rows other than 0 wait for `gate`."""
+
+    @tasks.task
+    def gated(n):
+        calls.append(n)
+        assert n == 0 or gate.wait(TIMEOUT)
+        return n
+
+    return gated
+
+
+def test_a_map_yields_the_results_that_another_map_has_stored(tasks, gated, gate, calls, file):
+    with tasks.workers(prefetch=1):
+        outer = gated.map(range(4), checkpoint=file)
+        next(outer)
+        gate.set()
+        assert list(gated.map(range(4), checkpoint=file)) == [0, 1, 2, 3]
+        assert list(outer) == [1, 2, 3]
+    assert calls == [0, 1, 2, 3]
+
+
+def test_a_map_goes_on_after_another_map_is_closed(tasks, gated, gate, calls, file):
+    with tasks.workers(prefetch=1):
+        outer = gated.map(range(4), checkpoint=file)
+        next(outer)
+        with closing(gated.map(range(4), checkpoint=file)) as inner:
+            next(inner)
+        gate.set()
+        assert list(outer) == [1, 2, 3]
+    assert calls == [0, 1, 2, 3]
+
+
+def test_no_later_map_gets_the_results_of_a_patch_during_a_map(tasks, gated, gate, file):
+    with tasks.workers(prefetch=1):
+        results = gated.map(range(4), checkpoint=file)
+        next(results)
+        with patch.object(gated, "fn", return_value="fake"):
+            gate.set()
+            until(lambda: is_idle(tasks), "the end of all jobs")
+            with pytest.raises(ValidationError, match="replaced"):
+                list(results)
+        assert list(gated.map(range(4), checkpoint=file)) == [0, 1, 2, 3]
+
+
+def test_an_adopted_job_that_fails_runs_again(tasks, gate, calls, file):
+    @tasks.task
+    def work(n):
+        calls.append(n)
+        if calls == [0, 1]:
+            gate.wait(TIMEOUT)
+            raise OSError
+        return n
+
+    with tasks.workers(prefetch=1):
+        with closing(work.map([0, 1], checkpoint=file)) as results:
+            next(results)
+            until(lambda: 1 in calls, "the second job")
+        results = work.map([0, 1], checkpoint=file)
+        next(results)
+        gate.set()
+        assert list(results) == [1]
+    assert calls == [0, 1, 1]
+
+
+def test_a_job_that_ran_with_another_default_is_not_adopted(manager, file):
+    def version(default):
+        tasks = Tasks(manager, queue="q")
+
+        @tasks.task
+        def ask(n, model=default):
+            return model
+
+        return tasks, ask
+
+    (old_tasks, old), (new_tasks, new) = version("small"), version("large")
+    with old_tasks.workers():
+        list(old.map([0], checkpoint=file))
+    # This map leaves a job in the queue, as a killed one would.
+    with closing(old.map([0, 1], checkpoint=file)) as suspended:
+        next(suspended)
+        with new_tasks.workers():
+            assert list(new.map([1], checkpoint=file)) == ["large"]
+        with old_tasks.workers():
+            assert list(old.map([1], checkpoint=file)) == ["small"]
+
+
+@pytest.mark.parametrize("config", [ManagerConfig(keep_completed=1, max_completed_bytes=4000)])
+def test_large_results_outlast_a_blocked_body(tasks, gate, calls, file):
+    @tasks.task(remove_on_fail=True)
+    def work(n):
+        calls.append(n)
+        assert n == 0 or gate.wait(TIMEOUT)
+        assert n != 5
+        return str(n) * 600_000
+
+    with tasks.workers(prefetch=1):
+        results = work.map(range(6), checkpoint=file, return_exceptions=True)
+        next(results)
+        gate.set()
+        until(lambda: is_idle(tasks), "the end of all jobs")
+        *texts, failure = results
+    assert texts == [str(n) * 600_000 for n in range(1, 5)]
+    assert isinstance(failure, JobFailedError)
+    assert calls == list(range(6))
+
+
+def test_a_cancelled_amap_removes_its_waiting_jobs(tasks, gated, gate, calls, file):
+    async def cancel():
+        results = gated.amap(range(4), checkpoint=file)
+        await anext(results)
+        await asyncio.to_thread(until, lambda: 1 in calls, "the second job")
+        with pytest.raises(asyncio.TimeoutError):
+            await asyncio.wait_for(anext(results), 0.01)
+
+    with tasks.workers(prefetch=1):
+        asyncio.run(cancel())
+        assert tasks.manager.counts().waiting == 0
+        gate.set()
+        assert list(gated.map(range(4), checkpoint=file)) == calls == [0, 1, 2, 3]

@@ -282,6 +282,20 @@ def test_a_backlog_limit_slows_a_map_down(tasks, mapped):
             mapped([10**200])
 
 
+def test_map_reads_lines_that_its_loop_appends_to_the_source(tasks, tmp_path):
+    @tasks.task
+    def parse(line):
+        return int(line)
+
+    path = tmp_path / "numbers"
+    path.write_text("2\n")
+    with tasks.workers(), path.open() as lines, path.open("a") as end:
+        for number in parse.map(lines):
+            if number:
+                print(number - 1, file=end, flush=True)
+    assert number == 0
+
+
 def test_only_a_map_that_is_dropped_unread_logs_a_warning(divide, caplog):
     assert list(divide.map([])) == collect(divide.amap([])) == []
     assert "never read" not in caplog.text

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.crashes.checkpoint_rounds import run_rounds as run_checkpoint_rounds
 from tests.crashes.failure_rounds import run_rounds as run_failure_rounds
 from tests.crashes.flow_rounds import Found, play_big_flow, play_flows
 from tests.crashes.once_rounds import run_rounds as run_once_rounds
@@ -109,6 +110,14 @@ def test_kills_repeat_no_finished_step_on_a_shared_file(
 @pytest.mark.posix
 def test_every_dead_letter_reaches_on_failure_despite_kills(slow_rounds):
     assert run_failure_rounds("file", slow_rounds(3, 50), seed=1)["dead letters"]
+
+
+@pytest.mark.slow
+@pytest.mark.posix
+@pytest.mark.parametrize(("how", "limit"), [("kill", 8), ("ctrl-c", 0)])
+def test_an_interrupted_map_resumes_from_its_checkpoint(slow_rounds, how, limit):
+    for repeated in run_checkpoint_rounds(how, slow_rounds(1, 12), seed=1).values():
+        assert max(repeated) <= limit
 
 
 @pytest.mark.slow

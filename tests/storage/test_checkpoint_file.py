@@ -172,6 +172,24 @@ def test_an_unusable_file_is_refused_and_left_alone(path, write, error, text):
     assert path.read_bytes() == before
 
 
+def test_a_new_file_may_be_locked_by_another_map(path, monkeypatch):
+    run(path, echo, [1])
+    sql(path, "PRAGMA journal_mode = DELETE")
+    open_file = Checkpoint._open
+
+    def open_while_locked(checkpoint, serializer):
+        with closing(sqlite3.connect(path)) as other:
+            other.execute("BEGIN IMMEDIATE")
+            open_file(checkpoint, serializer)
+
+    monkeypatch.setattr(Checkpoint, "_open", open_while_locked)
+    assert run(path, echo, [1, 2]) == ([1, 2], 1)
+
+
+def test_a_backlog_limit_only_slows_the_map_down(path):
+    assert run(path, echo, range(60), max_backlog_bytes=100) == (list(range(60)), 60)
+
+
 def test_a_full_disk_is_an_error_and_keeps_the_stored_results(path, monkeypatch):
     run(path, echo, [1])
     save = Checkpoint.save
