@@ -66,7 +66,7 @@ class Digests:
             return ["dict", *map(convert, value.items())]
         if models.is_model(kind) or (dataclasses.is_dataclass(kind) and not issubclass(kind, Enum)):
             fields_set = sorted(getattr(value, "model_fields_set", ()))
-            parts = convert(models._parts(value))
+            parts = convert(models.parts_of(value))
             return ["object", kind.__module__, kind.__qualname__, fields_set, parts]
         return ["encoded", self._serializer.dumps(value).decode()]
 

@@ -8,6 +8,7 @@ import sys
 import pytest
 
 from bunqueue_py import ManagerConfig, QueueManager, SerializationError
+from tests.support.checks import steps
 from tests.support.commands import run_command
 from tests.support.dashboard import client
 from tests.support.old_releases import export_release
@@ -98,3 +99,14 @@ def test_the_first_release_with_models_reads_what_it_could_store_and_refuses_the
             assert "'fields' is not a tag" in read or "is not registered" in read
             refused += 1
     assert min(kept, refused) > SEEDS // 10
+
+
+class Embedding(pydantic.BaseModel):
+    vector: list[float]
+
+
+def test_each_float_of_a_model_costs_few_steps():
+    model = Embedding(vector=[n / 7 for n in range(1536)])
+    serializer = serializer_for(model)
+    assert serializer.loads(serializer.dumps(model)) == model
+    assert steps(lambda: serializer.dumps(model)) < 50 * len(model.vector)
