@@ -615,7 +615,8 @@ class ProcessExecutor(ThreadExecutor):
         if len(outcomes) == 1 and isinstance(outcomes[0], RunError):
             # Raise the error instead of returning it, so that tracing records it.
             child.work_done = outcomes[0].work_done
-            raise outcomes[0].error
+            # Left in the list, the error would form a cycle with this frame, which holds the job.
+            raise cast(RunError, outcomes.pop()).error
         child.work_done = False
         return outcomes
 
