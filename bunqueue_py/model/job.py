@@ -64,13 +64,14 @@ class Delivery(Generic[QueueT]):
     `beat_ms`, `suspected_ms`: without a lock, the last heartbeat, and since when the stall check
     has suspected the run (`None`: it does not). `before_ms`: when the previous run of the job
     started. `spared`: after a freeze of the process, how often the lease was extended without a
-    heartbeat in between, and until when.
+    heartbeat in between, and until when. `saved_report`: the run's last report of progress.
     """
 
     deadline_ms: int | None
     beat_ms: int
     before_ms: int
     cancellation: Cancellation
+    saved_report: tuple[object, ...]
     spared: tuple[int, int]
     suspected_ms: int | None
 
