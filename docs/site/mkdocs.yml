@@ -65,6 +65,7 @@ nav:
       - troubleshooting.md
   - Recipes:
       - recipes/rate_limited_api.md
+      - recipes/ordered_buffer.md
       - recipes/one_at_a_time.md
       - recipes/own_jobs.md
       - recipes/model_in_a_process.md

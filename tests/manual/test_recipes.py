@@ -6,9 +6,10 @@ from types import SimpleNamespace
 
 import pytest
 
-from bunqueue_py import Queue, RateLimit, RateLimited, Tasks, current_job
+from bunqueue_py import Queue, QueueManager, RateLimit, RateLimited, Tasks, current_job
 from tests.support import ROOT
 from tests.support.commands import COMMAND, running
+from tests.support.journal import copy_as_killed, never_committing
 from tests.support.manual import blocks_of
 from tests.support.waiting import TIMEOUT
 
@@ -42,6 +43,31 @@ def test_a_job_that_always_raises_rate_limited_blocks_its_group(h):
     huge, small = api.add("huge", group="acme", attempts=2), api.add("small", group="acme")
     h.advance(seconds=60)
     assert (huge.refresh().state, small.refresh().state) == ("waiting", "waiting")
+
+
+def test_the_ordered_buffer_keeps_its_order_through_an_outage_and_a_kill(tmp_path):
+    page = (ROOT / "docs/recipes/ordered_buffer.md").read_text(encoding="utf-8")
+    names = {"__name__": "recipe"}
+    exec(blocks_of(page)[0].code, names)
+    path, killed = tmp_path / "buffer.db", tmp_path / "killed.db"
+    received = names["received"]
+
+    def upload_once(readings):
+        if received:
+            copy_as_killed(path, killed)
+            raise ConnectionError("the network is down")
+        received.extend(readings)
+
+    with never_committing(path) as manager:
+        buffer = Queue("readings", manager)
+        buffer.add_bulk(("reading", n) for n in range(250))
+        names["upload"] = upload_once
+        names["send_backlog"](buffer)
+        assert len(buffer) == 150
+    with QueueManager(killed) as manager:
+        names["upload"] = received.extend
+        names["send_backlog"](Queue("readings", manager))
+    assert [reading["value"] for reading in received] == list(range(250))
 
 
 def test_a_later_job_of_a_group_overtakes_a_retry(h):
