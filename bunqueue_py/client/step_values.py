@@ -5,6 +5,7 @@ from __future__ import annotations
 from threading import Lock
 from typing import TYPE_CHECKING, Any
 
+from bunqueue_py.client.polling import next_pause_ms
 from bunqueue_py.errors import (
     JobNotFoundError,
     JobStateError,
@@ -17,9 +18,6 @@ from bunqueue_py.types import JobState
 
 if TYPE_CHECKING:
     from bunqueue_py.client.base_manager import BaseManager
-
-_FIRST_PAUSE_MS = 4
-_LONGEST_PAUSE_MS = 500
 
 
 def has_equal_signal(manager: BaseManager, job_id: str, name: str, encoded: bytes | None) -> bool:
@@ -56,29 +54,11 @@ class StepWait:
         never_released = Lock()
         never_released.acquire()
         began = clock.timeline_ms()
-        while not self.is_over() and (pause_ms := self._pause_ms(clock.timeline_ms() - began)):
+        while not self.is_over() and (
+            pause_ms := next_pause_ms(clock.timeline_ms() - began, self.timeout_ms)
+        ):
             clock.wait(never_released, pause_ms)
         return self.outcome()
-
-    async def wait_async(self) -> Any:
-        """The timeout uses the clock of the event loop."""
-        import asyncio
-
-        now = asyncio.get_running_loop().time
-        call = self._manager._call_async
-        began = now()
-        while not await call(self.is_over) and (
-            pause_ms := self._pause_ms(int((now() - began) * 1000))
-        ):
-            await asyncio.sleep(pause_ms / 1000)
-        return await call(self.outcome)
-
-    def _pause_ms(self, waited_ms: int) -> int:
-        """How long to sleep before the next poll; 0 once the timeout has passed."""
-        pause_ms = min(max(_FIRST_PAUSE_MS, waited_ms // 4), _LONGEST_PAUSE_MS)
-        if self.timeout_ms is None:
-            return pause_ms
-        return max(0, min(pause_ms, self.timeout_ms - waited_ms))
 
     def is_over(self) -> bool:
         """Polls once. Returns whether the step is stored or the job has finished."""

@@ -11,7 +11,7 @@ from bunqueue_py.clock import Clock
 from bunqueue_py.engines.operations import Operations
 from bunqueue_py.engines.runtime.webhooks import Webhooks
 from bunqueue_py.engines.runtime.worker_registry import WorkerStatus
-from bunqueue_py.errors import StorageError, ValidationError
+from bunqueue_py.errors import StorageError, ValidationError, WaitTimeoutError
 from bunqueue_py.job import Job
 from bunqueue_py.model.cancel import Cancellation
 from bunqueue_py.model.figures import HealthReport
@@ -253,6 +253,14 @@ class Engine(Operations):
     @abstractmethod
     def async_handle(self, group: GroupChoice = ANY) -> WaitHandle:
         """Returns a new handle for `claim_async`, for the running event loop."""
+
+    def is_empty(self, queue: str) -> bool:
+        """Whether `wait_until_empty` would return now."""
+        try:
+            self.wait_until_empty(queue, 0)
+        except WaitTimeoutError:
+            return False
+        return True
 
     @abstractmethod
     async def claim_async(
