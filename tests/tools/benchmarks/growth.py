@@ -6,7 +6,6 @@ import asyncio
 import importlib.util
 import json
 import logging
-import re
 import shutil
 import sys
 from collections.abc import Iterator
@@ -15,8 +14,7 @@ from functools import partial
 from pathlib import Path
 from time import process_time
 
-import psutil
-from harness import Row, Settings, each_round, in_child
+from harness import Row, Settings, each_round, in_child, peak_mib
 from services import Command, application, bunqueue_run, redis, run_script, worker
 
 from bunqueue_py import Deduplication, Job, JobSpec, Queue, QueueManager, Worker
@@ -137,13 +135,6 @@ def deployed(side: str, jobs: int) -> Iterator[tuple[Path, Command]]:
             where = stack.enter_context(redis(folder))
         (folder / "app.py").write_text(WORK + source.format(where=where, jobs=jobs))
         yield folder, command
-
-
-def peak_mib(pid: int) -> float:
-    """The sum of the peaks of the process and its children. Only Linux reports them."""
-    pids = [pid, *(child.pid for child in psutil.Process(pid).children())]
-    statuses = "".join(Path(f"/proc/{each}/status").read_text() for each in pids)
-    return sum(map(int, re.findall(r"VmHWM:\s*(\d+)", statuses))) / 1024
 
 
 def all_at_once(sides: list[str], jobs: int) -> dict[str, float]:

@@ -12,6 +12,7 @@ import gc
 import json
 import math
 import os
+import re
 import statistics
 import subprocess
 import sys
@@ -241,3 +242,12 @@ def number(value: float) -> str:
     if value == 0:
         return "0"
     return f"{value:.0f}" if abs(value) >= 100 else f"{value:.3g}"
+
+
+def peak_mib(pid: int) -> float:
+    """The sum of the peaks of the process and its children. Only Linux reports them."""
+    import psutil
+
+    pids = [pid, *(child.pid for child in psutil.Process(pid).children())]
+    statuses = "".join(Path(f"/proc/{each}/status").read_text() for each in pids)
+    return sum(map(int, re.findall(r"VmHWM:\s*(\d+)", statuses))) / 1024

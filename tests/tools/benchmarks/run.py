@@ -36,6 +36,7 @@ BENCHMARKS = {
     "queue": "backlog",
     "backlog": "large_backlog",
     "growth": "growth",
+    "script": "in_process",
     "finding": "finding",
     "huey": "peer_huey",
     "equal": "equal_guarantees",
