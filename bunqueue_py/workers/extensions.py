@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple, Protocol
 
 from bunqueue_py.job import Job
@@ -46,6 +46,8 @@ class Extensions(NamedTuple):
     modules: Sequence[str] = ()
     #: whether the tasks run in processes; on the Harness, the worker's options do not say so
     uses_processes: bool = False
+    #: by job name, `Task._set_up` of the tasks that have a `setup`
+    setups: Mapping[str, Callable[..., None]] = {}
 
     def merged_with(self, added: Extensions) -> Extensions:
         """Returns a copy in which the fields that `added` sets are replaced."""

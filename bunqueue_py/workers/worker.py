@@ -16,6 +16,7 @@ from bunqueue_py._util.log_calls import LogThrottle, log
 from bunqueue_py._util.sync import WORKER, make_lock
 from bunqueue_py._util.threads import spawn
 from bunqueue_py.client.base_manager import BaseManager
+from bunqueue_py.client.django_connections import like_a_request
 from bunqueue_py.client.listeners import Listeners, check_process
 from bunqueue_py.client.queue import Queue
 from bunqueue_py.engines.interface import Engine
@@ -321,7 +322,12 @@ class Worker(WorkerEmitter):
             self._listeners.start(threaded=self._engine.runs_threads)
         try:
             self._attach_to(self._engine)
+            # Worker processes and the Harness run the `setup` functions themselves.
+            if self._engine.runs_threads and self._options.executor != "process":
+                self._executor.awaits_setup = bool(self._extensions.setups)
             start()
+            if self._executor.awaits_setup:
+                spawn(f"{self.name}-setup", like_a_request(self._set_up), serves_application=True)
             if self._extensions.upkeep is not None:
                 self._extensions.upkeep.start()
         except BaseException:
@@ -333,6 +339,16 @@ class Worker(WorkerEmitter):
             log(_log, logging.INFO, "%r has started and runs up to %s at once", self, jobs)
         self._emit("ready")
         return self
+
+    def _set_up(self) -> None:
+        """Has its own thread, so that a slow setup blocks neither an event loop nor a close."""
+        try:
+            for set_up in self._extensions.setups.values():
+                set_up()
+        except BaseException as error:  # The application's function may raise anything.
+            self._close_for_error(error)
+        else:
+            self._executor.awaits_setup = False
 
     def __enter__(self) -> Self:
         return self.start()

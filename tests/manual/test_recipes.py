@@ -161,3 +161,14 @@ def test_the_model_is_also_loaded_under_the_command(tmp_path):
         worker.send_signal(signal.SIGTERM)
         worker.wait(TIMEOUT)
     assert answer == "{} positive\n"
+
+
+@pytest.mark.slow
+def test_a_model_that_cannot_be_loaded_ends_the_command(tmp_path):
+    page = (ROOT / "docs/recipes/model_in_a_process.md").read_text(encoding="utf-8")
+    code = blocks_of(page)[0].code.replace("time.sleep(3)", "open('weights')")
+    (tmp_path / "shop.py").write_text(code, encoding="utf-8")
+    command = [*COMMAND, "run", "shop:tasks"]
+    run = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, timeout=TIMEOUT)
+    assert run.returncode == 1
+    assert "cannot set up its tasks: FileNotFoundError" in run.stderr

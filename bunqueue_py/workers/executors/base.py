@@ -230,6 +230,8 @@ class Executor:
         self._name = setup.name
         self._options = setup.options
         self._extensions = setup.extensions
+        #: No job is claimed while the `setup` functions of the tasks run.
+        self.awaits_setup = False
         self._window = None if setup.options.rate is None else RateWindow(*setup.options.rate)
         self._emit = setup.emit
         self._report = setup.report

@@ -292,6 +292,8 @@ class ThreadExecutor(Executor):
     def _serve(self, slot: Slot) -> None:
         pause_ms = 0
         try:
+            while self.awaits_setup and not self.stopping:
+                self._sleep(FIRST_PAUSE_MS)
             while not (self.stopping or slot.is_spare):
                 try:
                     self._round(slot)

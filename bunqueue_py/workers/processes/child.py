@@ -176,13 +176,12 @@ def _load_and_serve(pipe: Connection, settings: ProcessSettings) -> None:
             set_up_django()
             failures = _import_modules(settings.modules)
             serializer = unpack_serializer(settings.serializer)
-            call = _import_handler(settings, serializer)
+            call, tasks = _import_handler(settings, serializer)
             retry_rules = _import_retry_rules(settings)
             if databases is not None and not is_prepared:
                 enter_django_test(databases)
     except BaseException as error:  # the imported modules may raise anything
-        text, stack = describe(error)
-        send(pipe, "unusable", [text, list(stack)])
+        _report_unusable(pipe, "import its handler", error)
         return
     logs.show_as_in_parent()
     for name, text in failures.items():
@@ -193,7 +192,19 @@ def _load_and_serve(pipe: Connection, settings: ProcessSettings) -> None:
             text,
         )
     child_is_ready.set()
+    try:
+        with _sending_stacks(pipe) if settings.reports_imports else nullcontext():
+            for task in tasks:
+                task._set_up()
+    except BaseException as error:  # The application's function may raise anything.
+        _report_unusable(pipe, "set up its tasks", error)
+        return
     HandlerProcess(pipe, call, serializer, settings, retry_rules).serve()
+
+
+def _report_unusable(pipe: Connection, step: str, error: BaseException) -> None:
+    text, stack = describe(error)
+    send(pipe, "unusable", [f"{step}: {text}", list(stack)])
 
 
 @contextmanager
@@ -234,8 +245,10 @@ def _import_modules(names: Sequence[str]) -> dict[str, str]:
     return failures
 
 
-def _import_handler(settings: ProcessSettings, serializer: Serializer) -> Callable[[Any], Any]:
-    """Imports and checks the handler, and wraps it in its hooks and in tracing."""
+def _import_handler(
+    settings: ProcessSettings, serializer: Serializer
+) -> tuple[Callable[[Any], Any], list[Any]]:
+    """Returns the checked handler inside its hooks and tracing, and the tasks that it runs."""
     paths = settings.handler
     if isinstance(paths, str):
         handler = import_object(paths)
@@ -243,12 +256,15 @@ def _import_handler(settings: ProcessSettings, serializer: Serializer) -> Callab
         handler = {name: import_object(path) for name, path in paths}
     checked_handler(handler)
     check_no_generator(handler, serializer)
-    for fn in handler.values() if isinstance(handler, dict) else [handler]:
-        if (task := task_of(fn)) is not None:
-            task._prepare_process(serializer)  # This adds the classes in the task's type hints.
+    functions = handler.values() if isinstance(handler, dict) else [handler]
+    tasks = list(filter(None, map(task_of, functions)))
+    for task in tasks:
+        task._prepare_process(serializer)  # This adds the classes in the task's type hints.
     hooks = checked_hooks([import_object(path) for path in settings.hooks])
     call = checked_handler(closing_connections(with_hooks(handler, hooks)), unwrapped=handler).call
-    return call if settings.instrument is None else import_object(settings.instrument)(call)
+    if settings.instrument is not None:
+        call = import_object(settings.instrument)(call)
+    return call, tasks
 
 
 def _import_retry_rules(settings: ProcessSettings) -> dict[str | None, RetryRules | None]:

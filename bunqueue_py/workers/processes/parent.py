@@ -306,8 +306,9 @@ SLOW_START_MS = 30_000
 """A process that is not ready after this time is a health problem. It is not killed, because an
 import may load a large model."""
 _SLOW_START_ADVICE = (
-    "it is still importing the main module, the application or the handler. Put code that blocks, "
-    'such as a server or a lock, under `if __name__ == "__main__":`, or in any other module under '
+    "it is still importing the main module, the application or the handler, or running a setup. "
+    'Put code that blocks, such as a server or a lock, under `if __name__ == "__main__":`, or in '
+    "any other module under "
     '`if multiprocessing.current_process().name == "MainProcess":`'
 )
 MAX_DEATHS = 3
@@ -487,8 +488,7 @@ class ProcessExecutor(ThreadExecutor):
         if message is not None:
             text, stack = message.values
             error = BunqueueError(
-                f"a process of worker {self._name!r} cannot import its handler: {text}\n"
-                + "\n".join(stack)
+                f"a process of worker {self._name!r} cannot {text}\n" + "\n".join(stack)
             )
             self._close_for_error(error)
         elif child.killed_for is None:

@@ -1,0 +1,76 @@
+"""`@tasks.task(setup=...)`. The test of the recipe for a model covers worker processes."""
+
+import asyncio
+import threading
+from unittest.mock import Mock, patch
+
+import pytest
+
+from bunqueue_py import Tasks, ValidationError
+from tests.support.waiting import TIMEOUT
+
+
+def plain(): ...
+
+
+async def coroutine(): ...
+
+
+def generator():
+    yield
+
+
+@pytest.mark.threads
+@pytest.mark.parametrize("fn", [plain, coroutine])
+def test_a_shared_setup_runs_once_and_holds_back_only_its_queues(manager, fn):
+    tasks = Tasks(manager)
+    may_end = threading.Event()
+    load = Mock(side_effect=lambda: may_end.wait(TIMEOUT))
+    jobs = [tasks.task(queue=name, setup=load)(fn).delay() for name in "ab"]
+    other = tasks.task(queue="other")(coroutine)
+
+    async def main():
+        async with tasks.workers(concurrency=2):
+            await other.delay()
+            assert [job.refresh().state for job in jobs] == ["waiting"] * 2
+            may_end.set()
+            await asyncio.gather(*jobs)
+
+    asyncio.run(main())
+    load.assert_called_once_with()
+
+
+@pytest.mark.threads
+@pytest.mark.parametrize("fn", [plain, coroutine])
+def test_a_failed_setup_stops_the_worker_and_fails_no_job(manager, fn):
+    tasks = Tasks(manager)
+    job = tasks.task(setup=Mock(side_effect=[OSError("no model"), None]))(fn).delay()
+    with pytest.raises(OSError, match="no model"):
+        tasks.workers().run()
+    assert (job.refresh().state, job.attempts_made) == ("waiting", 0)
+    with tasks.workers():
+        job.result(TIMEOUT)
+
+
+def test_the_harness_runs_a_setup_before_the_first_real_job(h):
+    tasks = Tasks(h.manager, attempts=1)
+    load = Mock(side_effect=[OSError("no model"), None])
+    task = tasks.task(setup=load, executor="process")(plain)
+    tasks.task(coroutine).delay()
+    with tasks.workers():
+        with patch.object(task, "fn", return_value=1):
+            task.delay()
+            h.drain()
+        load.assert_not_called()
+        jobs = [task.delay(), task.delay()]
+        with pytest.raises(OSError, match="no model"):
+            h.drain()
+        h.drain()
+    assert [job.refresh().state for job in jobs] == ["completed"] * 2
+    assert load.call_count == 2
+
+
+@pytest.mark.parametrize("setup", [coroutine, generator, "load"])
+def test_a_setup_must_be_a_plain_function(h, setup):
+    with pytest.raises(ValidationError, match="plain function"):
+        Tasks(h.manager).periodic(every=60, setup=setup)(plain)
