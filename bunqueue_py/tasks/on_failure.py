@@ -40,7 +40,7 @@ def check_on_failure(fn: Any) -> None:
         ) from None
 
 
-def is_async_function(fn: OnFailure) -> bool:
+def is_async_function(fn: Callable[..., object]) -> bool:
     """Also true for a plain wrapper around an async function, such as an async task."""
     return any(is_function(inspect.iscoroutinefunction, each) for each in (fn, inspect.unwrap(fn)))
 

@@ -6,7 +6,6 @@ import inspect
 import os
 import threading
 from collections.abc import Callable, Hashable
-from typing import Any
 
 from bunqueue_py._util.reprs import shown
 from bunqueue_py.errors import ValidationError
@@ -19,11 +18,12 @@ _locks: dict[tuple[int, Setup], threading.RLock] = {}
 _finished: set[tuple[int, Setup]] = set()
 
 
-def checked_setup(fn: Any) -> Setup | None:
+def checked_setup(fn: Setup | None) -> Setup | None:
     if fn is None:
         return None
     is_generator = inspect.isgeneratorfunction(fn) or inspect.isasyncgenfunction(fn)
-    if not (callable(fn) and isinstance(fn, Hashable)) or is_generator or is_async_function(fn):
+    is_function = callable(fn) and isinstance(fn, Hashable)
+    if not is_function or is_generator or is_async_function(fn):
         raise ValidationError(
             f"setup needs a plain function without parameters, not {shown(fn)}. For async code or "
             "a clean-up, use @tasks.lifespan"
