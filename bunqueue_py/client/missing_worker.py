@@ -1,4 +1,5 @@
-"""Tells a caller that its job waits because no worker runs, and where it has looked for one."""
+"""Tells a caller that its job waits because no worker runs, and where it has looked for one. Also
+warns of a worker whose handlers all wait for jobs of their own queue."""
 
 from __future__ import annotations
 
@@ -11,9 +12,10 @@ from contextlib import contextmanager, suppress
 from bunqueue_py._util.log_calls import log
 from bunqueue_py._util.threads import spawn
 from bunqueue_py.engines.interface import Engine
-from bunqueue_py.engines.rules.explain import NO_WORKER
+from bunqueue_py.engines.rules.explain import FREE_THE_SLOT, NO_WORKER
 from bunqueue_py.errors import BunqueueError, WaitTimeoutError
-from bunqueue_py.job import Job, id_of_job
+from bunqueue_py.job import Job, current_job, id_of_job
+from bunqueue_py.model.figures import WorkerInfo
 from bunqueue_py.types import JobState
 
 _log = logging.getLogger("bunqueue_py.jobs")
@@ -35,6 +37,9 @@ class MissingWorker:
         #: the awaited jobs, or their ids, for the next check
         self._due: deque[Job | str] = deque()
         self._checking = threading.Lock()
+        #: by the id of a running job, the id of the job that its handler has long waited for
+        self._awaited_by: dict[str, str] = {}
+        self._blocked_queues: set[str] = set()
 
     def with_file(self, reasons: str) -> str:
         """Adds the file to an engine's reasons why a job waits, if one of them is that no worker
@@ -55,7 +60,10 @@ class MissingWorker:
     def check_soon(self, job: Job | str) -> None:
         """Has another thread warn, once for each queue, if no worker runs for that job. A `gather`
         calls this thousands of times at once, on an event loop that may also run handlers."""
-        if isinstance(job, Job) and job.queue in self._warned_queues:
+        caller = current_job()
+        if caller is not None and caller.queue not in self._blocked_queues:
+            self._awaited_by[caller.id] = id_of_job(job)
+        elif isinstance(job, Job) and job.queue in self._warned_queues:
             return
         self._due.append(job)
         if not self._checking.locked():
@@ -74,6 +82,8 @@ class MissingWorker:
     def _check(self, jobs: list[Job | str]) -> None:
         engine = self._engine()
         workers = [worker for worker in engine.worker_infos() if not worker.stale]
+        if self._awaited_by:
+            self._check_handlers(workers)
         settled_queues = self._warned_queues.union(*(worker.queues for worker in workers))
         for awaited in jobs:
             if isinstance(awaited, Job) and awaited.queue in settled_queues:
@@ -84,6 +94,33 @@ class MissingWorker:
             if job.queue not in settled_queues:
                 settled_queues.add(job.queue)
                 self._warn(job)
+
+    def _check_handlers(self, workers: list[WorkerInfo]) -> None:
+        for ended in set(self._awaited_by).difference(*(worker.job_ids for worker in workers)):
+            del self._awaited_by[ended]
+        for worker in workers:
+            queue = worker.queues[0]
+            peers = [peer for peer in workers if queue in peer.queues]
+            if queue in self._blocked_queues or any(p.active < p.concurrency for p in peers):
+                continue
+            # The engine has already warned a handler in the only slot of a queue.
+            if sum(peer.concurrency for peer in peers) > 1 and self._is_blocked(worker):
+                self._blocked_queues.add(queue)
+                text = (
+                    "all handlers of worker %r wait for jobs of their own queue %r, which has no "
+                    "free slot to run those jobs: %s"
+                )
+                log(_log, logging.WARNING, text, worker.name, queue, FREE_THE_SLOT)
+
+    def _is_blocked(self, worker: WorkerInfo) -> bool:
+        awaited = [self._awaited_by[each] for each in worker.job_ids if each in self._awaited_by]
+        return 0 < worker.concurrency <= len(awaited) and all(
+            job is not None
+            and job.queue in worker.queues
+            and job.finished_at is None
+            and (job.state is not JobState.ACTIVE or job.id in worker.job_ids)
+            for job in map(self._engine().get_job, awaited)
+        )
 
     def _warn(self, job: Job) -> None:
         self._warned_queues.add(job.queue)

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 from bunqueue_py._util import forks
 from bunqueue_py._util.durations import timeout_to_ms
 from bunqueue_py._util.reprs import shown
+from bunqueue_py.client.job_traceback import chain_job_traceback
 from bunqueue_py.errors import (
     BunqueueError,
     JobFailedError,
@@ -178,6 +179,9 @@ class Window:
                         calls.note_error(error)
                 if calls.ready:
                     yield calls.ready.popleft()
+        except JobFailedError as error:
+            chain_job_traceback(error)  # Raising a saved error may have replaced its context.
+            raise
         finally:
             self._manager._outside_locks(calls.close)
 
@@ -209,6 +213,9 @@ class Window:
                         calls.note_error(error)
                 if calls.ready:
                     yield calls.ready.popleft()
+        except JobFailedError as error:
+            chain_job_traceback(error)  # Raising a saved error may have replaced its context.
+            raise
         finally:
             reading.cancel()
             if working is not None and not working.done():

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, nullcontext
 from typing import TYPE_CHECKING, Any
 
 from typing_extensions import Self
@@ -149,14 +150,36 @@ class TaskWorkers:
 
         from bunqueue_py.workers.supervisor import by_close_timeout
 
+        closes = []
         if _control(self._workers[0]).is_in_harness:
             self.close()  # The Harness never waits for handlers.
         else:
-            await asyncio.gather(*(worker.__aexit__(*error) for worker in self))
-        if self._lifespan is not None and not self._lifespan.ended.done():
-            timeout_ms = _control(by_close_timeout(self._workers)[-1]).options.close_timeout_ms
-            await _end_of(self._lifespan, None if timeout_ms is None else timeout_ms / 1000)
+            closes = [asyncio.create_task(worker.__aexit__(*error)) for worker in self]
+        try:
+            for close in closes:
+                # Without the shield, a cancellation could end a close before it has begun.
+                await asyncio.shield(close)
+            if self._lifespan is not None and not self._lifespan.ended.done():
+                timeout_ms = _control(by_close_timeout(self._workers)[-1]).options.close_timeout_ms
+                await _end_of(self._lifespan, None if timeout_ms is None else timeout_ms / 1000)
+        except asyncio.CancelledError:
+            for close in closes:
+                close.cancel()
+            await self._end_after_cancellation()
+            raise
         self._raise_lifespans_error()
+
+    async def _end_after_cancellation(self) -> None:
+        controls = [_control(worker) for worker in self]
+        for control in controls:
+            control.stop_claims()
+        # The lifespan outlasts all handlers, so waiting for it would mean waiting for them.
+        if self._lifespan is None or any(control.runs_plain_handler for control in controls):
+            return
+        # A cancel scope of anyio cancels every further await, unless a scope of anyio shields it.
+        scope = getattr(sys.modules.get("anyio"), "CancelScope", None)
+        with nullcontext() if scope is None else scope(shield=True):
+            await _end_of(self._lifespan, 0)
 
 
 def _control(worker: lazy_types.Worker) -> WorkerControl:

@@ -104,9 +104,19 @@ class WorkerControl:
             and now > run.started_ms + run.timeout_ms + HUNG_AFTER_MS
         ]
         slots = status.concurrency + (self.options.max_hung or 0)
-        return len(hanging) >= max(slots, len(status.running()))
+        return len(hanging) >= max(1, slots, len(status.running()))
 
     # -- its end -------------------------------------------------------------------------------
+
+    def stop_claims(self) -> None:
+        """Takes no more jobs, even if the thread that closes the worker has not begun yet."""
+        if self.worker._set_stopping():
+            self.worker._executor.stop()
+
+    @property
+    def runs_plain_handler(self) -> bool:
+        """Whether a handler runs that the cancellation of a close does not end."""
+        return not self.has_coroutines and bool(self.worker._executor.status.running())
 
     @property
     def has_ended(self) -> bool:

@@ -51,6 +51,7 @@ from bunqueue_py.workers.hooks import with_hooks
 from bunqueue_py.workers.lifespan import Lifespan
 from bunqueue_py.workers.observers.builtin import observers_of
 from bunqueue_py.workers.observers.runs import RunReporter
+from bunqueue_py.workers.observers.wrong_loop_log import WrongLoopLog
 from bunqueue_py.workers.options import (
     CheckedHandler,
     HandlersByName,
@@ -239,6 +240,9 @@ class Worker(WorkerEmitter):
         if isinstance(handler, Mapping):
             task_runs.declare(self._queue, [name for name in handler if name != "*"])
         observers = observers_of(self._queue, lambda: self._engine, task_runs)
+        self._wrong_loop_log = WrongLoopLog()
+        if self._has_coroutines:
+            observers.append(self._wrong_loop_log)
         self._runs = RunReporter(observers, engine.clock, self._report)
         self._executor = _make_executor(
             ExecutorSetup(
@@ -304,6 +308,8 @@ class Worker(WorkerEmitter):
         """Starts the worker, unless it is already running. Coroutine handlers run on the worker's
         own event loop. Raises `BunqueueError` if the worker is closed, `ManagerClosedError` if the
         manager is closed."""
+        if not self._started:
+            self._wrong_loop_log.is_enabled = True
         return self._start(self._executor.start)
 
     def _start(self, start: Callable[[], None]) -> Self:
@@ -321,6 +327,7 @@ class Worker(WorkerEmitter):
             self._started = True
             self._listeners.start(threaded=self._engine.runs_threads)
         try:
+            self._executor.before_start()
             self._attach_to(self._engine)
             # Worker processes and the Harness run the `setup` functions themselves.
             if self._engine.runs_threads and self._options.executor != "process":

@@ -7,7 +7,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from bunqueue_py import Queue, Worker
+from bunqueue_py import Queue, Tasks, Worker
 from tests.support.waiting import TIMEOUT, until
 
 pytestmark = pytest.mark.threads
@@ -96,3 +96,54 @@ def test_many_waits_share_a_check_that_warns_for_each_queue(manager, wait, caplo
                 job.remove()
     assert (engine.worker_infos.call_count, engine.get_job.call_count) == (1, 3)
     assert sorted(text.split("queue '")[1][0] for text in warnings_of(caplog)) == list("abc")
+
+
+@pytest.mark.parametrize(
+    ("kind", "slots"), [("result", 1), ("result", 4), ("await", 4), ("map", 4), ("checkpoint", 4)]
+)
+def test_handlers_that_wait_in_all_slots_cause_one_warning(
+    manager, kind, slots, caplog, monkeypatch, tmp_path
+):
+    monkeypatch.setattr("bunqueue_py.tasks.resuming.WARN_AFTER_MS", 1)
+    tasks = Tasks(manager)
+    go = threading.Event()
+
+    @tasks.task
+    def inner(number):
+        return number
+
+    def blocking(number):
+        go.wait(TIMEOUT)
+        if kind == "result":
+            return inner.delay(number).result()
+        checkpoint = tmp_path / f"map{number}" if kind == "checkpoint" else None
+        return sum(inner.map([number], checkpoint=checkpoint))
+
+    async def awaiting(number):
+        await asyncio.to_thread(go.wait, TIMEOUT)
+        return await (await inner.aio.delay(number))
+
+    outer = tasks.task(awaiting if kind == "await" else blocking)
+    jobs = [outer.delay(number) for number in range(slots)]
+    with tasks.workers(concurrency=slots, close_timeout=0):
+        until(lambda: len(manager.workers.list()[0].job_ids) == slots, "all slots are taken")
+        go.set()
+        until(lambda: "steps.start" in caplog.text, "the warning is logged")
+        with tasks.workers():
+            assert [job.result(TIMEOUT) for job in jobs] == list(range(slots))
+    assert caplog.text.count("steps.start") == 1
+
+
+@pytest.mark.parametrize(("awaited_queue", "slots"), [("other", 2), ("q", 3)])
+def test_handlers_may_wait_for_another_queue_or_beside_a_free_slot(
+    manager, queue, awaited_queue, slots, checks, caplog
+):
+    later = manager.push(awaited_queue, delay=3600)
+    go = threading.Event()
+    queue.add_bulk([("wait", None)] * 2)
+    with Worker(queue, lambda job: go.wait(TIMEOUT) and later.result(), concurrency=slots):
+        until(lambda: len(manager.workers.list()[0].job_ids) == 2, "both handlers run")
+        go.set()
+        until(lambda: len(checks) == 2, "both waits have checked")
+        later.cancel()
+    assert "steps.start" not in caplog.text

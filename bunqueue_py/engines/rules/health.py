@@ -326,7 +326,7 @@ class Checks(ABC):
                 queue = self._read_queue(entry.queue)
             if queue is None:
                 continue
-            if not queue.ready or entry.status.busy < entry.status.concurrency:
+            if not queue.ready or entry.status.busy < max(1, entry.status.concurrency):
                 self._end(*problem)
                 continue
             since = self._since.setdefault(problem, now)

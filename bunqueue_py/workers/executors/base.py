@@ -269,6 +269,9 @@ class Executor:
         #: set if the worker has closed before it could save all outcomes
         self.unsaved_error: StorageError | None = None
 
+    def before_start(self) -> None:
+        """Called before the engine first reads `status`."""
+
     def switch_engine(self, engine: Engine) -> None:
         """Takes jobs from another engine from now on. Current runs report their outcomes to the new
         engine; jobs that have not started are released to the old engine."""

@@ -40,6 +40,7 @@ from bunqueue_py.workers.executors.stacks import Stack, stack_lines
 from bunqueue_py.workers.executors.threads import ThreadExecutor
 from bunqueue_py.workers.observers.attached import ATTACHED
 from bunqueue_py.workers.outcomes import RunError, RunOutcome
+from bunqueue_py.workers.processes import hosts
 from bunqueue_py.workers.processes.child import ProcessSettings, run_process
 from bunqueue_py.workers.processes.django_tests import databases_of_test
 from bunqueue_py.workers.processes.messages import (
@@ -80,6 +81,7 @@ class ChildProcess:
     """A worker process, as seen by the parent. `killed_for`: why it was killed, or `None`."""
 
     def __init__(self, name: str, settings: ProcessSettings) -> None:
+        hosts.start_tracker_if_stderr_is_captured()
         context = multiprocessing.get_context("spawn")
         self._pipe, child_end = context.Pipe()
         self._lock = make_lock("pipe to a child", CONNECTION)
@@ -384,6 +386,14 @@ class ProcessExecutor(ThreadExecutor):
         self._kill_at: dict[Slot, PendingKill] = {}
         self._at_exit = partial(_kill_at_exit, weakref.ref(self))
 
+    def before_start(self) -> None:
+        if hosts.forbids_children():
+            # Workers in other processes see from this number that they cannot rely on this one.
+            self.status.concurrency = 0
+            text = hosts.DAEMONIC.format(self._queue)
+            log(_log, logging.WARNING, "%s", text)
+            self._emit("error", BunqueueError(text))
+
     def start(self) -> None:
         """Starts a thread for each slot, which starts its process."""
         if _lacks_freeze_support():
@@ -427,9 +437,18 @@ class ProcessExecutor(ThreadExecutor):
     # -- a slot's thread -----------------------------------------------------------------------
 
     def _round(self, slot: Slot) -> None:
-        if self._paused is None and not self._ensure_child(slot):
-            return
-        super()._round(slot)
+        if not self.status.concurrency:
+            if slot is self.slots[0]:
+                self._report_stranded_jobs()
+            self._sleep(hosts.DAEMONIC_CHECK_MS)
+        elif self._paused is not None or self._ensure_child(slot):
+            super()._round(slot)
+
+    def _report_stranded_jobs(self) -> None:
+        is_stranded = hosts.has_stranded_jobs(self._engine, self._queue)
+        if is_stranded or self.status.problem:
+            self.status.problem = hosts.DAEMONIC.format(self._queue) if is_stranded else None
+            self._engine.report_problem(self.status, self.status.problem)
 
     def _close_slot(self, slot: Slot) -> None:
         child = self._children.pop(slot, None)

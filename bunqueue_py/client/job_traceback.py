@@ -1,0 +1,22 @@
+"""Shows a job's own traceback above the `JobFailedError` of a caller that waits for the job."""
+
+from bunqueue_py.errors import JobFailedError
+
+
+class JobTraceback(Exception):
+    """Has the lines of a traceback, and joins them only if somebody reads them."""
+
+    def __str__(self) -> str:
+        return "\n".join(["the job failed here:", *self.args[0]])
+
+
+def chain_job_traceback(error: JobFailedError) -> None:
+    """Puts the traceback between the error and its context. Follow this with a bare `raise`, since
+    `raise error` may replace the context."""
+    if not error.stacktrace or isinstance(error.__context__, JobTraceback):
+        return
+    traceback = JobTraceback(error.stacktrace)
+    traceback.__context__ = error.__context__
+    traceback.__suppress_context__ = error.__suppress_context__
+    error.__context__ = traceback
+    error.__suppress_context__ = False

@@ -1,0 +1,34 @@
+"""Names the remedy when a handler on the library's event loop uses an object of another loop."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Sequence
+
+from bunqueue_py._util.log_calls import log
+from bunqueue_py.job import Job
+from bunqueue_py.workers.observers.runs import RunEnd, RunObserver
+
+_log = logging.getLogger("bunqueue_py.worker")
+
+_SIGNS = ("a different loop", "a different event loop", "should be used inside a task")
+"""Parts of the errors of asyncio's futures, of its locks, and of aiohttp."""
+
+
+class WrongLoopLog(RunObserver):
+    wants_completed = False
+    is_enabled = False
+
+    def ended(self, jobs: Sequence[Job], end: RunEnd) -> None:
+        if not self.is_enabled or end.failure is None:
+            return
+        # A client may wrap the error in one of its own, so search the traceback too.
+        text = "\n".join((end.failure.error, *end.failure.stack))
+        if any(sign in text for sign in _SIGNS):
+            self.is_enabled = False
+            message = (
+                "job %r (%s) has used an object of another event loop, and each retry repeats the "
+                "work before that error. To run handlers on your application's loop, start the "
+                "workers with `async with`, or with an AsyncExitStack in a start hook"
+            )
+            log(_log, logging.WARNING, message, jobs[0].name, jobs[0].id)

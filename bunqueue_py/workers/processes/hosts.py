@@ -1,0 +1,56 @@
+"""Deals with host programs in which `multiprocessing` refuses to start a process."""
+
+from __future__ import annotations
+
+import multiprocessing
+import sys
+from contextlib import suppress
+from typing import Any
+
+from bunqueue_py.engines.interface import Engine
+
+DAEMONIC = (
+    'queue {!r} has executor="process", but Python lets no daemonic process start others. Run '
+    "its worker separately with `bunqueue-py run`, or start Hypercorn with `--workers 0`"
+)
+DAEMONIC_CHECK_MS = 2_000
+"""How often a worker in a daemonic process checks whether jobs depend on it."""
+
+
+def forbids_children() -> bool:
+    # multiprocessing refuses with an `assert`, which `python -O` skips.
+    return __debug__ and multiprocessing.current_process().daemon
+
+
+def has_stranded_jobs(engine: Engine, queue: str) -> bool:
+    """Whether jobs of the queue are ready, and none of its workers has a slot."""
+    if any(queue in w.queues and w.concurrency and not w.stale for w in engine.worker_infos()):
+        return False
+    counts = engine.counts(queue)
+    return counts.waiting + counts.prioritized > 0
+
+
+class _WithoutFileno:
+    fileno = None
+
+    def __init__(self, stream: object) -> None:
+        self._stream = stream
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._stream, name)
+
+
+def start_tracker_if_stderr_is_captured() -> None:
+    """Textual's `sys.stderr` has the file number -1, which multiprocessing fails to pass to its
+    resource tracker. A stream without any number is accepted."""
+    stream = sys.stderr
+    with suppress(Exception):  # The application's stream may raise anything.
+        if sys.platform != "win32" and stream.fileno() < 0:
+            from multiprocessing import resource_tracker
+
+            sys.stderr = substitute = _WithoutFileno(stream)
+            try:
+                resource_tracker.ensure_running()
+            finally:
+                if sys.stderr is substitute:  # The host may have ended its capture meanwhile.
+                    sys.stderr = stream

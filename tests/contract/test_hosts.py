@@ -1,0 +1,98 @@
+"""What a program that embeds workers sees when a job fails or cannot start."""
+
+import asyncio
+import multiprocessing
+from traceback import format_exception
+
+import pytest
+
+from bunqueue_py import JobFailedError, Tasks, Worker
+from tests.support.waiting import TIMEOUT, until
+
+pytestmark = pytest.mark.threads
+
+
+def invert(number):
+    return 1 / number
+
+
+@pytest.mark.parametrize("kind", ["result", "await", "map", "amap", "saved map", "saved amap"])
+def test_the_traceback_of_a_task_is_the_context_of_its_error(manager, kind, tmp_path):
+    tasks = Tasks(manager)
+    task = tasks.task(invert, attempts=1)
+    checkpoint = tmp_path / "map" if "saved" in kind else None
+    earlier = KeyError("earlier")
+
+    async def wait():
+        if kind == "result":
+            task.delay(0).result()
+        elif kind == "await":
+            await (await task.aio.delay(0))
+        elif "amap" in kind:
+            await anext(task.amap([0], checkpoint=checkpoint))
+        else:
+            next(task.map([0], checkpoint=checkpoint))
+
+    async def wait_while_handling():
+        try:
+            raise earlier
+        except KeyError:
+            await wait()
+
+    # When asyncio throws an error into an `except` block, Python replaces the error's context.
+    is_blocking = kind in ("result", "map", "saved map")
+    with tasks.workers(), pytest.raises(JobFailedError, match=r"division by zero$") as raised:
+        asyncio.run(wait_while_handling() if is_blocking else wait())
+    error = raised.value
+    assert "".join(format_exception(error)).count("return 1 / number") == 1
+    assert error.__context__.__context__ is (earlier if is_blocking else None)
+    assert error.__cause__ is None
+
+
+@pytest.mark.parametrize("is_wrapped", [False, True])
+def test_a_failure_on_the_wrong_loop_names_async_with_once(queue, caplog, is_wrapped):
+    hosts_loop = asyncio.new_event_loop()
+    hosts_loop.close()
+
+    async def send(job):
+        try:
+            await hosts_loop.create_future()
+        except RuntimeError as error:
+            if is_wrapped:
+                raise ConnectionError("no reply") from error
+            raise
+
+    async def fail_in_async_with():
+        async with Worker(queue, send):
+            with pytest.raises(JobFailedError):
+                await (await queue.aio.add("send", attempts=1))
+
+    asyncio.run(fail_in_async_with())
+    assert "`async with`" not in caplog.text
+    with Worker(queue, send), pytest.raises(JobFailedError):
+        queue.add("send", attempts=3, backoff=0).result(TIMEOUT)
+    assert caplog.text.count("`async with`") == 1
+
+
+def test_daemonic_workers_are_unhealthy_only_while_jobs_depend_on_them(
+    manager, queue, caplog, monkeypatch
+):
+    monkeypatch.setattr(multiprocessing.current_process(), "daemon", True)
+    monkeypatch.setattr("bunqueue_py.workers.processes.hosts.DAEMONIC_CHECK_MS", 10)
+    first, second = (Worker(queue, invert, executor="process", concurrency=2) for _ in range(2))
+    with first, second:
+        assert manager.health().ok
+        job = queue.add("invert")
+        until(lambda: "daemonic" in str(manager.health().problems), "health has the problem")
+        assert "daemonic" in job.why_waiting()
+        job.cancel()
+        until(lambda: manager.health().ok, "no job is ready")
+
+        # The limit keeps a job ready while the third worker runs.
+        manager.set_concurrency(queue, 1)
+        queue.add_bulk([("invert", None)] * 2)
+        manager.pull(queue)
+        until(lambda: not manager.health().ok, "the problem is back")
+        with Worker(queue, invert):
+            until(lambda: manager.health().ok, "another worker can run the job")
+    assert caplog.text.count("--workers 0") == 2
