@@ -57,4 +57,8 @@ def keep_former_module(former: str, *classes: type) -> None:
     sys.modules[name] = module = sys.modules[f"bunqueue_py.{FORMER_MODULES[former]}"]
     setattr(import_module(package), attribute, module)
     for cls in classes:
+        # Since Python 3.13, setting the module deletes the line that `inspect.getsource` needs.
+        first_line = vars(cls).get("__firstlineno__")
         cls.__module__ = name
+        if first_line is not None:
+            cls.__firstlineno__ = first_line  # type: ignore[attr-defined]

@@ -127,6 +127,14 @@ def warn_of_stray_characters(path: str) -> None:
         )
 
 
+def warn_of_storage_name(given_path: str) -> None:
+    if given_path.lower().strip(":") in ("memory", "postgres", "postgresql"):
+        warn_once(
+            f"the storage {given_path!r} is an SQLite file of that name. For another storage, pass "
+            f"MemoryStorage() or a postgresql:// address; for this file, write './{given_path}'"
+        )
+
+
 def without_address(value: object) -> str:
     """Returns `shown(value)` without the address of a server, which may contain a password."""
     return re.sub("://.*", "://...", shown(value), flags=re.S)

@@ -62,6 +62,9 @@ class QueueSchedulers:
             raise ValidationError(f"queue {self._queue!r} has no scheduler {id!r}")
         return result
 
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} of {self._queue!r}>"
+
     def __len__(self) -> int:
         return len(self.list())
 

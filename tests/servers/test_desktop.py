@@ -1,10 +1,12 @@
-"""The programs of docs/desktop.md: a window, a Streamlit script, a notebook, and a build with
+"""The programs of docs/desktop.md: in Qt, Textual, Streamlit and a notebook, and a build with
 PyInstaller. Also a schedule in the time zone of the user's machine."""
 
 import os
 import re
+import socket
 import subprocess
 import sys
+from contextlib import contextmanager
 from importlib.metadata import version
 from zoneinfo import ZoneInfo
 
@@ -85,8 +87,8 @@ sys.modules["streamlit"] = types.SimpleNamespace(
     cache_resource=cache_resource, button=lambda label: True, write=print
 )
 for click in range(3):
-    tasks = runpy.run_path("page.py", run_name="__main__")["tasks"]
-print(len(tasks.manager.workers.list()))
+    runpy.run_path("page.py", run_name="__main__")
+print(len(sys.modules["work"].tasks.manager.workers.list()))
 """
 
 
@@ -95,6 +97,143 @@ def test_a_script_that_runs_again_on_each_click_starts_its_workers_once(programs
     (tmp_path / "work.py").write_text(programs["work.py"].replace("wait(0.05)", "wait(0)"))
     (tmp_path / "page.py").write_text(programs["page.py"])
     assert python(tmp_path, "-c", STREAMLIT).splitlines() == [*["Exported 20 photos"] * 3, "1"]
+
+
+@pytest.fixture
+def album(tmp_path):
+    """A folder with the programs of today's page, whose jobs are stored there too."""
+    for block in blocks_of(read_page(ROOT / "docs", "desktop.md")):
+        if named := re.match(r"# (\w+\.py)\n", block.code):
+            code = block.code.replace('user_data_path("Album", ensure_exists=True) / ', "")
+            (tmp_path / named[1]).write_text(code.replace("wait(0.05)", "wait(0)") + "\n")
+    return tmp_path
+
+
+CLEAN = """
+import enum
+
+class Mode(enum.Enum):
+    DRY = 1
+
+@tasks.task
+def clean(mode: Mode):
+    return "listed" if mode == Mode.DRY else "deleted"
+"""
+SHOW_CLEAN = """
+result = work.clean.delay(work.Mode.DRY).result(timeout=60)
+st.write(f"first page: {result} by {len(work.tasks.manager.workers.list())} worker")
+"""
+
+
+@contextmanager
+def streamlit_session(folder):
+    """Serves page.py, and yields the connection that a browser would have."""
+    from websockets.sync.client import connect
+
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        port = free.getsockname()[1]
+    # With an explicit address, Streamlit does not look up the machine's public one.
+    flags = ["--server.address=127.0.0.1", f"--server.port={port}", "--server.headless=true"]
+    flags += ["--browser.gatherUsageStats=false", "--server.runOnSave=true"]
+    with subprocess.Popen(
+        [sys.executable, "-um", "streamlit", "run", "page.py", *flags],
+        cwd=folder,
+        env={**os.environ, "HOME": str(folder), "PYTHONPATH": str(ROOT)},
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+    ) as server:
+        try:
+            assert any("URL:" in line for line in server.stdout)
+            address = f"ws://127.0.0.1:{port}/_stcore/stream"
+            with connect(address, proxy=None, open_timeout=TIMEOUT) as session:
+                yield session
+            server.terminate()
+            log, _ = server.communicate(timeout=TIMEOUT)
+        finally:
+            server.kill()
+    assert server.returncode == 0, log
+    assert not re.search("restart the program|Traceback", log, re.IGNORECASE), log
+
+
+def text_of_next_run(session):
+    from streamlit.proto.ForwardMsg_pb2 import ForwardMsg
+
+    text = ""
+    while True:
+        message = ForwardMsg.FromString(session.recv(TIMEOUT))
+        element = message.delta.new_element
+        text = element.markdown.body or element.exception.message or text
+        if text and message.HasField("script_finished"):
+            return text
+
+
+@pytest.mark.posix
+@needs("streamlit", "websockets", "platformdirs")
+def test_saving_a_streamlit_page_keeps_the_workers_and_their_classes(album):
+    from streamlit.proto.BackMsg_pb2 import BackMsg
+
+    work, page = album / "work.py", album / "page.py"
+    work.write_text(work.read_text() + CLEAN)
+    page.write_text(page.read_text() + SHOW_CLEAN)
+    with streamlit_session(album) as session:
+        # The second run also ensures that Streamlit watches the modules of the first.
+        for _ in range(2):
+            session.send(BackMsg(rerun_script={}).SerializeToString())
+            assert text_of_next_run(session) == "first page: listed by 1 worker"
+        page.write_text(page.read_text().replace("first page", "saved page"))
+        assert text_of_next_run(session) == "saved page: listed by 1 worker"
+
+
+TEXTUAL = """
+import asyncio, functools
+from terminal import Album, main, tasks
+
+async def user(pilot):
+    await pilot.click("Button")
+    while (label := str(app.query_one("Button").label)) == "Export":
+        await pilot.pause(0.01)
+    app.exit(label)
+
+app = Album()
+app.run_async = functools.partial(app.run_async, headless=True, auto_pilot=user)
+asyncio.run(main(app))
+print(app.return_value, len(tasks.manager.workers.list()))
+"""
+
+
+@needs("textual", "platformdirs")
+def test_a_textual_app_shows_a_result_and_closes_its_workers(album):
+    assert python(album, "-c", TEXTUAL) == "Exported 20 photos 0\n"
+
+
+ASYNC_HOST = """
+import asyncio
+from hooks import on_start, on_stop, tasks
+from lifespan import lifespan
+
+@tasks.task
+async def is_on_hosts_loop():
+    return asyncio.get_running_loop() is loop
+
+async def use():
+    print(await is_on_hosts_loop.delay(), len(tasks.manager.workers.list()))
+
+async def use_in_lifespan():
+    async with lifespan(None):
+        await use()
+
+# Like a bot, this host runs each hook in a task of its own.
+loop = asyncio.new_event_loop()
+for step in on_start(None), use(), on_stop(None), use_in_lifespan():
+    loop.run_until_complete(step)
+print(len(tasks.manager.workers.list()))
+"""
+
+
+@needs("platformdirs")
+def test_the_hooks_and_the_lifespan_run_tasks_on_the_hosts_loop(album):
+    assert python(album, "-c", ASYNC_HOST).splitlines() == ["True 1", "True 1", "0"]
 
 
 @needs("tzlocal")

@@ -1,0 +1,67 @@
+"""Warns when a task's arguments have a newer version of a class than the task's function.
+
+After a module was imported again, payloads are decoded with its new classes. A function that still
+has the old enum then finds `mode == Mode.DRY` false for every member.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import inspect
+from collections.abc import Callable
+from types import ModuleType
+from typing import Any
+
+from bunqueue_py._util.json_tags import _loaded_class
+from bunqueue_py._util.models import is_model
+from bunqueue_py._util.setting_warnings import warn_once
+from bunqueue_py.model.hints import classes_in, classes_in_hints
+
+
+def check_classes(
+    fn: Callable[..., Any], classes: set[type] | None, arguments: dict[str, Any]
+) -> set[type]:
+    """Returns the classes to check for the next job. `classes` is `None` for the first job."""
+    if classes is None:
+        inner = inspect.unwrap(fn)
+        used = map(inner.__globals__.get, inner.__code__.co_names)
+        in_body = classes_in([(each, {}) for each in used if issubclass(type(each), type)])
+        classes = {*classes_in_hints(fn), *in_body}
+    for old in classes:
+        new = _loaded_class(old.__module__, old.__qualname__)
+        if new is old or new is None or not _has_instance(arguments, new):
+            continue
+        classes = classes - {old}
+        if _is_in_globals(old, fn):
+            warn_once(
+                f"{fn.__name__}() got a value of {old.__module__}.{old.__qualname__}, but uses "
+                "an earlier version of that class, so ==, is and isinstance give wrong answers. "
+                "The module was imported again while the workers ran: restart the program"
+            )
+    return classes
+
+
+def _is_in_globals(cls: type, fn: Callable[..., Any]) -> bool:
+    """Also finds a class that the function names as `models.Mode` or `Order.Mode`."""
+    names = inspect.unwrap(fn).__globals__.copy()
+    # `isinstance` would evaluate lazy objects, such as Django's settings.
+    inner = [vars(each) for each in names.values() if issubclass(type(each), (ModuleType, type))]
+    return any(value is cls for scope in [names, *inner] for value in list(scope.values()))
+
+
+def _has_instance(arguments: dict[str, Any], cls: object) -> bool:
+    values: list[Any] = [arguments]
+    seen = set()  # A pickled value may contain itself.
+    for value in values:
+        if id(value) in seen:
+            continue
+        seen.add(id(value))
+        if isinstance(value, dict):
+            values += [*value, *value.values()]
+        elif isinstance(value, (list, tuple, set, frozenset)):
+            values += value
+        elif dataclasses.is_dataclass(value):
+            values += [getattr(value, field.name, None) for field in dataclasses.fields(value)]
+        elif is_model(type(value)):
+            values.append(vars(value))
+    return any(type(value) is cls for value in values)

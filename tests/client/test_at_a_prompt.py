@@ -1,0 +1,48 @@
+"""What somebody sees who explores the library: reprs, source code, and answers to wrong guesses."""
+
+import inspect
+
+import pytest
+
+import bunqueue_py
+from bunqueue_py import Queue, QueueManager, Tasks
+
+
+def test_tasks_shows_its_queues_without_opening_or_showing_its_storage():
+    tasks = Tasks("postgresql://ann:secret@db.invalid/shop")
+    assert repr(tasks) == "<Tasks: none>"
+
+    @tasks.task(queue="mail")
+    def send(): ...
+
+    assert repr(tasks) == "<Tasks: 1 in 'mail'>"
+
+
+def test_the_parts_of_a_queue_show_its_name(manager):
+    queue = Queue("mail", manager)
+    assert repr(queue.dlq) == "<DeadLetterQueue of 'mail'>"
+    assert repr(queue.schedulers) == "<QueueSchedulers of 'mail'>"
+
+
+@pytest.mark.parametrize("name", ["Ack", "Backoff", "HealthReport", "LogEntry", "MemoryStorage"])
+def test_a_class_that_keeps_its_former_module_has_source_code(name):
+    assert f"class {name}" in inspect.getsource(getattr(bunqueue_py, name))
+
+
+@pytest.mark.parametrize("opened", [QueueManager, lambda path: Tasks(path).manager])
+@pytest.mark.parametrize(("path", "warnings"), [("memory", 1), ("Postgres", 1), ("./memory", 0)])
+def test_a_file_with_the_name_of_a_storage_warns_once(
+    tmp_path, monkeypatch, caplog, opened, path, warnings
+):
+    monkeypatch.setattr("bunqueue_py._util.setting_warnings._warnings", set())
+    monkeypatch.chdir(tmp_path)
+    opened(path).close()
+    opened(path).close()
+    assert (tmp_path / path).exists()
+    assert caplog.text.count("MemoryStorage()") == warnings
+
+
+@pytest.mark.parametrize("guess", ["storage", "manager", "path", "url"])
+def test_a_wrong_name_for_the_storage_is_answered_with_the_right_one(guess):
+    with pytest.raises(TypeError, match="first parameter, `where`"):
+        Tasks(**{guess: "jobs.db"})
