@@ -351,7 +351,8 @@ class Worker(WorkerEmitter):
         """Has its own thread, so that a slow setup blocks neither an event loop nor a close."""
         try:
             for set_up in self._extensions.setups.values():
-                set_up()
+                if not self._stopping:
+                    set_up()
         except BaseException as error:  # The application's function may raise anything.
             self._close_for_error(error)
         else:

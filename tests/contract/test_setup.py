@@ -2,6 +2,7 @@
 
 import asyncio
 import threading
+from queue import SimpleQueue
 from unittest.mock import Mock, patch
 
 import pytest
@@ -50,6 +51,26 @@ def test_a_failed_setup_stops_the_worker_and_fails_no_job(manager, fn):
     assert (job.refresh().state, job.attempts_made) == ("waiting", 0)
     with tasks.workers():
         job.result(TIMEOUT)
+
+
+@pytest.mark.threads
+def test_no_setup_begins_after_the_close(manager):
+    tasks = Tasks(manager)
+    threads = SimpleQueue()
+    may_end = threading.Event()
+    second = Mock()
+
+    def first():
+        threads.put(threading.current_thread())
+        may_end.wait(TIMEOUT)
+
+    tasks.task(setup=first)(plain)
+    tasks.task(setup=second)(coroutine)
+    with tasks.workers():
+        thread = threads.get(timeout=TIMEOUT)
+    may_end.set()
+    thread.join(TIMEOUT)
+    second.assert_not_called()
 
 
 def test_the_harness_runs_a_setup_before_the_first_real_job(h):
