@@ -6,7 +6,7 @@ import math
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import fields, is_dataclass
-from datetime import date, time, timedelta
+from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
 from typing import Any
@@ -53,6 +53,11 @@ def time_span(seconds: float) -> str:
             part = whole % size // part_size
             return f"{whole // size:,} {unit}" + (f" {part} {part_unit}" if part else "")
     return f"{max(0, seconds):.1f} s" if whole < 10 else f"{whole} s"
+
+
+def exact_time(timestamp: datetime) -> str:
+    """Returns the date and time to the millisecond, without the zone."""
+    return f"{timestamp:%Y-%m-%d %H:%M:%S.%f}"[:-3]
 
 
 def run_time(seconds: float | None) -> str:

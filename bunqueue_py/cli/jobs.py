@@ -18,6 +18,7 @@ from bunqueue_py._util.display import (
     MAX_CHARACTERS,
     as_json_value,
     counted,
+    exact_time,
     time_span,
     with_error_type,
 )
@@ -45,6 +46,7 @@ from bunqueue_py.cli.values import STATES
 from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.client.flow_report import FirstFailures
 from bunqueue_py.client.hung_jobs import RETRY_WARNING, HungJob, hung_jobs, hung_of_tasks
+from bunqueue_py.client.job_facts import options_of, run_time_of, schedule_of, times_of
 from bunqueue_py.errors import (
     BunqueueError,
     DuplicateJobError,
@@ -78,10 +80,12 @@ def show_job(args: Namespace) -> int:
         steps = list(map(_step_fields, job.steps()))
         relatives = flows.Relatives(manager, job)
         values = _data_and_result(job)
+        schedule = schedule_of(manager, job)
     if args.json:
         more = {"attempts": job.failed_attempts, "stacktrace": job.stacktrace, "log": log}
         fields = {**job_fields(job), **more, **values, "why_waiting": why, "steps": steps}
-        print_json(fields | relatives.fields() | {"hung": hung})
+        facts = {"hung": hung, "run_time": run_time_of(job), "schedule": schedule}
+        print_json(fields | relatives.fields() | facts)
         return EXIT_OK
     lines = [f"{job.name} of {job.queue}: {_summary(job, now)}"]
     lines += [f"hung    {text}" for text in hung]
@@ -97,12 +101,25 @@ def show_job(args: Namespace) -> int:
     for title, value in values.items():
         if value is not None:
             lines.append(f"{title:8}{json.dumps(value, ensure_ascii=False)}")
+    lines += _fact_lines(job, schedule)
     print_lines([_shortened(line) for line in lines])
     for advice in relatives.advice(args):
         say(advice)
     if job.finished_at is None and location.why_not_connected is not None:
         say(f"read from the file: {location.why_not_connected}")
     return EXIT_OK
+
+
+def _fact_lines(job: Job, schedule: str | None) -> Iterator[str]:
+    if schedule is not None:
+        yield f"from    the schedule {job.queue}/{schedule}"
+    for title, time in times_of(job).items():
+        local = time.astimezone()
+        yield f"{title:8}{exact_time(local)} {local:%z}"
+    if (seconds := run_time_of(job)) is not None:
+        yield f"ran for {seconds:,.3f} s"
+    options = {**options_of(job), "custom_id": job.custom_id, "key": job.deduplication_key}
+    yield from (f"option  {name} {text}" for name, text in options.items() if text)
 
 
 def _shortened(line: str) -> str:

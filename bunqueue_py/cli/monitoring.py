@@ -189,7 +189,10 @@ def show_workers(args: Namespace) -> int:
         print_json(workers)
     elif workers:
         head = ["worker", "queue", "process", "running", "completed", "failed", "last seen"]
-        print_table(head, [_worker_row(worker, now) for worker in workers], head[3:-1])
+        rows = [_worker_row(worker, now) for worker in workers]
+        # A narrow terminal may omit the last sign of life only if no worker is stale.
+        optional = ["failed"] if any(w.stale for w in workers) else ["last seen", "failed"]
+        print_table([*head, "started"], rows, head[3:-1], optional)
     if not workers:
         say("no worker is running" if manager else "no process has the file open")
     return EXIT_OK if workers else EXIT_NEGATIVE
@@ -205,6 +208,7 @@ def _worker_row(worker: WorkerInfo, now: datetime) -> list[str]:
         f"{worker.processed:,}",
         f"{worker.failed:,}",
         Alert(f"{seen} (stale)") if worker.stale else seen,
+        f"{time_span((now - worker.started_at).total_seconds())} ago",
     ]
 
 

@@ -157,7 +157,7 @@ class EngineBase(EngineThreads):
     ) -> None:
         context = self.context
         worker_id = f"{self.worker_id_prefix}:{next(self._worker_ids)}{worker._id_suffix}"
-        entry = WorkerEntry(worker_id, queue, status, HOST, os.getpid(), context.now())
+        entry = WorkerEntry(worker_id, queue, status, HOST, os.getpid(), worker._started_ms)
         task = MaintenanceTask(
             f"beat of {entry.id}",
             lambda: PassResult(*beat()),

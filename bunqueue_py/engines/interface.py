@@ -403,6 +403,9 @@ class EngineUser(Protocol):
 class ManagedWorker(Protocol):
     """What a manager needs of a worker to list, pause and close it."""
 
+    _started_ms: int
+    """When the worker started, which may have been on an earlier engine of its manager."""
+
     @property
     def _id_suffix(self) -> str:
         """Ends the worker's id, and tells other workers which schedules it declares."""

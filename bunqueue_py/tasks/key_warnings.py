@@ -26,6 +26,11 @@ _SHARED_KEY = (
     "%s, because the tasks %r and %r use the same key %r, and a key applies to the whole queue %r. "
     "Put the task's name into the key, or declare unique_by in the decorator"
 )
+_OTHER_ARGUMENTS = (
+    "a call of %r has added no job, although its arguments differ from those of job %s, which "
+    "holds the key %r. If both calls should run, put what tells them apart into the key. To "
+    "declare that such calls are dropped on purpose, use unique_by"
+)
 
 
 class KeyWarnings:
@@ -96,6 +101,14 @@ class KeyWarnings:
                 "template. To compute the key from the arguments, declare unique_by"
             )
             self._warn(task, text, task.name, key)
+        elif (
+            option == "deduplication"
+            and terms is task._options.get(option)  # Otherwise it is from `unique_by` or a hook.
+            and spec.options[option].mode == "skip"
+            and (task.queue, task.name, _OTHER_ARGUMENTS) not in self._logged
+            and _have_other_data(spec, holder)
+        ):
+            self._warn(task, _OTHER_ARGUMENTS, task.name, holder.id, key)
 
     def _warn(self, task: Task[..., Any, Any], text: str, *arguments: object) -> None:
         if (task.queue, task.name, text) not in self._logged:

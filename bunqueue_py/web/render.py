@@ -12,7 +12,14 @@ from operator import add
 from typing import Any
 from urllib.parse import urlencode
 
-from bunqueue_py._util.display import counted, run_time, time_span, total_run_time, visible_lines
+from bunqueue_py._util.display import (
+    counted,
+    exact_time,
+    run_time,
+    time_span,
+    total_run_time,
+    visible_lines,
+)
 from bunqueue_py.model.state_words import STATES_BY_WORD
 from bunqueue_py.tasks.registry import PERIODIC_PREFIX
 from bunqueue_py.types import JobCounts, TimelineEntry
@@ -186,6 +193,7 @@ _templates = jinja2.Environment(
 _templates.filters.update(
     n="{:,}".format,
     utc="{:%Y-%m-%d %H:%M:%S} UTC".format,
+    exact_time=exact_time,
     span=time_span,
     run_time=run_time,
     total_run_time=total_run_time,

@@ -225,6 +225,7 @@ class Worker(WorkerEmitter):
         self._unsubscribe: Callable[[], None] | None = None
         self._throttle = LogThrottle("bunqueue_py.worker", self._engine.clock.timeline_ms)
         self._started = self._stopping = False
+        self._started_ms = 0
         self._ended = threading.Event()
         #: called when the worker has ended, or when a close has stopped waiting for its handlers
         self._at_end: list[Callable[[], None]] = []
@@ -324,6 +325,7 @@ class Worker(WorkerEmitter):
             if self._started:
                 return self
             self._engine.check_open()
+            self._started_ms = self._engine.clock.timeline_ms()
             self._started = True
             self._listeners.start(threaded=self._engine.runs_threads)
         try:

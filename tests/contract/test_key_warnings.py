@@ -98,3 +98,15 @@ def test_the_key_of_a_deleted_job_causes_no_warning_after_a_restart(path, caplog
         h.crash_and_restart()
         assert visit.delay().duplicate
     assert "same key" not in caplog.text
+
+
+def test_a_key_from_using_that_drops_other_arguments(tasks, caplog):
+    invoice = tasks.task(name="invoice")(work)
+    for seller in ("birch", "birch"):
+        invoice.using(deduplication=Deduplication("no-7")).delay(seller)
+    assert caplog.messages == []
+    for seller in ("cedar", "larch"):
+        assert invoice.using(deduplication=Deduplication("no-7")).delay(seller).duplicate
+    (warning,) = caplog.messages
+    assert all(part in warning for part in ("'invoice'", "'no-7'", "unique_by"))
+    assert not any(seller in warning for seller in ("birch", "cedar"))

@@ -51,7 +51,7 @@ def steps_of(transcript):
 def lasting_lines(text):
     """Without ids, processes and times, and in no order: stdout and stderr may overtake each
     other."""
-    times = r"[\d-]{10} [\d:]{8}|[\d.]+ [smhd]\b( \d+ [smh]\b)?"
+    times = r"[\d-]{10} [\d:]{8}(\.\d{3} [+-]\d{4})?|[\d.]+ [smhd]\b( \d+ [smh]\b)?"
     text = re.sub(rf"\S*shop.py|[0-9a-f-]{{36}}|{times}|\S+:\d+", "*", text)
     return sorted(" ".join(line.split()) for line in text.splitlines())
 

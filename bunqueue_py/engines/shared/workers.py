@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import socket
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from dataclasses import dataclass, field
 
 from bunqueue_py.engines.base import EngineThreads
@@ -22,6 +23,7 @@ from bunqueue_py.engines.shared.protocol import (
     Request,
     WorkerReport,
 )
+from bunqueue_py.errors import StorageError
 
 FOLLOW_UP_MS = 50
 """How long a postponed report waits for a claim to carry it, before it is sent alone."""
@@ -103,6 +105,9 @@ class Workers:
             self._calls.ask(link, request)
         for attached in list(self._attached.values()):
             self._calls.ask(link, attached.request(self._engine.clock.timeline_ms()))
+            age_ms = self._engine.clock.timeline_ms() - attached.worker._started_ms
+            with suppress(StorageError):  # An older owner does not have this operation.
+                self._calls.ask(link, Request(PeerWorkers.set_worker_age, attached.number, age_ms))
 
     def attach(
         self,

@@ -1,0 +1,77 @@
+"""What the command shows of jobs, schedules and workers when nothing has failed."""
+
+import json
+import subprocess
+import sys
+from functools import partial
+
+import pytest
+
+from bunqueue_py import JobSpec, QueueManager, Worker
+from bunqueue_py.testing import Harness
+from tests.support.commands import run_command
+from tests.support.waiting import until
+
+
+@pytest.fixture
+def run(capsys, monkeypatch, path):
+    return partial(run_command, capsys, monkeypatch, "--at", path)
+
+
+def test_job_has_the_times_the_options_and_the_schedule(run, path):
+    with Harness(path) as h:
+        schedulers = h.queue("q").schedulers
+        schedulers.upsert("feed", job=JobSpec("load", priority=7, ttl=90), every=3600)
+        job = schedulers.run_now("feed")
+        pulled = h.manager.pull("q")
+        h.advance(seconds=1.234)
+        h.manager.ack(pulled)
+    out = run("job", job.id)[1]
+    assert "from    the schedule q/feed\nadded   " in out
+    assert ":01.234 " in out
+    assert out.endswith("ran for 1.234 s\noption  priority 7\noption  ttl 90 s\n")
+    fields = json.loads(run("job", job.id, "--json")[1])
+    assert (fields["schedule"], fields["run_time"]) == ("feed", 1.234)
+
+
+def test_schedules_show_and_search_their_arguments(run, path):
+    with Harness(path) as h:
+        for name, seller in [("a", 'the "birch"'), ("b", "cedar\x9b2J")]:
+            h.queue("q").schedulers.upsert(name, job=JobSpec("load", [seller]), every=3600)
+    assert run("schedules")[1].endswith('load ["cedar\\x9b2J"]\n')
+    found = json.loads(run("schedules", "--find", 'the "Birch', "--json")[1])
+    assert [each["id"] for each in found] == ["a"]
+    assert run("schedules", "--find", "oak") == (1, "", "no schedule matches\n")
+    assert run("schedules", "remove", "a", "--find", "oak")[0] == 2
+
+
+def test_tasks_explains_a_count_of_zero(run, path):
+    with QueueManager(path) as manager:
+        manager.push("q", name="poll", priority=5, remove_on_complete=True)
+        manager.push("q", name="receipt")
+    message = run("tasks")[2]
+    assert "poll has remove_on_complete" in message
+    assert "receipt" not in message
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("share", [True, "join"])
+def test_the_start_of_a_worker_survives_a_takeover(run, path, share):
+    def owner():
+        code = "import bunqueue_py as b, sys; m = b.QueueManager(sys.argv[1], share=True); input(1)"
+        process = subprocess.Popen(
+            [sys.executable, "-c", code, path], stdin=subprocess.PIPE, stdout=subprocess.PIPE
+        )
+        process.stdout.read(1)
+        return process
+
+    with owner() as first, QueueManager(path, share=share) as manager:
+        worker = Worker("q", print, manager=manager).start()
+        (before,) = manager.workers.list()
+        until(lambda: (manager.now - before.started_at).total_seconds() > 2, "an older worker")
+        killed_at = manager.now
+        first.kill()
+        with owner(), worker:
+            until(manager.workers.list, "the takeover")
+            assert manager.workers.list()[0].started_at < killed_at
+            assert run("workers")[1].splitlines()[0].endswith("last seen  started")
