@@ -38,28 +38,38 @@ real_managers: WeakSet[object] = WeakSet()
 """The managers that applications have used. A module that `conftest.py` or a Django app imports
 gets one on the real storage, because it is imported before the suite begins."""
 
+redirects_queues = False
+"""Whether the suite has the option for global queues; see `testing/queue_redirection.py`."""
+
+_REMEDY = (
+    "create it in the function that uses it, or add the pytest plugin "
+    "bunqueue_py.testing.global_queues (for Django's runners, set BUNQUEUE_GLOBAL_QUEUES = True)"
+)
+
 
 def manager_for(application: Application) -> lazy_types.QueueManager:
     """Returns the manager that the running suite gives the application in place of its own."""
     return running_suites[-1](application)
 
 
-def warn_of_global_queue(name: str, manager: object) -> None:
-    """Warns of a `Queue` that a module creates at its import while a suite runs. A `Queue` keeps
-    its manager, so it could not use the harness of each test."""
-    if not running_suites or manager not in replaced:
-        return
+def check_global_queue(name: str, manager: object) -> bool:
+    """Returns whether a new `Queue` is one that the option for global queues redirects. Without
+    that option, warns of a `Queue` that a module creates at its import while a suite runs."""
+    if not running_suites:
+        return True
     caller = sys._getframe(2)  # the caller of `Queue`
     # A doctest, or a script that a test runs, is top-level code too, but it ends with its test.
     is_script = caller.f_globals.get("__name__") == "__main__"
     is_doctest = caller.f_code.co_filename.startswith("<doctest ")
-    if caller.f_code.co_name == "<module>" and not is_script and not is_doctest:
+    is_import = caller.f_code.co_name == "<module>" and not is_script and not is_doctest
+    if is_import and manager in replaced and not redirects_queues:
         warnings.warn(
             f"Queue({name!r}) is created at import, so it cannot use the harness of each test, and "
-            "tests will not see its jobs or limits: create it in the function that uses it",
+            f"tests will not see its jobs or limits: {_REMEDY}",
             RuntimeWarning,
             stacklevel=3,
         )
+    return is_import or manager in replaced
 
 
 def warn_of_real_queue(name: str, manager: Any) -> None:
@@ -72,7 +82,7 @@ def warn_of_real_queue(name: str, manager: Any) -> None:
     if checked_storage(manager._source) is not None:
         warnings.warn(
             f"a test adds a job to the real queue, because Queue({name!r}) is created at import "
-            "and cannot use the harness of each test: create it in the function that uses it",
+            f"and cannot use the harness of each test: {_REMEDY}",
             RuntimeWarning,
             stacklevel=level_of_application(),
         )
