@@ -143,6 +143,8 @@ class _Watch:
                 f"{next(iter(self.pending))}"
             )
         if not engine.runs_threads:
+            if self._manager._run_jobs_until(lambda: bool(self._to_read)):
+                return
             # on the Harness, this runs other handlers, or says why the wait can never end
             with suppress(JobFailedError, JobNotFoundError, ResultExpiredError, SerializationError):
                 next(iter(self.pending.values())).result(left_ms and left_ms / 1000)

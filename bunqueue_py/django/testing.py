@@ -6,11 +6,14 @@
 from __future__ import annotations
 
 import unittest
-from contextlib import ExitStack
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, nullcontext
 from typing import Any
 
+from django.conf import settings
 from django.test.runner import DiscoverRunner, ParallelTestSuite
 
+from bunqueue_py.testing.queue_redirection import redirecting_queues
 from bunqueue_py.testing.suite import Mode, Suite
 
 __all__ = ["EagerRaisingRunner", "EagerRunner", "RecordingRunner"]
@@ -63,11 +66,19 @@ class _EagerRaisingTests(_RecordingTests):
     mode = Mode.EAGER_RAISING
 
 
+@contextmanager
+def _around_tests() -> Iterator[None]:
+    # The option is a setting because a runner's attributes do not reach a spawned process.
+    has_option = getattr(settings, "BUNQUEUE_GLOBAL_QUEUES", False)
+    with redirecting_queues() if has_option else nullcontext(), Suite(Mode.RECORDING).running():
+        yield
+
+
 _until_exit = ExitStack()
 
 
 def _record_until_exit(*args: object) -> None:
-    _until_exit.enter_context(Suite(Mode.RECORDING).running())
+    _until_exit.enter_context(_around_tests())
 
 
 class _ParallelTests(ParallelTestSuite):
@@ -87,7 +98,7 @@ class RecordingRunner(DiscoverRunner):
         super().setup_test_environment(**kwargs)
         # Imports and migrations may add jobs too, which belong to no test.
         self._before_tests = ExitStack()
-        self._before_tests.enter_context(Suite(Mode.RECORDING).running())
+        self._before_tests.enter_context(_around_tests())
 
     def teardown_test_environment(self, **kwargs: Any) -> None:
         self._before_tests.close()

@@ -192,6 +192,8 @@ def _endless_wait_error(sim: Simulation, text: str) -> BunqueueError:
             ". (The caller is a handler: while it waits, only workers with a free slot run what "
             "is ready, and time is frozen)"
         )
+    elif "run_until_idle()" in text and not sim.waits_run_jobs():
+        text += ". To let the wait itself run ready jobs, set harness.waits_run_jobs = True"
     return BunqueueError(f"{text}\n{describe_queues(sim)}")
 
 

@@ -13,7 +13,7 @@ from itertools import count
 from typing import Any, Protocol
 
 from bunqueue_py._util.durations import ms_to_datetime
-from bunqueue_py.client import redirection
+from bunqueue_py.client import default_manager, redirection
 from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.client.redirection import Application
 from bunqueue_py.clock import SystemClock, is_date_set_by_test
@@ -100,6 +100,7 @@ class _LazyHarness(Harness):
 
     def __init__(self, **options: Any) -> None:
         self._options = options
+        self.waits_run_jobs = False
         self._starting = threading.RLock()
 
     def __getattr__(self, name: str) -> Any:
@@ -111,7 +112,8 @@ class _LazyHarness(Harness):
 
     def _start(self) -> None:
         # Existing tests compute times from the system's clock, whether it is real or frozen.
-        super().__init__(start=ms_to_datetime(SystemClock().wall_ms()), **self._options)
+        start = ms_to_datetime(SystemClock().wall_ms())
+        super().__init__(start=start, waits_run_jobs=self.waits_run_jobs, **self._options)
         self._simulation.is_of_suite = True
         if not is_date_set_by_test():
             # Otherwise the real time would decide whether `max_wait` splits a test's calls.
@@ -200,4 +202,6 @@ def _key_of(storage: object) -> Hashable:
         return storage_key(storage)
     if storage in redirection.replaced:
         return redirection.replaced[storage]
+    if redirection.redirects_queues and storage is default_manager._manager:
+        return storage_key(default_manager.default_source()[0])
     return storage if storage._source is None else storage_key(storage._source)

@@ -334,3 +334,21 @@ def test_a_queue_that_an_app_imports_warns_when_a_test_adds_a_job(project):
     (folder / "shop").mkdir()
     (folder / "shop" / "models.py").write_text(EARLY_QUEUE)
     python(folder, "manage.py", "test")
+
+
+@pytest.mark.parametrize("arguments", [(), ("--parallel=2", "spawn")])
+def test_a_global_queue_can_follow_the_harness(project, arguments):
+    tests = """
+    from bunqueue_py import Queue
+
+    mails = Queue("mails", tasks.manager)
+
+    class First(TestCase):
+        def test_sees_only_its_own_job(self):
+            assert [mails.add("welcome")] == current_harness(tasks).added("mails")
+
+    class Second(First):
+        pass
+    """
+    settings = runner("RecordingRunner") + "BUNQUEUE_GLOBAL_QUEUES = True"
+    python(project(tests, settings), "manage.py", "test", *arguments)

@@ -1,6 +1,7 @@
 """One line gives every test of a pytest suite its own harness. Each test here runs such a suite."""
 
 import re
+from importlib.util import find_spec
 from textwrap import dedent
 
 import pytest
@@ -456,7 +457,9 @@ def test_the_suite_of_the_manual_passes(tmp_path):
         if named := re.match(r"# (\w+\.py)\n", block.code):
             with (tmp_path / named[1]).open("a", encoding="utf-8") as file:
                 file.write(block.code + "\n")
-    assert "6 passed" in python(tmp_path, "-m", "pytest", "-q")
+    assert "7 passed" in python(tmp_path, "-m", "pytest", "-q", "--ignore=test_trial.py")
+    if find_spec("freezegun"):
+        assert "1 passed" in python(tmp_path, "-m", "pytest", "-q", "test_trial.py")
     assert not (tmp_path / "jobs.db").exists()
 
 
@@ -486,7 +489,7 @@ def test_threads_that_use_a_storage_first_together_get_one_harness(run_suite):
 GLOBAL_QUEUE = """
     from bunqueue_py import Queue, QueueManager
 
-    with pytest.warns(RuntimeWarning, match="created at import") as caught:
+    with pytest.warns(RuntimeWarning, match="created at import.*global_queues") as caught:
         Queue("default", tasks.manager)
     assert [warning.filename for warning in caught] == [__file__]
     with QueueManager() as own:
@@ -543,7 +546,7 @@ EARLY_QUEUE_TESTS = """
         with pytest.raises(RuntimeWarning, match="real queue"):
             asyncio.run(queue.aio.add("welcome"))
         assert len(queue) == 0
-        with pytest.warns(RuntimeWarning, match="created at import") as caught:
+        with pytest.warns(RuntimeWarning, match="created at import.*global_queues") as caught:
             queue.add("welcome")
         assert [warning.filename for warning in caught] == [__file__]
         queue.drain()
@@ -557,3 +560,90 @@ EARLY_QUEUE_TESTS = """
 def test_a_queue_that_conftest_imports_warns_when_a_test_adds_a_job(run_suite, tmp_path):
     (tmp_path / "early.py").write_text(EARLY_QUEUES)
     run_suite("recording", EARLY_QUEUE_TESTS, conftest="import early")
+
+
+FOLLOWING_QUEUES = """
+    import early
+
+    @pytest.mark.parametrize("queue", 2 * (early.real + early.harmless))
+    def test_each_test_has_its_own_jobs(bunqueue, queue):
+        bunqueue.worker("mails", lambda job: "sent")
+        jobs = [queue.add("a"), asyncio.run(queue.aio.add("b"))]
+        assert bunqueue.added(queue) == jobs
+        assert len(queue) == 2
+        assert bunqueue.drain().completed == jobs
+
+    def test_a_queue_shares_the_harness_of_its_application():
+        managers = [early.tasks.manager, early.given.manager, get_default_manager()]
+        assert [queue.manager for queue in early.real] == managers
+
+    def test_a_queue_on_a_manager_of_the_test_stays():
+        with QueueManager() as manager:
+            assert Queue("mails", manager).manager is manager
+"""
+
+
+@pytest.mark.parametrize("conftest", ["", "import early"])
+@pytest.mark.parametrize("default", ['"default.db"', "None"])
+def test_global_queues_can_follow_the_harness(run_suite, tmp_path, conftest, default):
+    (tmp_path / "early.py").write_text(EARLY_QUEUES.replace('"default.db"', default))
+    option = 'pytest_plugins += ["bunqueue_py.testing.global_queues"]\n'
+    run_suite("recording", FOLLOWING_QUEUES, conftest=option + conftest)
+
+
+def test_global_queues_need_a_suite_plugin(run_suite):
+    with pytest.raises(AssertionError, match="also needs one of"):
+        run_suite("global_queues", "")
+
+
+WAITING = """
+    import freezegun, time_machine
+
+    @pytest.fixture(autouse=True)
+    def waits(bunqueue):
+        bunqueue.waits_run_jobs = True
+
+    @freezegun.freeze_time("2020-01-01")
+    def test_the_option_does_not_start_the_clock(bunqueue):
+        assert send.delay("ada").result() == "ada"
+        assert seen == ["open", "ada", "close"]
+        assert bunqueue.now.year == 2020
+
+    def test_a_lifespan_can_wait_for_an_empty_queue():
+        own = Tasks("real.db")
+
+        @own.lifespan
+        async def finish():
+            yield
+            await Queue("default", own.manager).aio.wait_until_empty()
+
+        @own.task
+        async def one():
+            return 1
+
+        async def main():
+            assert await one.delay() == 1
+        asyncio.run(main())
+
+    def test_an_awaited_task_runs_on_the_loop_of_the_test():
+        async def main():
+            assert await which_loop.delay() == id(asyncio.get_running_loop())
+        asyncio.run(main())
+
+    @pytest.mark.parametrize(
+        "freeze", [freezegun.freeze_time, lambda now: time_machine.travel(now, tick=False)]
+    )
+    def test_a_handler_sees_the_virtual_date(bunqueue, freeze):
+        start = bunqueue.now - timedelta(seconds=1)
+        bunqueue.worker("q", lambda job: (datetime.now(timezone.utc) - start).days)
+        with freeze(bunqueue.now) as frozen:
+            bunqueue.on_advance(frozen.move_to)
+            job = bunqueue.queue("q").add("end", delay=timedelta(days=14))
+            bunqueue.advance(days=20)
+        assert job.result() == 14
+"""
+
+
+@needs("freezegun", "time_machine")
+def test_waits_and_dates_follow_the_harness_of_a_plugin(run_suite):
+    run_suite("recording", WAITING)
