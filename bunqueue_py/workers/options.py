@@ -15,7 +15,7 @@ from bunqueue_py.errors import UnrecoverableError, ValidationError
 from bunqueue_py.job import Job
 from bunqueue_py.model.checks import is_function
 from bunqueue_py.model.handler_options import Hook, RetryRules
-from bunqueue_py.model.import_path import ByPath, Handler
+from bunqueue_py.model.import_path import ByPath, Handler, import_object
 from bunqueue_py.model.options import checked_int, checked_name
 from bunqueue_py.serializers import JsonSerializer, PickleSerializer, Serializer
 from bunqueue_py.types import BatchOptions, Duration, Recycle
@@ -62,6 +62,13 @@ def parse_paths(handler: Any) -> Any:
             f"{shown(handler)}"
         )
     return ByPath(f"{module}:{name}")
+
+
+def import_paths(handler: Any) -> Any:
+    """Replaces each `ByPath` by its function, since hooks must know whether that is async."""
+    if isinstance(handler, Mapping):
+        return {name: import_paths(fn) for name, fn in handler.items()}
+    return import_object(handler.path) if isinstance(handler, ByPath) else handler
 
 
 _ADD_A_HANDLER = 'Workers of one queue need the same names, or "*"'

@@ -60,6 +60,7 @@ from bunqueue_py.workers.options import (
     checked_batch,
     checked_beat,
     checked_handler,
+    import_paths,
     parse_paths,
 )
 from bunqueue_py.workers.signatures import (
@@ -677,11 +678,14 @@ def _make_executor(
     if options.executor == "process":
         from bunqueue_py.workers.processes.parent import ProcessBatchExecutor, ProcessExecutor
 
-        executor_class = ProcessExecutor if options.batch is None else ProcessBatchExecutor
-        return executor_class(setup, handler, checked.call)
+        if harness_executor is None:
+            executor_class = ProcessExecutor if options.batch is None else ProcessBatchExecutor
+            return executor_class(setup, handler, checked.call)
+        ProcessExecutor.checked_settings(setup, handler)
+        wrapped = with_hooks(import_paths(handler), options.hooks)
     call, is_async = checked if wrapped is handler else checked_handler(wrapped, unwrapped=handler)
     if harness_executor is not None:
-        return harness_executor(setup, call)  # type: ignore[no-any-return]
+        return harness_executor.of(setup, call)  # type: ignore[no-any-return]
     if not is_async:
         threads_class = ThreadExecutor if options.batch is None else ThreadBatchExecutor
         return threads_class(setup, setup.tracing.wrap(call))
@@ -707,13 +711,9 @@ def _check_combination(options: WorkerOptions, checked: CheckedHandler, in_harne
         raise ValidationError(
             "batch: one function takes all jobs of a batch, so handler must not be a mapping"
         )
-    if in_harness:
-        if in_processes or has_batches:
-            raise ValidationError(
-                "the Harness runs every handler on the test's own thread, one job at a time: omit "
-                "executor and batch, and test those options on a QueueManager"
-            )
-    elif checked.is_async and not in_processes:
+    if in_harness and not has_batches:
+        return  # The Harness only warns of prefetch for an async handler.
+    if checked.is_async and not in_processes:
         if options.prefetch not in (None, 1):
             raise ValidationError(
                 "prefetch is for handlers on threads: a coroutine handler starts each of its "

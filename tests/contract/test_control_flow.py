@@ -10,7 +10,6 @@ from typing import Any
 import pytest
 
 from bunqueue_py import (
-    BatchOptions,
     DelayJob,
     Job,
     JobFailedError,
@@ -329,12 +328,6 @@ def test_the_harness_runs_coroutine_handlers_within_a_running_loop_too() -> None
             return await job
 
     assert asyncio.run(main()) == "done"
-
-
-@pytest.mark.parametrize("options", [{"executor": "process"}, {"batch": BatchOptions(2)}])
-def test_the_harness_refuses_worker_options_that_it_cannot_simulate(options: Any) -> None:
-    with Harness() as h, pytest.raises(ValidationError, match="Harness"):
-        h.worker("q", lambda job: None, **options)
 
 
 def test_a_paused_worker_of_the_harness_runs_nothing() -> None:

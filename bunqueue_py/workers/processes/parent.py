@@ -356,22 +356,9 @@ class ProcessExecutor(ThreadExecutor):
 
     def __init__(self, setup: ExecutorSetup, handler: Any, call: Handler) -> None:
         super().__init__(setup, call)
-        engine = setup.engine
-        options = setup.options
         self._tuner.shares_gil = False
-        self._recycle = options.recycle or Recycle()
-        self._settings = ProcessSettings(
-            _handler_paths(handler),
-            pack_serializer(engine.serializer),
-            engine.max_data_bytes,
-            options.batch is not None,
-            setup.tracing.in_process,
-            dict(declared_files),
-            [path_for_process(hook, "hook") for hook in options.hooks],
-            reports_memory=self._recycle.memory_mib is not None,
-            reports_imports=True,
-            retry_rules=pack_rules(options.retry_rules),
-        )
+        self._recycle = setup.options.recycle or Recycle()
+        self._settings = self.checked_settings(setup, handler)
         wrap: Callable[[Callable[..., Any]], Callable[..., Any]] = setup.tracing.wrap
         self._calls = {slot: wrap(partial(self._run_in_child, slot)) for slot in self.slots}
         self._trace_context = setup.tracing.carried
@@ -393,6 +380,24 @@ class ProcessExecutor(ThreadExecutor):
             text = hosts.DAEMONIC.format(self._queue)
             log(_log, logging.WARNING, "%s", text)
             self._emit("error", BunqueueError(text))
+
+    @staticmethod
+    def checked_settings(setup: ExecutorSetup, handler: Any) -> ProcessSettings:
+        """Raises `ValidationError` for whatever cannot be passed to a process."""
+        engine = setup.engine
+        options = setup.options
+        return ProcessSettings(
+            _handler_paths(handler),
+            pack_serializer(engine.serializer),
+            engine.max_data_bytes,
+            options.batch is not None,
+            setup.tracing.in_process,
+            dict(declared_files),
+            [path_for_process(hook, "hook") for hook in options.hooks],
+            reports_memory=(options.recycle or Recycle()).memory_mib is not None,
+            reports_imports=True,
+            retry_rules=pack_rules(options.retry_rules),
+        )
 
     def start(self) -> None:
         """Starts a thread for each slot, which starts its process."""
