@@ -7,7 +7,8 @@ from contextlib import ExitStack
 
 import pytest
 
-from bunqueue_py.testing.suite import Mode, Suite
+from bunqueue_py.testing.queue_redirection import redirecting_queues
+from bunqueue_py.testing.suite import Mode, Suite, active_suite
 
 _NAME = "bunqueue_py suite"
 
@@ -28,6 +29,19 @@ def plugin_for(mode: Mode) -> Callable[[pytest.Config], None]:
         config.pluginmanager.register(_EachTest(suite), _NAME)
 
     return pytest_configure
+
+
+def redirect_queues(config: pytest.Config) -> None:
+    redirecting = ExitStack()
+    redirecting.enter_context(redirecting_queues())
+    config.add_cleanup(redirecting.close)
+
+
+def require_suite() -> None:
+    if active_suite() is None:
+        raise pytest.UsageError(
+            "global_queues also needs one of bunqueue_py.testing.recording, eager and eager_raising"
+        )
 
 
 class _EachTest:
