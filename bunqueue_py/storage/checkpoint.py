@@ -45,7 +45,9 @@ class Checkpoint:
         #: digests would take 100 MB.
         self._repeats = array("I")
         with self._naming_file():
-            self._db = sqlite3.connect(path, 30, isolation_level=None, check_same_thread=False)
+            self._db = sqlite3.connect(
+                path, timeout=30, isolation_level=None, check_same_thread=False
+            )
             self._run = self._db.execute
             try:
                 self._open(serializer)
