@@ -22,23 +22,41 @@ def check_classes(
     fn: Callable[..., Any], classes: set[type] | None, arguments: dict[str, Any]
 ) -> set[type]:
     """Returns the classes to check for the next job. `classes` is `None` for the first job."""
-    if classes is None:
-        inner = inspect.unwrap(fn)
-        used = map(inner.__globals__.get, inner.__code__.co_names)
-        in_body = classes_in([(each, {}) for each in used if issubclass(type(each), type)])
-        classes = {*classes_in_hints(fn), *in_body}
+    try:
+        if classes is None:
+            classes = _classes_of(fn)
+        return classes - _warn_of_replaced(fn, classes, arguments)
+    except Exception:  # The application's classes may raise anything, which must not fail a job.
+        return set()
+
+
+def _classes_of(fn: Callable[..., Any]) -> set[type]:
+    inner = inspect.unwrap(fn)
+    used = map(inner.__globals__.get, inner.__code__.co_names)
+    in_body = classes_in([(each, {}) for each in used if issubclass(type(each), type)])
+    return {*classes_in_hints(fn), *in_body}
+
+
+def _warn_of_replaced(
+    fn: Callable[..., Any], classes: set[type], arguments: dict[str, Any]
+) -> set[type]:
+    """Returns the classes of which the arguments have a newer version."""
+    old_by_new = {}
     for old in classes:
         new = _loaded_class(old.__module__, old.__qualname__)
-        if new is old or new is None or not _has_instance(arguments, new):
-            continue
-        classes = classes - {old}
+        if new is not old and isinstance(new, type):
+            old_by_new[new] = old
+    if not old_by_new:
+        return set()
+    replaced = {old_by_new[new] for new in _types_in(arguments) if new in old_by_new}
+    for old in replaced:
         if _is_in_globals(old, fn):
             warn_once(
                 f"{fn.__name__}() got a value of {old.__module__}.{old.__qualname__}, but uses "
                 "an earlier version of that class, so ==, is and isinstance give wrong answers. "
                 "The module was imported again while the workers ran: restart the program"
             )
-    return classes
+    return replaced
 
 
 def _is_in_globals(cls: type, fn: Callable[..., Any]) -> bool:
@@ -49,11 +67,11 @@ def _is_in_globals(cls: type, fn: Callable[..., Any]) -> bool:
     return any(value is cls for scope in [names, *inner] for value in list(scope.values()))
 
 
-def _has_instance(arguments: dict[str, Any], cls: object) -> bool:
+def _types_in(arguments: dict[str, Any]) -> set[type]:
     values: list[Any] = [arguments]
     seen = set()  # A pickled value may contain itself.
     for value in values:
-        if id(value) in seen:
+        if isinstance(value, (str, int, float)) or id(value) in seen:
             continue
         seen.add(id(value))
         if isinstance(value, dict):
@@ -64,4 +82,4 @@ def _has_instance(arguments: dict[str, Any], cls: object) -> bool:
             values += [getattr(value, field.name, None) for field in dataclasses.fields(value)]
         elif is_model(type(value)):
             values.append(vars(value))
-    return any(type(value) is cls for value in values)
+    return set(map(type, values))

@@ -47,6 +47,9 @@ class TaskWorkers:
         self._lifespan_functions: Sequence[tuple[Callable[[], Any], object]] = ()
         self._lifespan: Lifespan | None = None
 
+    def __repr__(self) -> str:
+        return f"<TaskWorkers of {', '.join(repr(worker._queue) for worker in self)}>"
+
     def __iter__(self) -> Iterator[lazy_types.Worker]:
         return iter(self._workers)
 

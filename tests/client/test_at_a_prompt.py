@@ -18,6 +18,15 @@ def test_tasks_shows_its_queues_without_opening_or_showing_its_storage():
     assert repr(tasks) == "<Tasks: 1 in 'mail'>"
 
 
+def test_workers_show_their_queues(h):
+    tasks = Tasks(h.manager)
+
+    @tasks.task(queue="mail")
+    def send(): ...
+
+    assert repr(tasks.workers()) == "<TaskWorkers of 'mail'>"
+
+
 def test_the_parts_of_a_queue_show_its_name(manager):
     queue = Queue("mail", manager)
     assert repr(queue.dlq) == "<DeadLetterQueue of 'mail'>"

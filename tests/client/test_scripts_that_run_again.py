@@ -71,6 +71,17 @@ def test_a_task_that_gets_a_replaced_class_warns_once(
     assert ("restart" in caplog.text) == bool(warnings)
 
 
+def test_a_class_that_cannot_be_looked_up_fails_no_job(h, load):
+    load("modes", MODES)
+    code = "from modes import Mode\n@tasks.task\ndef f(): return Mode.DRY.value"
+    work = load("work", code, tasks=Tasks(h.manager))
+    load("modes", "def __getattr__(name): raise ImportError(name)")
+    with work.tasks.workers():
+        job = work.f.delay()
+        h.drain()
+    assert job.result() == 1
+
+
 def test_a_class_that_a_cell_replaces_for_the_task_too_causes_no_warning(h, load, caplog):
     notebook = load("cells", f"{MODES}@tasks.task\ndef f(x: Mode): ...", tasks=Tasks(h.manager))
     exec(MODES, vars(notebook))

@@ -73,9 +73,10 @@ def test_no_setup_begins_after_the_close(manager):
     second.assert_not_called()
 
 
-def test_the_harness_runs_a_setup_before_the_first_real_job(h):
+@pytest.mark.parametrize("error", [OSError, SystemExit])
+def test_the_harness_runs_a_setup_before_the_first_real_job(h, error):
     tasks = Tasks(h.manager, attempts=1)
-    load = Mock(side_effect=[OSError("no model"), None])
+    load = Mock(side_effect=[error("no model"), None])
     task = tasks.task(setup=load, executor="process")(plain)
     tasks.task(coroutine).delay()
     with tasks.workers():
@@ -84,7 +85,7 @@ def test_the_harness_runs_a_setup_before_the_first_real_job(h):
             h.drain()
         load.assert_not_called()
         jobs = [task.delay(), task.delay()]
-        with pytest.raises(OSError, match="no model"):
+        with pytest.raises(error, match="no model"):
             h.drain()
         h.drain()
     assert [job.refresh().state for job in jobs] == ["completed"] * 2
