@@ -47,6 +47,7 @@ from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.client.flow_report import FirstFailures
 from bunqueue_py.client.hung_jobs import RETRY_WARNING, HungJob, hung_jobs, hung_of_tasks
 from bunqueue_py.client.job_facts import options_of, run_time_of, schedule_of, times_of
+from bunqueue_py.client.overtaking import why_with_overtaking
 from bunqueue_py.errors import (
     BunqueueError,
     DuplicateJobError,
@@ -62,6 +63,7 @@ from bunqueue_py.model.failure_calls import ON_FAILURE_TAG
 from bunqueue_py.model.search import SearchTerms
 from bunqueue_py.model.steps import WAITS, Step
 from bunqueue_py.model.tracebacks import as_text, has_details
+from bunqueue_py.tasks.registry import PERIODIC_PREFIX
 from bunqueue_py.types import DlqCause
 
 MAX_CAUSES = 10
@@ -75,7 +77,7 @@ def show_job(args: Namespace) -> int:
         job = look_up(manager, args.job)
         now = manager.now
         log = job.logs().entries
-        why = job.why_waiting()
+        why = why_with_overtaking(manager, job)
         hung = [each.description for each in hung_jobs(manager, job.id)]
         steps = list(map(_step_fields, job.steps()))
         relatives = flows.Relatives(manager, job)
@@ -112,7 +114,7 @@ def show_job(args: Namespace) -> int:
 
 def _fact_lines(job: Job, schedule: str | None) -> Iterator[str]:
     if schedule is not None:
-        yield f"from    the schedule {job.queue}/{schedule}"
+        yield f"from    the schedule {job.queue}/{schedule.removeprefix(PERIODIC_PREFIX)}"
     for title, time in times_of(job).items():
         local = time.astimezone()
         yield f"{title:8}{exact_time(local)} {local:%z}"

@@ -4,12 +4,15 @@ import json
 import subprocess
 import sys
 from functools import partial
+from unittest.mock import patch
 
 import pytest
 
-from bunqueue_py import JobSpec, QueueManager, Worker
+from bunqueue_py import JobSpec, ManagerConfig, PickleSerializer, QueueManager, Worker
+from bunqueue_py.engines import readonly
 from bunqueue_py.testing import Harness
 from tests.support.commands import run_command
+from tests.support.fake_workers import FakeStatus, join
 from tests.support.waiting import until
 
 
@@ -45,13 +48,48 @@ def test_schedules_show_and_search_their_arguments(run, path):
     assert run("schedules", "remove", "a", "--find", "oak")[0] == 2
 
 
+def test_job_names_the_task_that_overtakes(run, path):
+    with QueueManager(path, share=True) as manager:
+        job = manager.push("q", name="receipt")
+        poll = partial(manager.push, "q", name="poll", priority=5)
+        until(lambda: poll().created_at > job.created_at, "a newer job")
+        join(manager, FakeStatus())
+        assert "its priority is 0 and 'poll' has 5" in run("job", job.id)[1]
+    assert "overtake" not in run("job", job.id)[1]
+
+
 def test_tasks_explains_a_count_of_zero(run, path):
     with QueueManager(path) as manager:
         manager.push("q", name="poll", priority=5, remove_on_complete=True)
         manager.push("q", name="receipt")
     message = run("tasks")[2]
-    assert "poll has remove_on_complete" in message
+    assert "poll shows 0 completed; jobs with remove_on_complete" in message
     assert "receipt" not in message
+
+
+def test_tasks_explains_a_count_of_zero_if_the_job_ends_meanwhile(run, path, monkeypatch):
+    overview = QueueManager.task_overview
+
+    def overview_then_ack(*args):
+        tasks = overview(*args)
+        manager.ack(job)
+        return tasks
+
+    with QueueManager(path, share=True) as manager:
+        manager.push("q", name="poll", remove_on_complete=True)
+        job = manager.pull("q")
+        monkeypatch.setattr(QueueManager, "task_overview", overview_then_ack)
+        assert "remove_on_complete" in run("tasks")[2]
+
+
+def test_pickled_schedules_do_not_each_read_all_the_others(run, path):
+    config = ManagerConfig(serializer=PickleSerializer(allow_unsafe=True))
+    with QueueManager(path, config=config) as manager:
+        for n in range(20):
+            manager.schedulers.upsert("q", f"feed-{n}", job=JobSpec("load", n), every=3600)
+    with patch.object(readonly, "list_metadata", wraps=readonly.list_metadata) as scans:
+        assert run("schedules")[1].count("(cannot be shown)") == 20
+    assert scans.call_count < 10
 
 
 @pytest.mark.slow

@@ -9,6 +9,7 @@ import pytest
 from bunqueue_py import JobSpec, KeepJobs, Worker
 from bunqueue_py.web.hiding import Hider
 from tests.support.dashboard import NASTY, client
+from tests.support.fake_workers import FakeStatus, join
 from tests.support.waiting import TIMEOUT, Gate, until
 
 
@@ -47,6 +48,21 @@ def test_schedules_show_and_search_only_their_visible_arguments(manager, queue, 
     assert found("s3cr") == set()
 
 
+def page_of(manager, job):
+    return unescape(client(manager).get(f"?page=job&id={job.id}").text)
+
+
+def test_why_names_the_task_that_overtakes_while_a_slot_is_free(manager, clock):
+    job = manager.push("q", name="receipt")
+    clock.advance(seconds=1)
+    manager.push("q", name="poll", priority=5)
+    manager.pull("q")
+    assert "overtake" not in page_of(manager, job)
+    join(manager, FakeStatus())
+    assert "jobs overtake it" in page_of(manager, job)
+    assert job.why_waiting() is None
+
+
 @pytest.mark.threads
 def test_why_names_the_task_that_overtakes(manager, queue):
     job = queue.add("receipt")
@@ -56,7 +72,7 @@ def test_why_names_the_task_that_overtakes(manager, queue):
         try:
             assert gate.begun.acquire(timeout=TIMEOUT)
             until(job.why_waiting, "the worker's report")
-            assert "its priority is 0 and 'poll' has 5" in job.why_waiting()
-            assert "overtake" not in queue.add("receipt").why_waiting()
+            assert "its priority is 0 and 'poll' has 5" in page_of(manager, job)
+            assert "overtake" not in page_of(manager, queue.add("receipt"))
         finally:
             gate.open.set()

@@ -15,6 +15,7 @@ class FakeStatus:
     is_paused = paused = False
     loop = None
     _id_suffix = ""
+    _started_ms = 0
     problem = None
 
     name = "w"

@@ -4,6 +4,7 @@ from importlib.util import find_spec
 
 import pytest
 
+from bunqueue_py import JobSpec
 from bunqueue_py.testing import Harness
 from tests.tools.dashboard_pictures import CHROMIUM, LOOKS, chromium, fill_shop, fill_tasks, serving
 
@@ -228,3 +229,11 @@ def test_the_name_filter_has_room_for_an_ordinary_name(h):
             assert page.locator("[name=name]").evaluate("e => e.scrollWidth <= e.clientWidth"), (
                 width
             )
+
+
+def test_long_arguments_leave_room_for_the_other_columns_of_schedules(shop):
+    manager, browser, urls = shop
+    manager.schedulers.upsert("q", "feed", every=60, job=JobSpec("load", "w" * 200))
+    page = browser.new_page(viewport={"width": 1280, "height": 800})
+    page.goto(urls["schedules"])
+    assert page.get_by_text("30 2 * * *").evaluate("cron => cron.getClientRects().length") == 1
