@@ -48,7 +48,7 @@ class TaskWorkers:
         self._lifespan: Lifespan | None = None
 
     def __repr__(self) -> str:
-        return f"<TaskWorkers of {', '.join(repr(worker._queue) for worker in self)}>"
+        return f"<TaskWorkers of {', '.join(repr(_control(worker).queue) for worker in self)}>"
 
     def __iter__(self) -> Iterator[lazy_types.Worker]:
         return iter(self._workers)
