@@ -58,9 +58,9 @@ def test_the_crawler_fetches_every_page_once(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 @pytest.mark.posix
-def test_the_pipeline_repeats_no_call_after_ctrl_c(tmp_path: Path) -> None:
+def test_the_steps_example_repeats_no_call_after_ctrl_c(tmp_path: Path) -> None:
     with subprocess.Popen(
-        [sys.executable, EXAMPLES / "pipeline.py"],
+        [sys.executable, EXAMPLES / "resumable_steps.py"],
         cwd=tmp_path,
         env={**os.environ, "PYTHONPATH": str(ROOT)},
         stdout=subprocess.PIPE,
@@ -76,10 +76,10 @@ def test_the_pipeline_repeats_no_call_after_ctrl_c(tmp_path: Path) -> None:
     assert process.returncode == 0, first
     assert first.endswith("Stopped. Start it again to continue.\n")
 
-    second = run("pipeline.py", tmp_path, "0")
+    second = run("resumable_steps.py", tmp_path, "0")
     calls = [line for line in (first + second).splitlines() if line.startswith("API call")]
     assert len(calls) == len(set(calls)) == 17
-    results = run("pipeline.py", tmp_path, "0")
+    results = run("resumable_steps.py", tmp_path, "0")
     assert results.splitlines() == [
         "contract.pdf: a summary of 4 pages",
         "invoice.pdf: a summary of 2 pages",
@@ -126,10 +126,10 @@ def test_the_crawler_ends_on_a_site_with_back_links_long_urls_and_errors(tmp_pat
 
 
 @pytest.mark.slow
-def test_the_pipeline_takes_new_documents_and_reports_a_failed_one(tmp_path: Path) -> None:
-    run("pipeline.py", tmp_path, "0")
+def test_the_steps_example_takes_new_documents_and_reports_a_failed_one(tmp_path: Path) -> None:
+    run("resumable_steps.py", tmp_path, "0")
     changes = {"PAGES = {": 'PAGES = {"broken.pdf": "?", "new.pdf": 1, '}
-    shown = run(adapted("pipeline.py", tmp_path, changes), tmp_path, "0", log="ValueError")
+    shown = run(adapted("resumable_steps.py", tmp_path, changes), tmp_path, "0", log="ValueError")
     assert "broken.pdf: FAILED" in shown
     assert "new.pdf: a summary of 1 pages" in shown
     assert "split report.pdf" not in shown

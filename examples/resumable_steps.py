@@ -1,9 +1,9 @@
 """Summarizes documents with a slow API, and resumes where it stopped.
 
-    python examples/pipeline.py [SECONDS_PER_CALL]
+    python examples/resumable_steps.py [SECONDS_PER_CALL]
 
 Press Ctrl-C at any time, and start it again: no call is made twice, because each call is a step
-whose result is stored in pipeline.db. Delete that file to start over.
+whose result is stored in summaries.db. Delete that file to start over.
 """
 
 import sys
@@ -45,7 +45,7 @@ def process(job: Job) -> str:
 def main() -> None:
     # Keep every completed job, or the documents of the oldest ones would be paid for again.
     config = ManagerConfig(keep_completed=None)
-    with QueueManager("pipeline.db", config=config) as manager:
+    with QueueManager("summaries.db", config=config) as manager:
         documents = Queue("documents", manager)
         known = {job.data for job in documents.iter_jobs()}
         for document in PAGES:
