@@ -53,6 +53,6 @@ def test_support_is_told_after_the_last_attempt(bunqueue, sent):
 
 
 def test_the_report_is_sent_every_day(bunqueue, sent):
-    with tasks.workers():  # Schedules run only while workers run.
+    with tasks.workers():  # Starting the workers stores the schedules.
         bunqueue.advance(days=3)
     assert list(sent.values()) == ["Dead letters: 0"] * 3
