@@ -100,7 +100,7 @@ def test_an_interrupted_close_can_be_repeated_and_loses_nothing(
         go, held = threading.Event(), threading.Event()
 
         def hold() -> None:
-            with writer._write_lock:  # as a disk that takes its time
+            with writer._write_lock:  # This simulates a slow disk.
                 held.set()
                 assert go.wait(TIMEOUT)
 
@@ -108,7 +108,7 @@ def test_an_interrupted_close_can_be_repeated_and_loses_nothing(
             until(lambda: writer._coordinator.closing, "the last flush is waited for")
             signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGINT)
 
-        # a program that was started in the background ignores it
+        # A program that was started in the background ignores SIGINT by default.
         before = signal.signal(signal.SIGINT, signal.default_int_handler)
         others = [threading.Thread(target=hold), threading.Thread(target=press)]
         others[0].start()
@@ -134,7 +134,7 @@ def test_an_interrupted_close_can_be_repeated_and_loses_nothing(
         assert manager.close()
         with QueueManager(path) as again:
             assert again.counts("q").waiting == 2 * JOBS
-            assert manager.close(), "another manager has the file now"
+            assert manager.close(), "closing again must work while another manager has the file"
             again.push("q", durable=True)
 
 

@@ -49,7 +49,7 @@ def our_threads() -> list[str]:
 
 
 def run_together(jobs: list[Callable[[], Any]]) -> None:
-    """Runs all at once, each on its thread; raises the first error, or says that one hangs."""
+    """Runs each function on its own thread. Raises the first error, or fails if a thread hangs."""
     barrier = threading.Barrier(len(jobs))
     errors: list[BaseException] = []
 
@@ -71,7 +71,7 @@ def run_together(jobs: list[Callable[[], Any]]) -> None:
 
 
 def script(code: str, **env: str) -> subprocess.CompletedProcess[str]:
-    """Runs a program in a Python of its own, for at most ten seconds and a slow start."""
+    """Runs `code` in a new interpreter, in development mode."""
     return subprocess.run(
         [sys.executable, "-X", "dev", "-W", "error::ResourceWarning", "-c", code],
         capture_output=True,
@@ -154,7 +154,7 @@ CALLS: dict[str, Callable[[QueueManager, Queue, Any], Any]] = {
 
 @pytest.mark.parametrize("call", CALLS)
 def test_after_close_every_call_raises(call: str) -> None:
-    """One job is held, so that every verb would have something to do."""
+    """One job is active, so that every call has a job to act on."""
     manager = QueueManager(clock=VirtualClock(), background=False)
     queue = Queue("q", manager)
     queue.add("n")
@@ -238,7 +238,7 @@ def test_a_worker_listener_may_close_the_manager() -> None:
     began = time.monotonic()
     manager.push("q")
     assert closed.wait(TIMEOUT)
-    assert time.monotonic() - began < TIMEOUT / 2, "it waited for itself"
+    assert time.monotonic() - began < TIMEOUT / 2, "close() waited for the listener that called it"
 
 
 def test_close_delivers_buffered_events() -> None:
@@ -266,7 +266,8 @@ def test_close_with_a_timeout_does_not_wait_for_a_listener_that_hangs() -> None:
 
 
 def race_pushes_against_close(push: Callable[[QueueManager, int], int]) -> None:
-    """Eight threads push while the manager closes; what `push` says was accepted is there."""
+    """Eight threads push while the manager closes. Every job that `push` reports as accepted must
+    be stored."""
     manager = QueueManager(config=ManagerConfig(shards=2))
     accepted = [0] * 8
     refused = [0] * 8
@@ -501,7 +502,7 @@ def in_child(fn: Callable[[], None]) -> None:
     """Runs `fn` in a forked child; fails with what it raised there."""
     read, write = os.pipe()
     with warnings.catch_warnings():
-        # Python 3.12+ warns of a fork beside threads: that is what these tests are about
+        # Python 3.12 and later warn about forking with threads, which these tests do on purpose.
         warnings.simplefilter("ignore", DeprecationWarning)
         pid = os.fork()
     if pid == 0:

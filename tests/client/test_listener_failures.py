@@ -20,7 +20,7 @@ from tests.support.waiting import until
 
 
 def live(manager: QueueManager, queue: Queue) -> None:
-    """Makes nearly every type of event happen, and waits for the ends of the jobs."""
+    """Causes nearly every type of event, and waits until the jobs have finished."""
 
     def handler(job: Any) -> int:
         job.update_progress(10)
@@ -58,7 +58,7 @@ def test_a_listener_that_raises_affects_no_job_and_no_other_listener(
         live(manager, Queue("q", manager))
     assert {event.type for event in received} >= {"pushed", "completed", "failed", "obliterated"}
     numbers = [event.sequence for event in received]
-    assert numbers == list(range(1, len(numbers) + 1)), "the other listener has lost nothing"
+    assert numbers == list(range(1, len(numbers) + 1)), "the other listener lost events"
     assert len([r for r in caplog.records if "a listener of" in r.getMessage()]) == 1
 
 
@@ -193,7 +193,7 @@ def test_a_worker_with_failing_pulls_backs_off_and_logs_once(
 
         monkeypatch.setattr(manager.backend, "claim", broken)
         with worker:
-            assert queue.add("x").result(10) == "done", "it recovers by itself"
+            assert queue.add("x").result(10) == "done", "the worker did not recover"
     assert waits == [*(100 << n for n in range(9)), 30_000, 30_000, 30_000]
     assert len([r for r in caplog.records if "the store is away" in str(r.exc_info)]) == 1
 
@@ -248,7 +248,7 @@ def test_stats_have_the_backlog_and_lost_events_of_each_listener(
         stop()
         gone = manager.stats().listeners
         assert gone.count == 1
-        assert gone.lost == 15, "what is counted never becomes less"
+        assert gone.lost == 15, "removing a listener must not lower the count of lost events"
         for hook in manager.webhooks.list():
             manager.webhooks.disable(hook)
 

@@ -332,7 +332,7 @@ def test_closing_a_manager_in_memory_logs_the_number_of_lost_jobs(
 def test_no_payload_or_result_is_logged_above_debug(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Through lives, failures, broken listeners, unserializable results, restarts and a kill."""
+    """Covers successes, failures, broken listeners, unserializable results, restarts and a kill."""
     path = tmp_path / "jobs.db"
 
     def handler(job):  # type: ignore[no-untyped-def]
@@ -367,6 +367,6 @@ def test_no_payload_or_result_is_logged_above_debug(
         manager.run_pending()
         memory_engine(manager).state.storage._abandon()  # type: ignore[union-attr]
         QueueManager(path, clock=clock, background=False).close()
-    assert caplog.records, "something is logged"
+    assert caplog.records
     assert {record.name.partition(".")[0] for record in caplog.records} == {"bunqueue_py"}
     assert SECRET not in caplog.text

@@ -74,7 +74,7 @@ def known_ids(manager: QueueManager) -> list[str]:
 
 
 def books(manager: QueueManager) -> object:
-    """All that could have changed."""
+    """The state that a refused call must leave unchanged."""
     check(manager)
     return manager.queues(), manager.counts(), known_ids(manager), manager.next_due()
 
@@ -376,7 +376,7 @@ def test_invalid_defaults_do_not_create_a_queue(
 def test_an_equal_value_of_the_wrong_type_is_refused_even_after_a_valid_one(
     manager: QueueManager, option: str
 ) -> None:
-    """True == 1 == 1.0, and they are not equally welcome."""
+    """`True`, `1` and `1.0` compare equal, but an option accepts only some of these types."""
     good = True if option in ("lifo", "durable") else 1
     manager.push("mail", **{option: good})
     for bad in [value for value in (True, 1.0, 1) if type(value) is not type(good)]:
@@ -614,7 +614,7 @@ def test_an_invalid_queue_name_is_refused_by_every_call(manager: QueueManager, n
     ):
         with pytest.raises(ValidationError, match="queue"):
             refuse()
-    if name is not None:  # which means all queues
+    if name is not None:  # For `counts`, None means all queues.
         with pytest.raises(ValidationError, match="queue"):
             manager.counts(name)
     assert manager.queues() == []
@@ -813,7 +813,7 @@ def test_an_endless_batch_is_refused_by_a_queue_with_defaults_too(
 
     def without_end() -> Iterator[tuple[str, None]]:
         nonlocal taken
-        while taken < 300_000:  # so that a bug is a failure and not the end of the memory
+        while taken < 300_000:  # The bound makes a bug fail the test instead of exhausting memory.
             taken += 1
             yield "job", None
 
