@@ -9,11 +9,12 @@ from typing import Any
 import pytest
 from hypothesis import HealthCheck, settings
 
-# The package decides at import which locks it makes, so this stands before its first import.
+# The package chooses its kind of lock at import, so the variable must be set before that.
 if "bunqueue_py" in sys.modules:
     raise RuntimeError("bunqueue_py was imported before tests/conftest.py could turn its checks on")
 os.environ["BUNQUEUE_CHECK_LOCKS"] = "1"
-os.environ.pop("BUNQUEUE_DATA_PATH", None)  # or the default manager would open someone's file
+# Otherwise the default manager would open the developer's own file.
+os.environ.pop("BUNQUEUE_DATA_PATH", None)
 
 pytest.register_assert_rewrite("tests.support")
 
@@ -29,9 +30,9 @@ SLOW = os.environ.get("BUNQUEUE_SLOW", "long")
 if SLOW not in ("short", "long"):
     raise RuntimeError(f"BUNQUEUE_SLOW is {SLOW!r}; it may be 'short' or 'long'")
 
-# `pytest --hypothesis-profile=search` looks elsewhere in each run, and a failure prints the blob
-# that brings it back; so does the slow part in its long form. Otherwise the examples are the same
-# each time: whether a change may land is not left to chance.
+# `pytest --hypothesis-profile=search` and the long form of the slow tests try new examples in each
+# run, and a failure prints a blob that reproduces it. All other runs use the same examples each
+# time, so that their result does not depend on chance.
 settings.register_profile("search", deadline=None, print_blob=True)
 settings.register_profile(
     "fixed",
@@ -39,7 +40,7 @@ settings.register_profile(
     derandomize=True,
     max_examples=30,
     database=None,
-    suppress_health_check=[HealthCheck.too_slow],  # says more about the machine than about a test
+    suppress_health_check=[HealthCheck.too_slow],  # This check measures the machine, not the test.
 )
 settings.load_profile("fixed")
 
