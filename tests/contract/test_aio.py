@@ -96,7 +96,7 @@ def test_a_cancelled_pull_leaves_its_job_to_the_next_pull(manager: QueueManager)
         first = asyncio.create_task(manager.aio.pull("q", timeout=None))
         second = asyncio.create_task(manager.aio.pull("q", timeout=None))
         await asyncio.sleep(0.01)
-        # the wake that was meant for the first must not be lost with it
+        # The push wakes the first pull, which must pass the wake-up on when it is cancelled.
         manager.push("q", 1)
         first.cancel()
         job = await second
@@ -226,7 +226,7 @@ ASYNC_CALLS = async_calls()
 def test_each_call_has_the_parameters_of_its_synchronous_version(name: str) -> None:
     mine = inspect.signature(ASYNC_CALLS[name])
     own = inspect.signature(getattr(QueueManager, name))
-    if name == "push":  # which spells out two of the options
+    if name == "push":  # The signatures differ, because one of them names two options explicitly.
         assert list(mine.parameters)[:4] == list(own.parameters)[:4]
         return
     assert [(p.name, p.kind) for p in mine.parameters.values()] == [
@@ -331,7 +331,8 @@ def shard_of(manager: QueueManager) -> Any:
 
 
 def collected(manager: QueueManager, call: Call) -> None:
-    """Has the coroutine wait, closes its loop, and the coroutine under the shard's lock."""
+    """Lets the coroutine wait and closes its loop. Then closes the coroutine under the shard's
+    lock, as the garbage collector might."""
     loop = asyncio.new_event_loop()
     loop.set_exception_handler(lambda *_: None)
 

@@ -147,7 +147,7 @@ def test_a_discarded_job_is_a_dead_letter(
     manager.run_pending()
     (failed,) = [event for event in received if event.type == "failed"]
     assert (failed.reason, failed.terminal, failed.attempt) == ("discarded", True, 0)
-    # its custom id is free, its place in the queue too
+    # The discarded job has left the queue, and its custom id is free.
     assert queue.counts().failed == 1
     assert len(queue) == 0
     assert not queue.add("again", custom_id="one").duplicate
@@ -174,7 +174,7 @@ def test_a_discarded_job_with_remove_on_fail_is_deleted(queue: Queue) -> None:
 def test_the_handler_gets_the_updated_data(manager: QueueManager, queue: Queue) -> None:
     job = queue.add("mine", {"n": 1})
     assert job.update_data({"n": 2})
-    assert job.data == {"n": 1}, "a snapshot stays"
+    assert job.data == {"n": 1}, "an existing snapshot must not change"
     assert not job.update_data({"n": 2})
     assert pulled(manager).data == {"n": 2}
 

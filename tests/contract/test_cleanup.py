@@ -50,7 +50,7 @@ def test_stale_deadlines_are_deleted_when_they_exceed_a_fifth_of_all_deadlines(
     jobs = [queue.add("n", ttl=100_000) for _ in range(300)]
     for _ in range(100):
         queue.add("n", ttl=100_000).discard()
-    assert deadlines(manager) > 400, "they stand there still"
+    assert deadlines(manager) > 400, "the stale deadlines must stay until the clean-up"
     queue.dlq.purge()
     queue.add("n", ttl=5, remove_on_fail=True)
     pass_time(manager, clock, 20)
@@ -58,7 +58,7 @@ def test_stale_deadlines_are_deleted_when_they_exceed_a_fifth_of_all_deadlines(
     clock.advance(seconds=100_000)
     manager.run_pending()
     manager.run_pending()
-    assert all(job.refresh().state == "failed" for job in jobs), "no live one was swept"
+    assert all(job.refresh().state == "failed" for job in jobs), "a live deadline was deleted"
 
 
 @pytest.mark.parametrize("deadline", ["ttl", "age"])
@@ -178,7 +178,9 @@ def test_an_expired_limit_is_deleted(
     pass_time(manager, clock, 10)
     assert state.groups.by_name == {}
     wake = next_wake(manager)
-    assert wake is None or wake >= clock.timeline_ms() + 3_000_000, "nothing more is near"
+    assert wake is None or wake >= clock.timeline_ms() + 3_000_000, (
+        "nothing else should be due soon"
+    )
 
 
 @pytest.mark.not_on("postgres", reason="it looks into the memory engine")
@@ -247,7 +249,7 @@ def test_index_entries_without_a_job_are_deleted(
     records = [index[job.id] for job in strays]
     for job in strays:
         job.remove()
-    # as an exception at a bad moment might leave them
+    # An exception in the middle of a removal could leave such entries behind.
     index.update({record.id: record for record in records})
     pass_time(manager, clock, 30)
     assert set(index) == {job.id for job in live}

@@ -60,7 +60,7 @@ def together(*calls: Callable[[], Any]) -> list[Any]:
 
 
 def run_one(queue: Queue) -> str | None:
-    """Pulls a job and acks it; its id if the ack was applied."""
+    """Pulls and acks a job. Returns its id, "not applied", or `None` if no job was ready."""
     manager: Any = queue.manager
     job = manager.pull(queue)
     if job is None:
@@ -69,7 +69,7 @@ def run_one(queue: Queue) -> str | None:
 
 
 def ended_by(queue: Queue, job: Job, ran: str | None, answer: Any) -> str:
-    """Who had the job; asserts that it was one alone and that the books say so."""
+    """Returns which side of the race got the job: "worker", "verb" (the other call) or "both"."""
     assert not isinstance(ran, Exception), ran
     state = queue.manager.get_job(job.id)
     if ran is not None:
@@ -259,7 +259,7 @@ def pause_at_random(seed: int) -> None:
                 elif act == "look":
                     assert queue.is_paused in (True, False)
                 else:
-                    # its handlers may be under way: those are given back, and run once more
+                    # Jobs whose handlers are still running are requeued and run again.
                     worker.close(force=True)
                     assert worker.is_closed
                     assert not worker.is_running

@@ -44,7 +44,7 @@ def dies_again(queue: Queue, error: str = "boom") -> Job:
 
 
 def step(manager: QueueManager, clock: VirtualClock, **parts: float) -> None:
-    """Goes from due moment to due moment, as a scheduler would."""
+    """Advances the clock, and runs maintenance at each due time on the way."""
     end = clock.now + timedelta(**parts)
     for _ in range(1000):
         due = manager.next_due()
@@ -70,7 +70,7 @@ def test_settings_are_read_back_as_given_and_have_the_documented_defaults(
     queue.dlq.configure(True, timedelta(minutes=1), 5, None, 3)
     assert queue.dlq.config == DlqConfig(True, 60, 5, None, 3)
     queue.dlq.configure(max_retries=0)
-    assert queue.dlq.config == DlqConfig(max_retries=0), "the rest has its default again"
+    assert queue.dlq.config == DlqConfig(max_retries=0), "omitted settings must be reset"
 
 
 def test_settings_belong_to_one_queue(manager: QueueManager, queue: Queue) -> None:
@@ -146,7 +146,7 @@ def test_older_than_and_newer_than_split_the_entries_without_overlap(
         moments.append(clock.now)
         dead(queue, name)
         clock.advance(hours=1)
-    assert names(queue, older_than=2 * HOUR) == ["a", "b"], "exactly as old is older"
+    assert names(queue, older_than=2 * HOUR) == ["a", "b"], "older_than must include its boundary"
     assert names(queue, newer_than=2 * HOUR) == ["c"]
     assert names(queue, older_than=moments[1]) == ["a", "b"]
     assert names(queue, newer_than=moments[1]) == ["c"]
@@ -244,7 +244,7 @@ def test_a_changed_max_age_applies_to_existing_entries(
     queue.dlq.configure(max_age=301 * DAY)
     assert queue.dlq.entries()[0].expires_at == start + timedelta(days=301)
     queue.dlq.configure(max_age=HOUR)
-    assert manager.run_pending() == 1, "it is past its age already"
+    assert manager.run_pending() == 1, "the entry is already older than max_age"
     assert len(queue.dlq) == 0
 
 
@@ -344,7 +344,7 @@ def test_a_success_after_a_retry_deletes_the_dead_letter_history(
     dies_again(queue)
     (entry,) = queue.dlq.entries()
     assert (entry.retry_count, entry.entered_at) == (0, clock.now)
-    assert entry.next_retry_at == clock.now + timedelta(minutes=1), "the first interval again"
+    assert entry.next_retry_at == clock.now + timedelta(minutes=1), "the interval must be reset"
 
 
 def test_a_manual_retry_restarts_max_age_and_keeps_the_number_of_retries(
@@ -395,7 +395,7 @@ def test_automatic_retries_happen_only_if_turned_on_with_max_retries_above_zero(
     assert queue.dlq.entries()[0].next_retry_at is None
     queue.dlq.configure(auto_retry=True)
     manager.run_pending()
-    assert queue.counts().waiting == 1, "its first interval is long over"
+    assert queue.counts().waiting == 1, "the first automatic retry is overdue"
 
 
 def test_an_automatic_retry_in_a_paused_queue_waits_until_it_resumes(

@@ -28,7 +28,7 @@ def pulled(manager: QueueManager, queue: str = "q") -> Job:
 
 
 def dead(manager: QueueManager, name: str = "n", queue: str = "q", **options: Any) -> Job:
-    """A job that failed for good just now."""
+    """Adds a job and fails it permanently."""
     manager.push(queue, name=name, **options)
     job = pulled(manager, queue)
     assert manager.fail(job, f"{name} broke", unrecoverable=True).applied
@@ -181,7 +181,7 @@ def test_a_retried_dead_letter_runs_again_with_fresh_attempts_and_keeps_its_hist
 
     manager.fail(pulled(manager), "after")
     assert job.refresh().state is JobState.DELAYED
-    assert job.run_at == clock.now + timedelta(seconds=5), "the first back-off step again"
+    assert job.run_at == clock.now + timedelta(seconds=5), "the back-off must be reset"
     clock.advance(seconds=5)
     manager.fail(pulled(manager), "after")
 

@@ -51,7 +51,6 @@ def pulled(manager: QueueManager, queue: str = "q", **options: Any) -> Job:
 def completed(
     manager: QueueManager, result: Any = None, data: Any = None, queue: str = "q", **options: Any
 ) -> Job:
-    """A job that was pushed, pulled and acked just now."""
     manager.push(queue, data, **options)
     job = pulled(manager, queue)
     assert manager.ack(job, result).applied
@@ -92,7 +91,9 @@ def test_a_job_that_did_not_start_within_its_ttl_fails_without_any_worker(
     assert (job.started_at, job.finished_at) == (None, clock.now)
     assert manager.dlq_len("q") == 1
     assert manager.pull("q") is None
-    assert manager.next_due() == clock.now + timedelta(days=7), "the dead letter's age"
+    assert manager.next_due() == clock.now + timedelta(days=7), (
+        "only the dead letter's expiry is due"
+    )
 
 
 @pytest.mark.parametrize(
@@ -662,7 +663,7 @@ def test_a_retention_age_counts_from_the_time_the_job_finished(
     advance(manager, clock, milliseconds=1)
     assert manager.get_job(job.id) is None
     assert manager.counts("q").total == 1
-    advance(manager, clock, days=6)  # a dead letter is kept for 7
+    advance(manager, clock, days=6)  # A dead letter is kept for 7 days.
     assert manager.get_job(other.id) == other
 
 
@@ -728,7 +729,7 @@ def test_keep_completed_deletes_the_oldest_and_stays_close_to_its_bound(
         kept = manager.get_jobs("q", "completed", limit=1000)
         assert len(kept) >= keep - max(1, keep // 50)
         assert kept == jobs[-len(kept) :]
-        assert jobs[0].result(timeout=0) == 0, "what left has left a proof"
+        assert jobs[0].result(timeout=0) == 0, "the result must outlive its job"
         assert manager.get_job(jobs[0].id) is None
         check(manager)
 
@@ -792,7 +793,7 @@ def test_keep_completed_bounds_the_total_of_all_queues_for_any_distribution(
             while (job := manager.pull(name, lock_duration=None)) is not None:
                 manager.ack(job)
             peak = max(peak, manager.counts().completed)
-        assert peak <= keep * 1.1, "a tenth more is slack enough for looking now and then"
+        assert peak <= keep * 1.1, "the bound may be exceeded by at most 10 %"
         assert manager.counts().completed >= keep * 0.9
 
 
@@ -804,7 +805,7 @@ def test_max_completed_bytes_bounds_payloads_and_results_together(
     with opened(clock, max_completed_bytes=10_000, shards=shards) as manager:
         jobs = []
         for i in range(64):
-            # some 1,000 bytes each, half of them in the payload
+            # Each job takes about 1,000 bytes: half for the data and half for the result.
             jobs.append(completed(manager, "r" * 500, "d" * 500, queue=f"queue-{i % 16}"))
             clock.advance(milliseconds=1)
             check(manager)
@@ -858,11 +859,11 @@ def test_a_job_deleted_by_keep_completed_before_its_age_takes_no_memory(
     clock: VirtualClock,
 ) -> None:
     with opened(clock, keep_completed=10, shards=1) as manager:
-        # one that stays, and whose age comes first
+        # This job is kept, and its deadline comes before those of the deleted jobs.
         failed(manager, queue="other", remove_on_fail=KeepJobs(age=86_400))
         held = kept_after(manager, clock, 170, remove_on_complete=KeepJobs(age=7 * 86_400))
         assert manager.counts("q").completed <= 10
-        assert held < 1_000_000, "of 1.7 MB only what is kept and a few leftovers may remain"
+        assert held < 1_000_000, "the deleted jobs (1.7 MB) are still in memory"
 
 
 @pytest.mark.not_on("file shared postgres", reason="it measures memory with thousands of jobs")
@@ -874,7 +875,7 @@ def test_a_job_deleted_by_count_before_its_age_takes_no_memory(
         keep = KeepJobs(count=10, age=7 * 86_400)
         held = kept_after(manager, clock, 170, remove_on_complete=keep)
         assert manager.counts("q").completed == 10
-        assert held < 1_000_000, "of 1.7 MB only what is kept and a few leftovers may remain"
+        assert held < 1_000_000, "the deleted jobs (1.7 MB) are still in memory"
 
 
 # -- results ---------------------------------------------------------------------------------------
@@ -903,7 +904,7 @@ def test_keep_results_deletes_the_least_recently_used_result(clock: VirtualClock
             lambda: second.refresh().return_value,
         ):
             if manager.stats().storage is not None:
-                assert ask() == 2, "a file has it still"
+                assert ask() == 2, "the result must be read from the file"
                 continue
             with pytest.raises(ResultExpiredError, match="keep_results"):
                 ask()
@@ -916,7 +917,7 @@ def test_a_job_without_a_result_is_not_reported_as_expired(clock: VirtualClock) 
         assert manager.get_result(nothing) is None
         assert nothing.result(timeout=0) is None
         if manager.stats().storage is not None:
-            assert manager.get_result(something) == 1, "a file has it still"
+            assert manager.get_result(something) == 1, "the result must be read from the file"
             return
         with pytest.raises(ResultExpiredError):
             manager.get_result(something)

@@ -204,7 +204,7 @@ def test_a_key_is_free_exactly_when_its_ttl_has_passed(
     second = queue.add("three", deduplication=window)
     assert second != first
     assert queue.deduplication.owner("k") == second.id
-    assert queue.counts().waiting == 2, "the first job still runs"
+    assert queue.counts().waiting == 2, "the first job must stay in the queue"
 
 
 def test_finishing_a_job_with_an_expired_key_does_not_affect_the_new_key_owner(
@@ -289,7 +289,7 @@ def test_replace_lets_an_active_owner_run_and_transfers_the_key(
     assert not second.duplicate
     assert queue.deduplication.owner("k") == second.id
     assert manager.ack(run, "done").applied
-    assert queue.deduplication.owner("k") == second.id, "the old owner freed what is not its own"
+    assert queue.deduplication.owner("k") == second.id, "the old owner released the new owner's key"
     assert queue.add("three", deduplication=SKIP) == second
     assert pulled(queue) == second
 
@@ -304,7 +304,7 @@ def test_a_job_whose_key_was_taken_does_not_get_it_back(
     queue.remove(second)
     assert queue.deduplication.owner("k") is None
     break_off(manager)
-    assert queue.deduplication.owner("k") is None, "a rebuild gave it back"
+    assert queue.deduplication.owner("k") is None, "the rebuild restored the key"
     check(manager)
 
 
@@ -345,7 +345,7 @@ def test_an_extended_key_does_not_expire_at_its_old_time(
     clock.advance(seconds=5)
     assert queue.add("two", deduplication=Deduplication("k", 10, "extend")).duplicate
     clock.advance(seconds=6)
-    # each newly held key looks for two that may go, and so does the clean-up
+    # Each new key checks two older keys for expiry. The clean-up also deletes expired keys.
     for n in range(3):
         queue.add("other", deduplication=Deduplication(f"other{n}", 10, hold="ttl"))
     manager.run_pending()
@@ -435,7 +435,7 @@ def test_a_released_key_is_free_and_its_job_continues(
     assert queue.deduplication.release("k") is False
     assert queue.deduplication.owner("k") is None
     break_off(manager)
-    assert queue.deduplication.owner("k") is None, "a rebuild gave it back"
+    assert queue.deduplication.owner("k") is None, "the rebuild restored the key"
     second = queue.add("two", deduplication=key)
     assert second != first
     manager.ack(pulled(queue))
@@ -740,7 +740,7 @@ def test_a_duplicate_custom_id_takes_precedence_over_a_duplicate_key(queue: Queu
     named = queue.add("two", custom_id="x")
     again = queue.add("three", custom_id="x", deduplication=REPLACE)
     assert (again, again.duplicate) == (named, True)
-    assert queue.deduplication.owner("k") == keyed.id, "the key was looked at all the same"
+    assert queue.deduplication.owner("k") == keyed.id, "the key must keep its owner"
 
 
 def test_a_duplicate_key_does_not_replace_the_finished_job_with_the_same_custom_id(
@@ -751,7 +751,7 @@ def test_a_duplicate_key_does_not_replace_the_finished_job_with_the_same_custom_
     keyed = queue.add("two", deduplication=SKIP)
     again = queue.add("three", custom_id="x", deduplication=SKIP)
     assert (again, again.duplicate) == (keyed, True)
-    assert named.refresh().state == "completed", "a push that changed nothing retired a job"
+    assert named.refresh().state == "completed", "the duplicate push deleted the finished job"
     manager.ack(pulled(queue))
     fresh = queue.add("four", custom_id="x", deduplication=SKIP)
     assert (fresh.duplicate, fresh.custom_id, fresh.deduplication_key) == (False, "x", "k")

@@ -40,7 +40,7 @@ def all_at_once(fn: Callable[[int], Any], threads: int = THREADS) -> None:
 
 
 def live_jobs(queue: Queue, key: str) -> list[str]:
-    """The pending jobs of that key, as one look under the lock tells."""
+    """The ids of the pending jobs with this key, from one atomic read."""
     jobs = queue.get_jobs(["waiting", "prioritized", "delayed"], limit=10_000)
     return [job.id for job in jobs if job.deduplication_key == key]
 
@@ -70,8 +70,8 @@ def test_sixteen_threads_that_push_one_key_leave_one_job(mode: Any, hold: Any) -
 
 @pytest.mark.parametrize("mode", ["skip", "extend", "replace"])
 def test_a_push_is_not_lost_while_the_job_that_owns_its_key_runs(mode: Any) -> None:
-    """Half of the threads push, half run what comes; every pusher that was told `duplicate` saw an
-    owner that had not ended, and no two jobs of the key wait at once."""
+    """Half of the threads push, and the others run the jobs. A push may be a duplicate only of an
+    unfinished job, and no two jobs with the key may wait at once."""
     rounds = 40
     with QueueManager() as manager:
         queue = Queue("q", manager)
@@ -108,7 +108,7 @@ def test_a_push_is_not_lost_while_the_job_that_owns_its_key_runs(mode: Any) -> N
         gone = {job_id for job_id in admitted if manager.get_state(job_id) == "unknown"}
         assert ended | gone == set(admitted)
         assert ended, "no job ran"
-        assert not gone or mode == "replace", "a job that was let in is gone"
+        assert not gone or mode == "replace", "an accepted job is gone"
 
 
 def test_a_refused_batch_never_turns_another_push_into_a_duplicate() -> None:

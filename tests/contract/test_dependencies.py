@@ -51,7 +51,6 @@ def state(job: Job) -> str:
 
 
 def run(queue: Queue, result: Any = None) -> Job:
-    """Pulls the next job and completes it."""
     manager: Any = queue.manager
     job: Job | None = manager.pull(queue)
     assert job is not None, queue.counts()
@@ -60,7 +59,6 @@ def run(queue: Queue, result: Any = None) -> Job:
 
 
 def kill(queue: Queue, error: str = "boom") -> Job:
-    """Pulls the next job and fails it for good."""
     manager: Any = queue.manager
     job: Job | None = manager.pull(queue)
     assert job is not None, queue.counts()
@@ -129,7 +127,7 @@ def test_a_dependency_that_cannot_complete_is_handled_when_the_dependent_is_adde
     job = other.add("job", depends_on=[named], on_dependency_failure=policy)
     expected = {"fail": "failed", "wait": "waiting-children", "ignore": "waiting"}[policy]
     if policy == "wait" and ending == "failed and removed":
-        expected = "failed"  # it would wait for a retry that cannot be
+        expected = "failed"  # A removed dependency can never be retried.
     assert job.state == state(job) == expected
     if expected == "failed":
         assert job.failed_reason == "dependency_failed"
@@ -178,7 +176,7 @@ def test_a_blocked_job_can_be_read_changed_and_removed(queue: Queue) -> None:
         with pytest.raises(JobStateError):
             call()
     assert queue.drain() == 1  # what is blocked is not pending
-    assert job.refresh().failed_reason == "dependency_failed"  # and `first` is gone
+    assert job.refresh().failed_reason == "dependency_failed"  # The drain deleted `first`.
     again = queue.add("again", depends_on=[queue.add("second")])
     assert again.remove()
     assert queue.counts().waiting_children == 0
@@ -286,7 +284,7 @@ def test_every_kind_of_failure_of_a_dependency_has_the_same_effect(
     gone = manager.get_job(first.id) is None
     expected = {"fail": "failed", "ignore": "waiting", "wait": "waiting-children"}[policy]
     if policy == "wait" and gone:
-        expected = "failed"  # it can never complete
+        expected = "failed"  # The dependency can never complete.
     assert state(job) == expected
     if expected == "failed":
         assert job.failed_reason == "dependency_failed"
@@ -328,7 +326,7 @@ def test_a_failed_dependent_can_be_retried_after_its_failed_dependency(
         job.retry()
     assert other.retry_all() == 0
     first.retry()
-    assert state(job) == "failed"  # a retry of the one does not revive the other
+    assert state(job) == "failed"  # Retrying a dependency does not retry its dependent.
     job.retry()
     assert state(job) == "waiting-children"
     run(queue, 5)
@@ -410,7 +408,7 @@ def test_retrying_a_completed_dependency_does_not_delay_its_dependents(
     first, second = queue.add("first"), queue.add("second")
     job = other.add("job", depends_on=[first, second])
     run(queue)
-    first.retry()  # a dependency that completed stays completed
+    first.retry()  # For `job`, this dependency still counts as completed.
     assert run(queue) in (second, first)
     if state(second) != "completed":
         run(queue)
@@ -552,7 +550,7 @@ def test_a_deleted_dependency_stays_completed_and_its_result_readable(
     run(other)
     memory = manager.stats().memory
     assert (memory["depended_on_jobs"], memory["pinned_results"]) == (0, 0)
-    assert first[0].result() == 0  # one of many again
+    assert first[0].result() == 0  # The result is no longer pinned, but is still readable.
 
 
 @pytest.mark.differs_on("postgres", "Results", reason="a result lasts as long as its job")
@@ -582,7 +580,7 @@ def test_a_dependent_added_after_a_result_was_evicted_raises_result_expired_erro
         clock=clock, background=False, config=ManagerConfig(keep_results=1)
     ) as manager:
         if manager.stats().storage is not None:
-            return  # the file still has it
+            return  # A file would still have the result.
         queue = Queue("a", manager)
         first, second = queue.add("first"), queue.add("second")
         run(queue, 1), run(queue, 2)
@@ -639,7 +637,8 @@ def test_dependents_are_released_even_if_the_releasing_thread_is_stuck(
     dependencies = memory_engine(manager).state.dependencies
     first = queue.add("first")
     job = queue.add("job", depends_on=[first], on_dependency_failure="ignore")
-    assert dependencies.begin()  # by a thread that never ends it
+    # This simulates a thread that begins to release dependents and hangs.
+    assert dependencies.begin()
     manager.discard(first)
     for _ in range(2):
         assert state(job) == "waiting-children"

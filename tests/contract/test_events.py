@@ -18,7 +18,6 @@ CARRIED = "state result error reason attempt terminal retry_at percent message c
 
 @pytest.fixture
 def received(manager: QueueManager) -> list[JobEvent]:
-    """Every event of the manager, once `run_pending` has delivered it."""
     events: list[JobEvent] = []
     manager.events.subscribe(events.append)
     return events
@@ -446,7 +445,7 @@ def test_unsubscribing_ends_the_events_of_that_listener_alone(
     before = len(mine)
     assert before == 2
     unsubscribe()
-    unsubscribe()  # once more changes nothing
+    unsubscribe()
     manager.push("q")
     manager.run_pending()
     assert len(mine) == before
@@ -611,7 +610,7 @@ def test_completion_is_sent_at_once_after_a_recent_progress_event(
     kinds = [event.type for event in received]
     assert kinds[-2:] == ["completed", "empty"]
     progress = [event for event in received if event.type == "progress"]
-    assert progress[-1].percent == 100, "the end of a job's progress is not swallowed"
+    assert progress[-1].percent == 100, "the last progress event was dropped"
 
 
 @pytest.mark.parametrize("percent", [-1, 100.1, float("nan"), "50", None, True])
@@ -654,5 +653,5 @@ def test_a_full_buffer_loses_the_oldest_events_and_the_sequence_shows_it(
     assert manager.run_pending() == bound
     assert len(received) == bound
     assert received[-1].type == "pushed"
-    assert received[0].sequence == 3, "queue_created and the first pause made room"
+    assert received[0].sequence == 3, "queue_created and the first pause must have been dropped"
     assert [event.sequence for event in received] == list(range(3, bound + 3))

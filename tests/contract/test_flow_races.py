@@ -26,7 +26,7 @@ PATIENCE = 60
 
 
 def together(*calls: Callable[[], Any]) -> None:
-    """Runs them at once, each on a thread."""
+    """Runs the calls at the same time, each on its own thread."""
     barrier = threading.Barrier(len(calls))
     errors: list[BaseException] = []
 
@@ -94,7 +94,7 @@ def race_of_ending(flows: int) -> None:
             manager.ack(job)
         check(manager)
         assert manager.pull("p") is None
-    assert released == parents  # once each, and no other
+    assert released == parents  # Each parent was released exactly once.
 
 
 def test_a_job_added_while_its_dependency_completes_runs() -> None:
@@ -159,7 +159,7 @@ def test_large_flows_and_chains_run_in_linear_time_with_paged_results() -> None:
 
 
 def play_flows(rng: random.Random) -> None:
-    """Chains, trees and step jobs come in on two threads while workers run them."""
+    """Two threads add chains, trees and jobs that add children, while workers run them."""
     with QueueManager(config=ManagerConfig(shards=rng.choice((1, 4)))) as manager:
         flows = FlowProducer(manager)
         added: list[str] = []

@@ -231,7 +231,8 @@ def test_each_failure_policy_has_its_documented_effect(
 def test_a_retried_parent_follows_the_policy_of_its_first_failed_child(
     manager: QueueManager, flows: FlowProducer
 ) -> None:
-    # as if the first had failed while it waited: from then on it waits for none of the others
+    # The retry acts as if the first child had failed while the parent was waiting, so the parent
+    # does not wait for the other children.
     policies: list[Any] = ["continue_parent", "continue_parent", "remove_dependency"]
     top = flows.add(
         FlowNode("top", "top", children=[FlowNode("c", p, on_failure=p) for p in policies])
@@ -260,7 +261,8 @@ def test_a_failed_parent_can_be_retried_after_its_failed_child(
     assert state(tree.job) == "waiting"
     assert state(b) == "completed"
     run(manager, "top")
-    tree.job.retry()  # one that has completed: its children still have
+    # The children of the completed parent are still completed, so it does not wait.
+    tree.job.retry()
     assert state(tree.job) == "waiting"
 
 
@@ -675,7 +677,7 @@ def test_a_job_that_waits_for_children_frees_its_concurrency_slots(manager: Queu
 
 
 def test_a_worker_runs_a_job_that_waits_for_children_several_times() -> None:
-    """The worker's own way, on threads."""
+    """Uses a real worker with threads."""
     with QueueManager() as manager:
 
         def step(job: Job) -> Any:
@@ -894,7 +896,7 @@ def test_the_harness_names_the_root_cause_of_a_wait() -> None:
 def test_the_first_outcome_of_a_child_counts_after_a_crash_even_if_it_runs_again(
     tmp_path: Path, how: str, siblings: int
 ) -> None:
-    """The edges stand in the parent's row, or, if they are many, in rows of their own."""
+    """A few edges are stored in the parent's row. Many edges get rows of their own."""
     policy = "fail_parent" if how == "completed" else how
     with Harness(tmp_path / "jobs.db") as harness:
         others = tuple(FlowNode("late", f"n{i}", delay=3600) for i in range(siblings))
@@ -918,7 +920,7 @@ def test_the_first_outcome_of_a_child_counts_after_a_crash_even_if_it_runs_again
         )
         for other in rest:
             harness.manager.remove_dependency(parent.job.id, other.job.id)
-        assert harness.manager.get_state(parent.job.id) == "waiting", "it waits for nothing more"
+        assert harness.manager.get_state(parent.job.id) == "waiting", "the parent is still blocked"
 
 
 @pytest.mark.parametrize("many", [3, 40])
@@ -993,7 +995,7 @@ def test_a_retried_and_removed_child_has_no_result_for_its_failed_parent(
     assert held == parent
     manager.fail(held, "no")
     assert parent.children_values() == {first.id: "told"}
-    # its next run will have another result
+    # A retry deletes the child's result, since the next run produces a new one.
     first.retry()
     assert parent.children_values() == {}
     first.remove()

@@ -18,7 +18,7 @@ from tests.support.internals import memory_engine
 
 
 def take(manager: QueueManager, n: int = 100, **options: Any) -> list[Any]:
-    """The data of the next n jobs, as far as there are any; they stay active."""
+    """Pulls up to `n` jobs and returns their data. The jobs stay active."""
     found = []
     for _ in range(n):
         job = manager.pull("q", **options)
@@ -207,7 +207,7 @@ def test_pausing_a_queue_pauses_its_groups(manager: QueueManager, queue: Queue) 
 
 
 def test_jobs_of_a_paused_group_have_the_state_waiting(manager: QueueManager, queue: Queue) -> None:
-    """`paused` in counts is said of queues."""
+    """The count `paused` applies only to paused queues."""
     queue.groups["a"].pause()
     push(manager, "a", 1)
     assert (queue.counts().waiting, queue.counts().paused) == (1, 0)
@@ -392,7 +392,7 @@ def test_a_running_job_does_not_count_against_group_limit(manager: QueueManager)
     job = manager.pull("q")
     assert job is not None
     push(manager, "a", 2, group_limit=1)
-    # and what comes back may overfill it: it was accepted once
+    # A released job may exceed the limit, because it has been accepted already.
     assert manager.release(job)
     with pytest.raises(GroupFullError):
         push(manager, "a", 3, group_limit=2)
@@ -495,7 +495,8 @@ def test_a_timer_of_a_deleted_group_does_not_affect_a_new_group_of_its_name(
 
 
 def calls_of(verb: Callable[[], object]) -> int:
-    """How many calls the verb makes, in Python and in C: a cost that no machine changes."""
+    """Counts the Python and C calls that `verb` makes. Unlike time, this is the same on every
+    machine."""
     calls = 0
 
     def count(frame: FrameType, event: str, arg: object) -> None:
@@ -531,7 +532,7 @@ def test_999_blocked_groups_do_not_slow_down_the_one_unblocked_group(
         else:
             group.set_rate_limit(1, per=3600)
     queue.add_bulk([JobSpec("j", i, group=f"g{i % 1_000}") for i in range(queued)])
-    # the paced ones start one each, and are blocked from then on
+    # Each rate-limited group starts one job, and is then blocked.
     for _ in range(1 + 333):
         job = manager.pull("q")
         assert job is not None
@@ -547,7 +548,7 @@ def test_999_blocked_groups_do_not_slow_down_the_one_unblocked_group(
                 assert job.group == "g0"
                 manager.ack(job)
                 manager.push(name, i, group="g0")
-                # and what a worker's thread does
+                # Also measure `claim`, which workers use instead of `pull`.
                 for claimed in manager.backend.claim(
                     name, 1, 30_000, "w", manager.backend.wait_handle()
                 ):
@@ -564,7 +565,7 @@ def test_999_blocked_groups_do_not_slow_down_the_one_unblocked_group(
 def test_claiming_several_jobs_does_not_search_all_groups(
     manager: QueueManager, queue: Queue
 ) -> None:
-    """Whether any group has a limit is known, not looked for."""
+    """The engine must know without a search whether any group has a limit."""
 
     def claim() -> None:
         handle = manager.backend.wait_handle()

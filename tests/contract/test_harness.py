@@ -41,7 +41,6 @@ ONCE = Backoff.fixed(10, jitter=0)
 # On the engines other than memory, "sqlite" only repeats other cases.
 @pytest.fixture(params=["memory", pytest.param("sqlite", marks=pytest.mark.extra)])
 def make(request: pytest.FixtureRequest, tmp_path: Path) -> Make:
-    """Makes a harness on memory, or on a file of its own."""
     made = iter(range(100))
 
     def on(**options: Any) -> Harness:
@@ -52,7 +51,7 @@ def make(request: pytest.FixtureRequest, tmp_path: Path) -> Make:
 
 
 def seconds(h: Harness, moment: datetime | None = None) -> float:
-    """How long after the start the harness, or the moment, is."""
+    """The seconds from the start to `moment`, or to the harness's current time."""
     return ((moment or h.now) - START).total_seconds()
 
 
@@ -72,7 +71,7 @@ def test_a_reminder_comes_after_three_days_and_not_before(make: Make) -> None:
 
 
 def test_advance_fires_every_timer_at_its_due_time_and_in_order(make: Make) -> None:
-    """Timers of different kinds, and those that earlier firings set."""
+    """Covers timers of different kinds, including those that are set when earlier timers fire."""
     with make() as h:
         mail, calls = h.queue("mail"), h.queue("calls")
         seen: list[tuple[float, Any]] = []
@@ -140,7 +139,7 @@ def test_a_timeout_ends_the_run_of_a_handler_that_never_returns(make: Make) -> N
 
 @pytest.mark.extra
 def test_a_handler_that_never_returns_blocks_its_slot_forever(make: Make) -> None:
-    """As a thread would stay in it, and the beat renew its lock."""
+    """In production, the thread would stay in the handler while heartbeats renew the job's lock."""
     with make() as h:
         q = h.queue("reports")
         h.worker(q, lambda job: hang() if job.name == "a" else "done")
@@ -341,7 +340,7 @@ def cost_of_jobs(seconds_apart: float) -> int:
 def test_advancing_over_idle_time_costs_nothing() -> None:
     """No stop for each minute, for a lock that has ended, or for a beat with nothing to do: one
     more for each job would cost a quarter of it."""
-    cost_of_jobs(1)  # the interpreter specialises
+    cost_of_jobs(1)  # Warm up, because the interpreter specializes code on its first runs.
     assert cost_of_jobs(86_400) <= 1.2 * cost_of_jobs(1)
 
 
@@ -364,7 +363,8 @@ def test_ten_thousand_jobs_spread_over_a_day_run_in_order() -> None:
 
 
 def story(h: Harness) -> list[Any]:
-    """A run with jitter, retries, timeouts, a lost worker and two queues; everything seen of it."""
+    """Runs two queues with jitter, retries, timeouts and a lost worker. Returns the
+    observations."""
     with h:
         mail, calls = h.queue("mail"), h.queue("calls")
         seen: list[Any] = []
@@ -496,7 +496,7 @@ def test_run_until_idle_runs_jobs_added_by_handlers_without_moving_the_clock() -
 
 
 def test_priorities_are_respected_at_every_start() -> None:
-    """No job is taken before its turn, as a worker on threads would prefetch short ones."""
+    """Unlike a worker on threads, the harness does not prefetch short jobs."""
     with Harness() as h:
         q = h.queue("q")
         ran: list[str] = []
@@ -883,7 +883,7 @@ def test_the_harness_keeps_all_events_of_a_run() -> None:
         assert reported == [("pushed", 0), ("active", 5), ("completed", 5)]
         assert h.timeline(job)[-1].result == "r"
         assert "completed: 'r'" in str(h.timeline(job.id))
-    assert len(h.events) >= 4  # after the end too
+    assert len(h.events) >= 4  # The events stay readable after the harness has closed.
 
 
 # -- immediate -------------------------------------------------------------------------------------
@@ -1020,7 +1020,8 @@ def test_every_call_of_a_closed_harness_raises() -> None:
 def test_drain_checks_each_irrelevant_deadline_only_once(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Kept jobs with an age, and jobs with a ttl: neither is looked through at every stop."""
+    """`drain` must not scan retention deadlines and ttl deadlines each time it advances the
+    clock."""
     from bunqueue_py.testing import memory
 
     looked = 0
@@ -1068,12 +1069,11 @@ def test_a_year_of_jobs_in_one_advance_is_not_mistaken_for_an_endless_loop(
 
 
 def test_a_failing_test_closes_its_file(tmp_path: Path) -> None:
-    """One failing test cannot poison the next."""
     with pytest.raises(KeyError, match="the test's own"), Harness(tmp_path / "jobs.db") as h:
         h.worker("q", lambda job: hang())
         job = h.queue("q").add("a")
         h.run_until_idle()
         raise KeyError("the test's own")
     with Harness(tmp_path / "jobs.db") as h:
-        # it was closed in good order: the run that never ended is not charged
+        # The close was regular, so the unfinished run does not count as an attempt.
         assert h.manager.get_job(job.id).attempts_made == 0

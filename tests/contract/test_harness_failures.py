@@ -39,7 +39,6 @@ ONCE = Backoff.fixed(10, jitter=0)
 # On the engines other than memory, "sqlite" only repeats other cases.
 @pytest.fixture(params=["memory", pytest.param("sqlite", marks=pytest.mark.extra)])
 def make(request: pytest.FixtureRequest, tmp_path: Path) -> Make:
-    """Makes a harness on memory, or on a file."""
     storage = None if request.param == "memory" else tmp_path / "jobs.db"
     return lambda **options: Harness(storage, **options)
 
@@ -351,7 +350,7 @@ def test_after_a_crash_the_file_has_the_last_commit(tmp_path: Path) -> None:
         q = h.queue("q")
         kept = q.add("kept", durable=True)
         record = memory_engine(h.manager).state.index[kept.id]
-        record.attempts_made = 2  # memory that was never marked
+        record.attempts_made = 2  # This change is not marked, so it is never written.
         closed: list[str] = []
         worker = h.worker(q, lambda job: None)
         worker.on("error", lambda error: closed.append("closed"))
@@ -444,7 +443,7 @@ def test_a_crash_in_memory_loses_all_jobs_and_warns() -> None:
             AssertionError, match=r"no longer exists(.|\n)*dropped(.|\n)*Harness\(path"
         ):
             h.assert_completed(job)
-        h.assert_completed(done)  # it had, before
+        h.assert_completed(done)  # This job completed before the crash.
         h.advance(hours=1)
         assert h.now.hour == 1
         assert h.added(q) == [done, job]

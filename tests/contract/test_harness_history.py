@@ -21,7 +21,7 @@ PARTS = (
 
 
 def story(h: Harness) -> dict[str, Any]:
-    """Jobs that complete, fail, are kept, go; and all that can be asked of them."""
+    """Completes, fails and deletes jobs, and returns what the harness reports about them."""
     queue = h.queue("q")
 
     def run(job: Job) -> Any:
@@ -75,7 +75,7 @@ def test_packed_events_read_the_same_as_unpacked_ones(monkeypatch: pytest.Monkey
 
 def test_events_that_cannot_be_packed_are_kept_unchanged(monkeypatch: pytest.MonkeyPatch) -> None:
     class Text(str):
-        """A text of another type."""
+        """A subclass of `str`, which cannot be packed."""
 
     monkeypatch.setattr(history, "CHUNK", 2)
     monkeypatch.setattr(history, "PREFIX", 13)

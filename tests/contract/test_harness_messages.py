@@ -124,7 +124,7 @@ WAYS_OUT = [
 def test_a_wait_for_a_result_that_can_never_arrive_names_the_reason(
     scene: Callable[..., Any], text: str, timeout: float | None
 ) -> None:
-    """A failing job, or a test that forgot a step, cannot look like a hang."""
+    """A failing job or a forgotten step in a user's test must not look like a hang."""
     with Harness() as h:
         job = scene(h, h.queue("mail"))
         with pytest.raises(BunqueueError, match=text) as caught:

@@ -97,7 +97,7 @@ def test_run_and_serve_of_a_worker_are_refused() -> None:
             worker.run()
         with pytest.raises(BunqueueError, match=r"serve\(\) waits until the worker is closed"):
             asyncio.run(worker.serve())
-        # it can be started all the same
+        # `start` still works.
         job = h.queue("q").add("a")
         worker.start()
         h.run_until_idle()
@@ -169,7 +169,7 @@ def test_the_error_of_an_endless_drain_names_the_jobs_that_continue(monkeypatch:
         h.queue("far").add("a", delay=86_400)
         h.worker("far", lambda job: None)
         q.obliterate(force=True)
-        # between two moments of one that ends
+        # Here each job finishes, but a schedule keeps adding new ones.
         h.queue("busy").schedulers.upsert("s", every=1, job=JobSpec("tick"))
         h.worker("busy", lambda job: None)
         with pytest.raises(BunqueueError, match=r"drain\(\) does not finish"):

@@ -107,7 +107,7 @@ def test_a_queue_sends_an_event_above_its_size_threshold_and_again_well_below_it
     pass_time(manager, clock, 20)
     assert reasons(received) == [("queue_large", "q")]
     assert received[0].count == 11
-    for n in (9, 10, 11, 9):  # it flickers round the bound
+    for n in (9, 10, 11, 9):  # The size moves back and forth across the threshold.
         while queue.counts().total < n:
             jobs.append(queue.add("n", delay=90_000))
         while queue.counts().total > n:
@@ -204,7 +204,7 @@ def test_a_listener_that_falls_behind_is_reported(
     for _ in range(30):
         queue.add("n").remove()
     clock.advance(seconds=10)
-    memory_engine(manager).loop.run_pass()  # the listeners have no turn meanwhile
+    memory_engine(manager).loop.run_pass()  # Unlike `run_pending`, this delivers no events.
     assert any("30 events behind" in problem for problem in manager.health().problems)
     pass_time(manager, clock, 30)
     assert [reason for reason, _ in reasons(received)] == ["listener_behind", "listener_caught_up"]

@@ -84,7 +84,7 @@ def fill(queue: Queue, n: int, kinds: Any = FILLS) -> list[Job]:
 
 
 def finish(queue: Queue, n: int) -> list[Job]:
-    """That many completed, failed and active jobs each."""
+    """Adds `n` completed, `n` failed and `n` active jobs."""
     manager: Any = queue.manager
     if not n:
         return []
@@ -122,7 +122,7 @@ def test_iter_jobs_yields_only_the_given_states(
 ) -> None:
     finish(queue, SMALL_PAGE + 3)
     fill(queue, SMALL_PAGE + 3)
-    clock.advance(seconds=103)  # some of what was delayed is due
+    clock.advance(seconds=103)  # Some of the delayed jobs are now due.
     assert ids(queue.iter_jobs(states)) == ids(queue.get_jobs(states, limit=100_000))
 
 
@@ -234,7 +234,7 @@ def test_a_job_that_changes_its_state_after_it_was_yielded_is_not_yielded_again(
             moved.add(job.id)
             act(manager, queue, job)
     assert len(moved) > SMALL_PAGE // 8
-    assert set(seen) == everybody, "those that moved had come before"
+    assert set(seen) == everybody, "every job must be yielded"
     assert max(seen.values()) == 1
 
 
@@ -262,7 +262,8 @@ def test_a_job_that_changes_its_state_before_it_was_yielded_is_yielded_at_most_o
 def test_a_delayed_job_that_becomes_ready_is_yielded_once(
     clock: VirtualClock, manager: QueueManager, queue: Queue
 ) -> None:
-    """Time alone made these jobs ready before the walk began; a pull moves them meanwhile."""
+    """The jobs are due before the iteration begins. During it, a pull moves them out of the delayed
+    index."""
     jobs = queue.add_bulk([JobSpec("job", n, delay=1 + n % 3) for n in range(3 * PAGE)])
     clock.advance(seconds=10)
     walk = queue.iter_jobs()
@@ -386,7 +387,7 @@ READS: dict[str, Callable[[Queue], Any]] = {
 
 
 def long_queue(clock: VirtualClock, manager: QueueManager, kind: str, n: int) -> Queue:
-    """A queue of one kind of job alone, a quarter of which has come and gone."""
+    """A queue of `n` jobs of one kind. Unless they are delayed, a quarter of them have run."""
     queue = Queue(f"{kind}-{n}", manager)
     fill(queue, n, ["delayed" if kind == "due" else kind])
     if kind == "due":
@@ -404,8 +405,8 @@ def long_queue(clock: VirtualClock, manager: QueueManager, kind: str, n: int) ->
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.slow
 def test_the_cost_of_a_read_does_not_grow_with_the_queue(clock: VirtualClock, kind: str) -> None:
-    """32 times the jobs, not twice the steps: neither those passed over (of another priority,
-    delayed, gone) nor those behind are looked at."""
+    """With 32 times as many jobs, a read takes less than twice the steps. It must visit neither the
+    jobs that it skips (other priorities, delayed, deleted) nor those after the page."""
     config = ManagerConfig(shards=1)
     with QueueManager(clock=clock, background=False, config=config) as manager:
         short = long_queue(clock, manager, kind, 500)
@@ -413,7 +414,7 @@ def test_the_cost_of_a_read_does_not_grow_with_the_queue(clock: VirtualClock, ki
         dear = []
         for read, call in READS.items():
             for queue in (short, long):
-                call(queue)  # indexes are built
+                call(queue)  # The first read builds the indexes.
             few = steps(lambda call=call: call(short))  # type: ignore[misc]
             many = steps(lambda call=call: call(long))  # type: ignore[misc]
             if many > 1.8 * few + 60:
@@ -502,7 +503,7 @@ def test_a_page_of_iter_jobs_does_not_copy_the_queue(
 def test_the_cost_of_iter_jobs_per_page_does_not_grow_with_the_groups(
     manager: QueueManager, queue: Queue
 ) -> None:
-    """Neither among many with ready jobs, nor past many with none."""
+    """Covers many groups with ready jobs, and many groups without any."""
     pages = {}
     for n in (2 * PAGE, 12 * PAGE):
         many = Queue(f"q{n}", manager)
@@ -548,7 +549,7 @@ def test_ten_thousand_deleted_groups_leave_no_memory_behind(
 
 
 def fill_groups(queue: Queue, n: int, groups: int) -> list[Job]:
-    """That many jobs, of which more than half stand in the lanes of their groups."""
+    """Adds `n` grouped jobs, of which more than half are in their groups' FIFO lanes."""
     return queue.add_bulk(
         [
             JobSpec(
@@ -576,7 +577,7 @@ def test_iter_jobs_yields_every_job_of_every_group_once(queue: Queue, n: int, gr
 
 
 def pull_and_release_grouped(manager: QueueManager, queue: Queue, job: Job) -> None:
-    """It goes from its group's lane to the heap, and stays in its state."""
+    """Moves the job from its group's FIFO lane to the heap."""
     queue.change_priority(job, 1_000_000)
     queue.promote(job)
     assert job.group is not None
@@ -601,7 +602,8 @@ GROUP_CHANGES: dict[str, Callable[[QueueManager, Queue, Job], Any]] = {
 def test_a_grouped_job_that_changes_its_position_is_yielded_at_most_once(
     manager: QueueManager, queue: Queue, change: str, groups: int
 ) -> None:
-    """Whether it has come or not, and those that stay where they are come once."""
+    """This holds whether or not the job was yielded before the change. Unchanged jobs are yielded
+    exactly once."""
     jobs = fill_groups(queue, 3 * SMALL_PAGE, groups)
     walk = queue.iter_jobs()
     seen = Counter(job.id for job in islice(walk, SMALL_PAGE + 10))
@@ -629,7 +631,7 @@ def test_iter_jobs_excludes_grouped_jobs_added_during_the_iteration(
 def test_jobs_of_a_group_run_in_order_after_they_changed_positions(
     manager: QueueManager, queue: Queue
 ) -> None:
-    """First in first out from the lane, with one that came back and one of each other kind."""
+    """Mixes FIFO jobs with a LIFO job and other priorities. Released jobs keep their positions."""
     for name in ("first", "second", "third"):
         queue.add(name, group="a")
     queue.add("high", group="a", priority=1)
@@ -650,7 +652,7 @@ def test_jobs_of_a_group_run_in_order_after_they_changed_positions(
 def test_a_grouped_job_costs_at_most_50_percent_more_than_a_plain_job(
     manager: QueueManager, blocked: int
 ) -> None:
-    """In units of one without a group, however many groups are blocked and jobs wait."""
+    """The ratio must hold however many groups are blocked and however many jobs wait."""
 
     def cycles(queue: Queue, group: str | None) -> int:
         queue.add_bulk([JobSpec("job", group=group) for _ in range(50)])

@@ -119,7 +119,7 @@ def test_a_late_ack_does_not_let_a_group_exceed_its_concurrency(
     assert running is not None
     assert running != late
     assert manager.pull("q") is None
-    assert manager.ack(late).applied, "the work was done, and is not done again"
+    assert manager.ack(late).applied, "the late ack must complete the job"
     assert manager.pull("q") is None
     assert queue.groups["a"].active() == 1
     manager.ack(running)
@@ -179,7 +179,7 @@ def test_no_time_window_has_more_starts_than_the_rate_limit(
         clock.advance(milliseconds=37)
     for start in starts:
         assert sum(1 for other in starts if start <= other < start + 1000) <= 10
-    # and no slower than it must be
+    # The limit must not delay jobs more than necessary either.
     assert starts[-1] - starts[0] <= 20 * 1_040
 
 
@@ -455,7 +455,7 @@ def test_workers_prefetch_again_after_the_limits_have_expired(
     handle = queue.manager.backend.wait_handle()
     assert len(queue.manager.backend.claim("q", 1, 30_000, "w", handle)) == 1
     claimed = queue.manager.backend.claim("q", 5, 30_000, "w", handle)
-    assert len(claimed) == 5, "workers may prefetch again"
+    assert len(claimed) == 5
 
 
 # -- prefetching -----------------------------------------------------------------------------
@@ -495,7 +495,7 @@ def test_a_grouped_job_with_a_timeout_is_never_prefetched(queue: Queue, first: s
         jobs = backend.claim("q", 4, 30_000, "w", backend.wait_handle())
         sizes.append(len(jobs))
         assert all(job._options.timeout_ms is None for job in jobs[1:])
-    # neither a job with a ttl nor one with a timeout waits in a batch
+    # Jobs with a ttl or a timeout are never prefetched.
     assert sizes == [1, 1, 1, 1]
 
 

@@ -77,7 +77,7 @@ def queue() -> Iterator[Queue]:
 
 
 def prepared(queue: Queue, state: str) -> Job | str:
-    """A job in that state: its id, or the pulled Job of its holder."""
+    """Brings a job into `state`. Returns its id, or the pulled `Job` that has its token."""
     options: Any = {"delayed": {"delay": 30}, "prioritized": {"priority": 5}}
     manager: Any = queue.manager
     if state == "unknown":

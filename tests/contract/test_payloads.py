@@ -156,7 +156,7 @@ def test_a_value_is_read_back_equal(manager: QueueManager, value: Any) -> None:
 
 def test_data_of_exactly_max_data_bytes_are_accepted_and_one_byte_more_refused() -> None:
     with opened(max_data_bytes=100) as manager:
-        exact = "x" * 98  # and two quotes
+        exact = "x" * 98  # JSON adds two quotes.
         manager.push("mail", exact)
         manager.push_batch("mail", [("a", exact)])
         before = books(manager)
@@ -356,8 +356,6 @@ def test_a_lone_surrogate_in_a_message_or_error_is_escaped(manager: QueueManager
 
 
 class Counting:
-    """A serializer of our own that counts; payloads are text."""
-
     name = "counting"
 
     def __init__(self) -> None:
@@ -540,7 +538,8 @@ def test_data_that_cannot_be_decoded_raise_only_where_they_are_read(fault: BaseE
         one, two, three = queue.add_bulk([("a", 1), ("b", 2), ("c", 3)])
         serializer.on_loads = fault
         job = manager.pull("mail")
-        # what the application's serializer raises comes out as our own error, if it is one at all
+        # A serializer's errors become SerializationError, except for MemoryError and for those that
+        # are not an Exception.
         wrapped = isinstance(fault, Exception) and not isinstance(fault, MemoryError)
         expected = SerializationError if wrapped else type(fault)
         with pytest.raises(expected):

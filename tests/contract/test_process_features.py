@@ -61,7 +61,7 @@ def test_a_batch_in_a_process_is_one_call_and_its_jobs_finish_individually(queue
             (info,) = queue.manager.workers.list()
             return info.processed, info.failed, info.active
 
-        # the bad one was run three times
+        # The failing job ran three times.
         until(lambda: counted() == (2, 4, 0), "the worker has counted them")
 
 
@@ -107,7 +107,7 @@ def test_close_requeues_a_batch_in_a_process_without_using_an_attempt(queue: Que
     jobs = [queue.add("n", data, attempts=1) for data in ("wait", "well")]
     worker = batches(queue, 2).start()
     until(lambda: jobs[0].refresh().progress == 50, "the batch begins")
-    # one that looks returns by itself, and its results count
+    # A handler that notices the close returns early, and its results are stored.
     assert worker.close(timeout=TIMEOUT)
     assert jobs[0].result(timeout=0) == "closing"
     with Worker(queue, handlers.spin, executor="process") as stuck:
@@ -237,7 +237,7 @@ def test_close_and_cancel_do_not_wait_for_a_process_that_does_not_read(queue: Qu
     with Worker(queue, handlers.process_id, executor="process") as worker:
         pid = queue.add("n").result(timeout=TIMEOUT)
         os.kill(pid, signal.SIGSTOP)
-        # more than the pipe holds, so that its thread waits within the call that sends it
+        # The data exceed the pipe's buffer, so the worker's thread blocks while it sends them.
         first = queue.add("n", "x" * 4_000_000, attempts=1)
         until(lambda: is_in_handler(queue, first), "it is handed out")
         assert worker.cancel(first)

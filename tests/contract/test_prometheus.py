@@ -272,7 +272,7 @@ def test_the_dashboard_of_the_docs_can_be_imported_and_its_metrics_exist(tmp_pat
             assert labels >= set(grouped.split(", ")), target
     for family in families:
         short = family.removeprefix("bunqueue_storage_")
-        assert f"`{family}`" in page or f"`_{short}`" in page, "the page's table lacks it"
+        assert f"`{family}`" in page or f"`_{short}`" in page, "the page does not list the metric"
 
 
 def value(h, name, **labels):

@@ -28,7 +28,7 @@ def pulled(manager: QueueManager, queue: str = "q") -> Job:
 
 
 def order(manager: QueueManager, queue: str = "q") -> list[str]:
-    """Pulls and acks until the queue gives nothing more; the names in that order."""
+    """Pulls and acks all ready jobs, and returns their names in that order."""
     names = []
     while (job := manager.pull(queue)) is not None:
         names.append(job.name)
@@ -393,7 +393,7 @@ def test_many_jobs_due_at_once_are_pulled_in_order(
     assert manager.pull("q") is None
     clock.advance(milliseconds=1)
     counts = manager.counts("q")
-    assert (counts.waiting, counts.delayed) == (1300, 0), "due is judged when asked"
+    assert (counts.waiting, counts.delayed) == (1300, 0), "due jobs must count as waiting"
     names = [pulled(manager).name]
     check(manager)
     counts = manager.counts("q")
@@ -496,7 +496,7 @@ def test_a_finished_job_is_replaced_when_its_custom_id_is_used_again(
     assert second != first
     assert manager.get_job(queue="q", custom_id="x") == second
     assert manager.get_job(first.id) is None
-    assert manager.get_result(first) == "old", "a retired job leaves a proof and its result"
+    assert manager.get_result(first) == "old", "the result must outlive the replaced job"
     assert manager.counts("q").total == 1
 
 
@@ -548,7 +548,7 @@ def test_a_job_with_a_reused_custom_id_starts_with_fresh_fields(
     assert (fresh.progress, fresh.progress_message, fresh.error) == (0, None, None)
     assert (fresh.return_value, manager.get_result(fresh)) == (None, None)
     assert [(step.state, step.at) for step in fresh.timeline] == [("waiting", clock.now)]
-    # the predecessor's ttl and timeout are over: neither may touch the newcomer
+    # The old job's ttl and timeout pass, and must not affect the new job.
     clock.advance(seconds=40)
     manager.run_pending()
     run = pulled(manager)

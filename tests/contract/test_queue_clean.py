@@ -23,7 +23,7 @@ def queue(manager: QueueManager) -> Queue:
 
 
 def enter(queue: Queue, state: str, count: int) -> list[str]:
-    """That many jobs which enter the state now."""
+    """Brings `count` new jobs into `state`, and returns their ids."""
     manager: Any = queue.manager
     options: Any = {"prioritized": {"priority": 2}, "delayed": {"delay": 86_400}}
     ids = []

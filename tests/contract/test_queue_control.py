@@ -57,7 +57,8 @@ def listed(queue: Queue) -> JobCounts:
 
 
 class Book:
-    """Fills a queue and remembers in which order jobs entered their states, one a millisecond."""
+    """Fills a queue, one change per millisecond, and records the order in which jobs enter their
+    states."""
 
     def __init__(self, queue: Queue, clock: VirtualClock) -> None:
         self.queue, self.clock, self.manager = queue, clock, queue.manager
@@ -213,7 +214,7 @@ def test_a_formerly_delayed_job_is_listed_by_its_due_time(
     assert names(queue.get_jobs(state)) == expected
     clock.advance(seconds=5)
     queue.add("pulled", priority=100)
-    assert manager.pull(queue).name == "pulled"  # which moved what was due
+    assert manager.pull(queue).name == "pulled"  # The pull moves due jobs out of the delayed index.
     assert names(queue.get_jobs(state)) == expected
     assert names(queue.get_jobs(state, newest_first=True)) == expected[::-1]
 
@@ -233,7 +234,7 @@ def test_jobs_due_by_delay_and_by_run_at_are_listed_in_one_order(
     state = "prioritized" if priority else "waiting"
     assert names(queue.get_jobs(state)) == in_order
     queue.add("pulled", priority=100)
-    assert manager.pull(queue).name == "pulled"  # which moved what was due
+    assert manager.pull(queue).name == "pulled"  # The pull moves due jobs out of the delayed index.
     assert names(queue.get_jobs(state)) == in_order
     assert names(queue.get_jobs(state, newest_first=True)) == in_order[::-1]
     assert names(manager.pull_batch(queue, 8)) == in_order
@@ -388,7 +389,7 @@ def test_a_paused_queue_returns_no_jobs_and_counts_the_ready_ones_as_paused(
     clock.advance(seconds=60)
     assert queue.counts() == JobCounts(paused=4, active=1)
     assert queue.counts() == listed(queue)
-    assert manager.ack(held).applied  # what runs already goes on
+    assert manager.ack(held).applied  # A running job can still finish.
     assert running.refresh().state == "completed"
     queue.resume()
     assert not queue.is_paused

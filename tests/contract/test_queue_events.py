@@ -197,14 +197,14 @@ def test_abandoned_iterators_take_no_memory_and_their_lost_events_stay_counted(
 
     for _ in range(4):
         iter(QueueEvents(queue))
-        assert len(subscriptions.registrations) <= 1, "where nothing happens too"
+        assert len(subscriptions.registrations) <= 1, "abandoned iterators pile up in an idle queue"
     for _ in range(4):
         half_read()
-        assert len(subscriptions.registrations) <= 1, "the next one finds it gone"
+        assert len(subscriptions.registrations) <= 1, "a new iterator must remove abandoned ones"
     asyncio.run(half_read_by_a_coroutine())
     gc.collect()
     queue.add("n")
-    assert not subscriptions.registrations, "so does the next event"
+    assert not subscriptions.registrations, "an event must remove abandoned iterators"
     assert not subscriptions.any
     assert queue.manager.stats().listeners.lost >= 4 * 5  # type: ignore[attr-defined]
 

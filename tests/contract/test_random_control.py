@@ -71,7 +71,7 @@ class ControlMachine(RuleBasedStateMachine):
             self.manager.close()
 
     def moved(self, *job_ids: str) -> None:
-        """Walks under way need not meet those jobs any more."""
+        """Notes that open iterators are no longer required to yield these jobs."""
         for _, _, put in self.walks:
             put.difference_update(job_ids)
 
@@ -117,7 +117,7 @@ class ControlMachine(RuleBasedStateMachine):
 
     @rule(seconds=st.sampled_from([0.001, 1.0, 4.0, 40.0]))
     def pass_time(self, seconds: float) -> None:
-        # what comes due, or is lost, has changed its state
+        # Any job may become due or lose its lock, and so change its state.
         self.moved(*self.known)
         self.clock.advance(seconds=seconds)
         self.manager.run_pending()
@@ -213,7 +213,7 @@ class ControlMachine(RuleBasedStateMachine):
             for _ in range(10_000 if end else steps):
                 job = next(jobs, None)
                 if job is None:
-                    assert put <= set(seen), "one that stayed where it was never came"
+                    assert put <= set(seen), "an unchanged job was never yielded"
                     self.walks.remove(under_way)
                     break
                 seen[job.id] += 1

@@ -34,7 +34,6 @@ def wait(queue: Queue, **parts: float) -> None:
 
 
 def run(queue: Queue) -> Job | None:
-    """Pulls and acks; the job, if there was one."""
     manager: Any = queue.manager
     job = manager.pull(queue)
     if job is not None:
@@ -61,7 +60,7 @@ def test_each_success_schedules_the_next_run_at_the_regular_interval(queue: Queu
     assert second != first
     for attribute in ("name", "data", "priority", "tags", "group", "max_attempts"):
         assert getattr(second, attribute) == getattr(first, attribute)
-    wait(queue, seconds=185)  # three periods and more
+    wait(queue, seconds=185)  # This is more than three periods.
     assert run(queue) is not None
     assert next_at(queue) == at(seconds=300)
 
@@ -175,7 +174,7 @@ def test_a_batch_of_acks_schedules_the_next_run_of_each_job(queue: Queue) -> Non
     assert all(outcome.applied for outcome in outcomes)
     moments = [job.run_at for job in queue.get_jobs("delayed")]
     assert sorted(moments) == [at(seconds=10 + i) for i in range(3)]
-    # a second ack of the same run plans nothing more
+    # A second ack of the same run schedules no further run.
     assert not manager.ack(jobs[0]).applied
     assert len(queue) == 3
 

@@ -41,13 +41,13 @@ def advance_to(manager: QueueManager, clock: VirtualClock, moment: datetime) -> 
 
 
 def wait_after_failure(manager: QueueManager, clock: VirtualClock, job: Job) -> float:
-    """Fails the run; the seconds until the next one."""
+    """Fails the run, and returns the seconds until the retry."""
     manager.fail(job, "boom")
     return (job.refresh().run_at - clock.now).total_seconds()
 
 
 def waits_of(manager: QueueManager, clock: VirtualClock, **options: Any) -> list[float]:
-    """Fails the job until it is dead; the seconds between one failure and the next run."""
+    """Fails every attempt of a job, and returns the seconds before each retry."""
     job = manager.push("q", **options)
     waits = []
     while True:
@@ -248,8 +248,8 @@ def test_an_exponential_back_off_is_capped_at_its_max_delay(
 def test_the_maximum_delay_applies_after_the_jitter(
     manager: QueueManager, clock: VirtualClock
 ) -> None:
-    """The wait is delay * 2**(n-1), times the jitter's factor, and only then capped: far beyond
-    the cap no factor brings it back under it."""
+    """The cap applies to delay * 2**(n-1) times the jitter's factor. So jitter cannot shorten a
+    delay that is far above the cap."""
     rule = Backoff.exponential(1, max_delay=60, jitter=0.9)
     waits = waits_of(manager, clock, attempts=200, backoff=rule)
     # from the 11th retry on even the smallest factor, 0.1, leaves more than 60 s
@@ -288,7 +288,7 @@ def test_each_retry_is_due_after_its_documented_delay(
     for _ in range(2):
         for failure in range(1, 12):
             run = pulled(manager)
-            clock.advance(seconds=17)  # how long it ran plays no part
+            clock.advance(seconds=17)  # The duration of the run does not affect the delay.
             manager.fail(run, "boom")
             wanted = min(120 * 2 ** (failure - 1), 3600)
             assert job.refresh().run_at == clock.now + timedelta(seconds=wanted)
@@ -354,7 +354,7 @@ def test_a_custom_back_off_that_raises_loses_no_job(
         raise error("broken rule")
 
     job = held(manager, backoff=Backoff.custom(rule))
-    if error is KeyboardInterrupt:  # Ctrl-C is the application's: the call may be broken off
+    if error is KeyboardInterrupt:  # Ctrl-C must reach the application.
         with pytest.raises(KeyboardInterrupt):
             manager.fail(job, "boom")
         assert job.refresh().state is JobState.ACTIVE
@@ -400,7 +400,7 @@ def test_a_custom_back_off_may_use_the_manager(manager: QueueManager, clock: Vir
     advance_to(manager, clock, job.run_at)
     run = pulled(manager)
     clock.advance(seconds=30)
-    manager.run_pending()  # the sweep asks the rule as well
+    manager.run_pending()  # The retry after an expired lock calls the rule too.
     assert run.refresh().run_at == clock.now + timedelta(seconds=4)
 
 
@@ -441,7 +441,7 @@ def test_an_unrecoverable_failure_ends_the_job_even_with_attempts_left(
 
 def ping(levels: int) -> None:
     if levels:
-        pong(levels - 1)  # two functions, because a traceback folds up one that calls itself
+        pong(levels - 1)  # A traceback would collapse the frames of a function that calls itself.
     raise ValueError("the bottom")
 
 
@@ -481,7 +481,7 @@ def test_the_stack_trace_limit_keeps_the_last_lines(
     with pytest.raises(JobFailedError) as caught:
         job.result(timeout=0)
     assert caught.value.stacktrace == lines
-    assert job.error == "ValueError: the bottom", "the limit is about the trace alone"
+    assert job.error == "ValueError: the bottom", "the limit must apply only to the trace"
 
 
 def raised_from(cause: Exception) -> Exception:

@@ -54,7 +54,7 @@ def step(queue: Queue, **parts: float) -> None:
 
 
 def finish(queue: Queue) -> int:
-    """Runs all that is ready; says how many."""
+    """Completes all ready jobs, and returns their number."""
     manager: Any = queue.manager
     jobs = manager.pull_batch(queue, 1000)
     for job in jobs:
@@ -105,7 +105,7 @@ def test_a_late_run_does_not_shift_the_following_ones(
             step(queue, milliseconds=ms)
             finish(queue)
     assert runs(queue) == 3
-    step(queue, seconds=13)  # 3 late
+    step(queue, seconds=13)  # This run is 3 seconds late.
     assert finish(queue) == 1
     assert got(queue).next_run_at == at(seconds=50)
 
@@ -138,7 +138,7 @@ def test_a_limit_does_not_count_skipped_runs(queue: Queue) -> None:
     queue.schedulers.upsert("s", every=1, limit=3)
     for second in range(10):
         step(queue, seconds=1)
-        if second != 1:  # one is skipped, for the last one is not done
+        if second != 1:  # Leaving one job unfinished makes the schedule skip a run.
             finish(queue)
     found = got(queue)
     assert (found.runs, found.skipped, found.next_run_at) == (3, 1, None)
@@ -146,7 +146,7 @@ def test_a_limit_does_not_count_skipped_runs(queue: Queue) -> None:
     queue.schedulers.upsert("s", every=1, limit=3)
     step(queue, seconds=5)
     assert runs(queue) == 3
-    queue.schedulers.upsert("s", every=1, limit=4)  # raised: it goes on
+    queue.schedulers.upsert("s", every=1, limit=4)  # A higher limit resumes the schedule.
     step(queue, seconds=1)
     assert (runs(queue), got(queue).next_run_at) == (4, None)
 
@@ -336,7 +336,7 @@ def test_the_job_has_all_the_options_of_its_spec(queue: Queue) -> None:
 
 
 def test_each_job_holds_its_deduplication_key_for_its_own_time(queue: Queue) -> None:
-    """The claims of two jobs do not share their moments."""
+    """Two jobs of one schedule must not share the expiry time of their key."""
     key = Deduplication("k", 15, hold="ttl")
     queue.schedulers.upsert("s", every=10, job=JobSpec("x", deduplication=key))
     for _ in range(4):
@@ -751,7 +751,7 @@ def test_timers_created_by_scheduled_jobs_fire_on_time_in_the_harness() -> None:
         h.advance(minutes=1)
         h.advance(minutes=1)
         failed = [(e.timestamp, e.reason) for e in h.events if e.type == "failed"]
-    # of the last one 30 s are left
+    # The last job still has 30 s of its ttl left.
     moments = [at(seconds=90), at(seconds=150), at(seconds=190), at(seconds=210)]
     assert failed == [(moment, "ttl_expired") for moment in moments]
 
@@ -777,7 +777,9 @@ def test_a_wall_clock_jump_in_the_harness_moves_cron_runs() -> None:
         assert ran == [at(seconds=30)]
         h.set_wall_clock(at(days=1, hours=13))
         h.run_until_idle()
-        assert len(ran) == 1, "the clock leapt an hour over it: it was missed"
+        assert len(ran) == 1, (
+            "the clock jumped an hour past the run, so the run must count as missed"
+        )
         assert h.events[-1].type == "cron_missed"
 
 

@@ -49,7 +49,7 @@ def unlocked(manager: QueueManager, queue: Queue, **options: Any) -> Job:
 
 
 def go(manager: QueueManager, clock: VirtualClock, **parts: float) -> None:
-    """Goes on by that, from due moment to due moment, as a scheduler would."""
+    """Advances the clock, and runs maintenance at each due time on the way."""
     end = clock.now + timedelta(**parts)
     for _ in range(1000):
         due = manager.next_due()
@@ -70,7 +70,7 @@ def test_settings_are_read_back_and_have_the_documented_defaults(queue: Queue) -
     queue.stalls.configure(False, timedelta(minutes=1), 0, 0)
     assert queue.stalls.config == StallConfig(False, 60, 0, 0)
     queue.stalls.configure(max_stalls=9)
-    assert queue.stalls.config == StallConfig(max_stalls=9), "the rest has its default again"
+    assert queue.stalls.config == StallConfig(max_stalls=9), "omitted settings must be reset"
 
 
 BAD_DURATIONS: list[object] = [-1, float("nan"), float("inf"), "5", True, None, 1e12, []]
@@ -108,7 +108,7 @@ def test_a_silent_job_without_a_lock_is_suspected_and_lost_five_seconds_later(
     stalled = [(event.job_id, event.error) for event in events if event.type == "stalled"]
     assert stalled == [(job.id, "no heartbeat for 35 s")]
     assert pulled(manager) == job
-    assert manager.pull("q") is None, "delivered once more, and only once"
+    assert manager.pull("q") is None, "the job must be delivered again only once"
 
 
 @pytest.mark.not_on("postgres", reason="a killed worker leaves the same error there")
@@ -187,7 +187,7 @@ def test_the_grace_period_counts_from_the_start_of_the_run(
 def test_a_suspicion_counts_from_the_pass_that_raised_it(
     manager: QueueManager, queue: Queue, clock: VirtualClock
 ) -> None:
-    """However late that is: one silence between two passes never loses a job."""
+    """However late that pass is, a single gap between two passes never makes a job lost."""
     job = unlocked(manager, queue)
     clock.advance(days=1)
     manager.run_pending()
@@ -396,7 +396,7 @@ def test_a_lost_run_is_detected_by_lock_expiry_not_by_its_timeout(
 
 
 class Stumbling(VirtualClock):
-    """Raises at one reading of the time, to come."""
+    """A clock that raises when `countdown` readings have been made."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -452,7 +452,7 @@ def test_a_late_pass_extends_locks_and_ends_no_run(
     assert job.refresh().state is JobState.ACTIVE
     clock.advance(seconds=4, milliseconds=999)
     manager.run_pending()
-    assert manager.heartbeat(job), "the beat that was frozen too comes in time"
+    assert manager.heartbeat(job), "a heartbeat that the freeze delayed must still be accepted"
     clock.advance(seconds=29)
     manager.run_pending()
     assert job.refresh().stall_count == 0
@@ -499,7 +499,7 @@ def test_a_late_pass_suspects_no_run_and_drops_suspicions(
 ) -> None:
     job = unlocked(manager, queue)
     go(manager, clock, seconds=31)
-    clock.advance(seconds=14)  # suspected at 30, to be judged at 35
+    clock.advance(seconds=14)  # The run was suspected at 30 s, and would be lost at 35 s.
     late_tick(manager, LatePasses(), 10)
     manager.run_pending()
     assert job.refresh().state is JobState.ACTIVE
@@ -564,7 +564,8 @@ def test_after_three_late_passes_the_next_one_ends_expired_runs(
     for _ in range(3):
         clock.advance(seconds=10)
         late_tick(manager, late, 10)
-        late_tick(manager, late, 0)  # what follows at once is no end of the row
+        # The immediate follow-up pass does not reset the count of late passes.
+        late_tick(manager, late, 0)
         assert job.refresh().state is JobState.ACTIVE
     clock.advance(seconds=10)
     late_tick(manager, late, 10)
@@ -597,7 +598,7 @@ def test_a_late_pass_over_thousands_of_runs_misses_none(clock: VirtualClock) -> 
 def test_run_pending_is_never_late(
     manager: QueueManager, queue: Queue, clock: VirtualClock
 ) -> None:
-    """The caller is the scheduler, and the clock was moved, not the process frozen."""
+    """With `run_pending`, the caller decides when passes run, so a long gap is not a freeze."""
     queue.add("n")
     job = pulled(manager)
     clock.advance(days=1)
@@ -630,7 +631,7 @@ def test_the_background_thread_knows_how_late_its_pass_is(clock: VirtualClock) -
 
 @pytest.mark.differs_on("postgres", "Frozen processes", reason="other processes carry on")
 def test_a_frozen_scheduler_thread_loses_no_job(clock: VirtualClock) -> None:
-    """The manager's own loop, turned by hand as its thread would turn it."""
+    """The test calls the manager's maintenance loop as the background thread would."""
     with QueueManager(clock=clock, background=False) as manager:
         manager.push("q", 1)
         job = pulled(manager)
@@ -646,10 +647,11 @@ def test_a_frozen_scheduler_thread_loses_no_job(clock: VirtualClock) -> None:
 
 @pytest.mark.differs_on("postgres", "Frozen processes", reason="other processes carry on")
 def test_a_timer_that_is_due_when_it_is_set_does_not_make_a_pass_late(clock: VirtualClock) -> None:
-    """A claimed job that comes back after its ttl, a dead letter that comes back past its age."""
+    """Examples are a claimed job that is requeued after its ttl, and a job that returns to the dead
+    letters after their maximum age."""
 
     def pass_by(seconds: float) -> None:
-        # what a file has to write is due after a second: no pass is to be late for that
+        # With a file, a write is due after one second. Stop there, so that no pass is late.
         for step in (1, seconds - 1):
             clock.advance(seconds=step)
             memory_engine(manager).loop.turn()
@@ -734,7 +736,8 @@ def test_a_lock_is_extended_by_its_duration_but_at_most_five_seconds(
 def test_late_heartbeats_extend_a_lock_even_in_a_punctual_pass(
     manager: QueueManager, queue: Queue, clock: VirtualClock
 ) -> None:
-    """A freeze that ends just after a lock expired: this pass is hardly late, the beat is."""
+    """If a freeze ends just after a lock has expired, the heartbeat is late but the pass hardly
+    is."""
     queue.add("n")
     job = pulled(manager, lock_duration=0.6)
     clock.advance(seconds=0.6)
@@ -748,8 +751,8 @@ def test_late_heartbeats_extend_a_lock_even_in_a_punctual_pass(
 def test_a_lock_that_expires_right_after_a_freeze_is_extended_too(
     manager: QueueManager, queue: Queue, clock: VirtualClock
 ) -> None:
-    """Its heartbeat was held up as well, and need not be the first to run again. What was taken
-    or renewed after the freeze is judged as ever."""
+    """The freeze also delayed the heartbeat, which may run after the pass. Locks that were taken or
+    renewed after the freeze expire as usual."""
     queue.add_bulk([("n", i) for i in range(4)])
     late = LatePasses()
     pulled(manager, lock_duration=0.5)
@@ -777,15 +780,15 @@ def test_a_freeze_is_forgotten_after_five_seconds(
     assert late.freezes(2000, 0, 10_000) == ((10_000, 2000),)
     assert late.freezes(1, 3, 14_999) == ((14_999, 3), (10_000, 2000))
     assert late.freezes(0, 0, 15_000) == ((15_000, 0),)
-    assert late.freezes(2501, 0, 15_001) == (), "late by half of five seconds: a matter of the row"
+    assert late.freezes(2501, 0, 15_001) == (), "a freeze above 2.5 s counts as a late pass instead"
 
 
 @pytest.mark.differs_on("postgres", "Frozen processes", reason="other processes carry on")
 def test_a_lock_is_extended_at_most_three_times_between_heartbeats(
     manager: QueueManager, queue: Queue, clock: VirtualClock
 ) -> None:
-    """So that a machine that is always late still finds what was lost, and one whose handlers
-    hold the interpreter over and over loses none of them."""
+    """The bound lets an overloaded machine still find lost jobs. A heartbeat resets the count, so
+    that handlers that repeatedly hold the GIL do not lose their jobs."""
     queue.add_bulk([("n", i) for i in range(2)])
     lost, beating = (pulled(manager, lock_duration=0.5) for _ in range(2))
     late = LatePasses()
@@ -794,7 +797,7 @@ def test_a_lock_is_extended_at_most_three_times_between_heartbeats(
         clock.advance(seconds=0.7)
         late_tick(manager, late, 0.7)
         assert (lost.refresh().stall_count, beating.refresh().stall_count) == (int(n > 2), 0)
-        # in the very millisecond, which is the nearest that it can be to none at all
+        # A heartbeat in the same millisecond as the pass is the hardest one to detect.
         assert manager.heartbeat(beating)
         clock.advance(seconds=0.5)
 
@@ -803,7 +806,8 @@ def test_a_lock_is_extended_at_most_three_times_between_heartbeats(
 def test_a_short_freeze_extends_neither_timeouts_nor_runs_without_a_lock(
     manager: QueueManager, queue: Queue, clock: VirtualClock
 ) -> None:
-    """A run goes on in a freeze that its own handler makes; a silent job has 5 s more anyway."""
+    """A handler that causes a freeze keeps running during it. A run without a lock has a grace
+    period of 5 s anyway."""
     queue.add("n", timeout=1)
     job = pulled(manager, lock_duration=0.5)
     clock.advance(seconds=1.5)
@@ -827,7 +831,7 @@ def test_the_background_thread_knows_how_long_a_pass_is_overdue(clock: VirtualCl
     clock.advance(seconds=3)
     assert loop.behind_ms(clock.timeline_ms()) == 2000
     loop.turn()
-    assert seen == [3000], "the pass is not done yet"
+    assert seen == [3000], "a pass stays overdue while it runs"
     assert loop.behind_ms(clock.timeline_ms()) == 0
 
 
@@ -863,7 +867,7 @@ def test_release_owner_requeues_the_jobs_of_all_queues_without_using_an_attempt(
     assert manager.release_owner("ada") == manager.release_owner("nobody") == 0
     check(manager)
     again = manager.pull_batch("q", 300)
-    assert again == jobs[:300], "each in its old place"
+    assert again == jobs[:300], "the jobs must keep their order"
     assert {(job.attempts_made, job.stall_count) for job in again} == {(0, 0)}
     manager.run_pending()
     assert sum(event.type == "released" for event in events) == 301

@@ -22,7 +22,6 @@ from tests.support.internals import memory_engine
 
 
 def run(manager: QueueManager, queue: str = "q", n: int = 1, *, fail: bool = False) -> None:
-    """Adds n jobs and ends them now."""
     for _ in range(n):
         manager.push(queue, attempts=1)
         job = manager.pull(queue)
@@ -69,9 +68,9 @@ def test_counts_older_than_14_days_are_deleted(manager: QueueManager, clock: Vir
     run(manager, n=2)
     assert counted(manager) == [1, 2]
     clock.advance(hours=2)
-    assert counted(manager) == [2], "without anything that happens"
+    assert counted(manager) == [2], "counts must expire in an idle queue too"
     run(manager, n=3)
-    assert manager.stats().memory["counted_hours"] == 1, "and memory lets it go"
+    assert manager.stats().memory["counted_hours"] == 1, "the expired hour is still in memory"
 
 
 def test_counting_by_the_minute_can_be_turned_off(clock: VirtualClock) -> None:
@@ -89,7 +88,7 @@ def test_an_unknown_queue_has_no_counts_and_an_unknown_kind_is_refused(
     manager: QueueManager,
 ) -> None:
     assert manager.minute_counts("never", "failed") == []
-    assert manager.queues() == [], "asking makes no queue"
+    assert manager.queues() == [], "the query created a queue"
     with pytest.raises(ValidationError, match="kind must be 'completed' or 'failed'"):
         manager.minute_counts("never", "done")
 
@@ -110,7 +109,7 @@ def test_counts_survive_a_restart_and_continue(tmp_path: Path, clock: VirtualClo
 
 
 def killed(manager: QueueManager) -> None:
-    """Ends it as a kill does, all that is marked being on disk."""
+    """Flushes the manager, and then abandons its file as a kill would."""
     manager.flush()
     memory_engine(manager).state.storage._abandon()  # type: ignore[union-attr]
 
@@ -139,7 +138,7 @@ def test_counts_are_written_a_second_after_a_burst_even_if_nothing_else_happens(
     assert next_wake(manager) == 1000 + clock.timeline_ms() // 1000 * 1000
     clock.advance(seconds=1)
     manager.run_pending()
-    # in the second of that look, and after it
+    # This job finishes after that pass, but within the same second.
     run(manager, "q0")
     clock.advance(seconds=1)
     manager.run_pending()
@@ -228,7 +227,8 @@ def test_a_rebuild_changes_no_total(manager: QueueManager) -> None:
 def test_throughput_is_a_moving_average_that_does_not_depend_on_reads(
     manager: QueueManager, clock: VirtualClock
 ) -> None:
-    """Ten jobs a second: 3, 5.1, 6.57, ... towards 10; it then falls by three tenths a second."""
+    """At ten jobs a second, the average goes 3, 5.1, 6.57, ... towards 10. Without jobs it falls by
+    30 % a second."""
     seen = []
     for _ in range(30):
         run(manager, n=10)
@@ -339,7 +339,7 @@ def test_waiting_and_running_times_are_measured_if_configured(clock: VirtualCloc
         assert times["wait"].mean == 1.75
         assert 8.192 <= times["run"].p50 <= times["run"].p99 <= 16.384
         timed = [times[call].count for call in ("push", "pull", "ack")]
-        assert timed == [1, 1, 1], "of 32 calls the first is timed"
+        assert timed == [1, 1, 1], "only the first of every 32 calls is timed"
 
 
 def test_a_final_failure_is_counted_in_its_minute_and_its_run_is_measured(
@@ -420,6 +420,6 @@ def test_pulls_and_acks_of_workers_are_measured_too() -> None:
             assert [job.result(10) for job in jobs] == list(range(40))
         times = manager.stats().times
     assert times["run"].count == times["wait"].count == 40
-    assert times["push"].count == 2, "the first of every 32"
+    assert times["push"].count == 2, "only the first of every 32 calls is timed"
     assert times["pull"].count >= 1
     assert times["ack"].count >= 1

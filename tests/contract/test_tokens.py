@@ -33,13 +33,12 @@ def pulled(manager: QueueManager, queue: str = "q", **options: Any) -> Job:
 
 
 def held(manager: QueueManager, **options: Any) -> Job:
-    """A job that was just pushed and pulled."""
     manager.push("q", {"n": 1}, **{"backoff": Backoff.fixed(WAIT, jitter=0), **options})
     return pulled(manager)
 
 
 def swept(manager: QueueManager, clock: VirtualClock, **options: Any) -> Job:
-    """A job whose lock ran out, and was seen to."""
+    """A job whose lock has expired, after the maintenance pass that handles the expiry."""
     job = held(manager, **options)
     clock.advance(seconds=LEASE)
     manager.run_pending()
@@ -542,7 +541,7 @@ def test_a_job_pulled_without_a_lock_never_loses_it(
     job = manager.push("q")
     run = pulled(manager, lock_duration=None)
     assert run.token
-    assert manager.next_due() == clock.now + timedelta(seconds=30), "the stall check"
+    assert manager.next_due() == clock.now + timedelta(seconds=30), "only the stall check is due"
     clock.advance(days=30)
     manager.run_pending()
     assert manager.get_state(job) is JobState.ACTIVE
@@ -576,7 +575,7 @@ def test_extending_a_lock_repeatedly_takes_no_memory(
                 manager.extend_lock(job, 10)
             clock.advance(seconds=1)
             manager.run_pending()
-            if n == 70:  # by now old deadlines pass as fast as new ones come
+            if n == 70:  # By now, old deadlines expire as fast as new ones are added.
                 gc.collect()
                 before = tracemalloc.get_traced_memory()[0]
         gc.collect()  # each commit to a file leaves a few objects that refer to each other

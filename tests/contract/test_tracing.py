@@ -160,7 +160,7 @@ def test_the_jobs_of_a_batch_share_one_span(
         jobs = queue.add_bulk(specs)
         assert jobs[0].priority == 3
         assert (jobs[2].tags, jobs[2].group) == (("t",), "g")
-        assert specs[0].options == {"priority": 3}, "what was given is as it was"  # type: ignore[union-attr]
+        assert specs[0].options == {"priority": 3}, "the caller's spec was changed"  # type: ignore[union-attr]
         serve(queue, lambda job: None)
     (added,) = named(exporter, "add q")
     assert added.attributes is not None
@@ -354,7 +354,7 @@ def test_coroutine_handlers_have_spans(
     lines = tree(exporter).splitlines()
     assert lines[0] == "request [INTERNAL]"
     for n in range(3):
-        assert f"      inside {n} [INTERNAL]" in lines, "below the run of its own job"
+        assert f"      inside {n} [INTERNAL]" in lines, "the span must be a child of its job's run"
     for i, line in enumerate(lines):
         if "inside" in line:
             assert lines[i - 1] == "    process q [CONSUMER]"
@@ -375,7 +375,9 @@ def test_adding_a_flow_is_one_span_and_the_parent_of_its_runs(
         parts = [FlowNode("parts", "part", n, priority=n) for n in range(2)]
         node = FlowNode("whole", "bind", children=parts)
         flows.add(node)
-        assert "trace context" not in node.options | parts[0].options, "what was given stays so"
+        assert "trace context" not in node.options | parts[0].options, (
+            "the caller's nodes were changed"
+        )
 
         def handler(job: Job) -> None:
             if job.name == "part" and job.data == 1:

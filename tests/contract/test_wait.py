@@ -120,7 +120,7 @@ def blocked(manager: QueueManager, queue: str = "q") -> None:
 
 
 def line_up(manager: QueueManager, n: int) -> None:
-    """Waits until n threads stand in the line of queue "q"; no public call tells how many."""
+    """Waits until `n` threads wait for a job of queue "q". No public call reports this number."""
     until(lambda: waiters(manager, "ready", "q") == n, f"{n} wait")
 
 
@@ -695,8 +695,7 @@ def test_waiting_pulls_get_jobs_in_the_order_of_their_arrival(manager: QueueMana
 
 
 def test_a_pull_that_times_out_affects_no_other_waiting_pull(manager: QueueManager) -> None:
-    """Many leave by timeout about when jobs come; what is pushed is always taken by those who
-    stay."""
+    """Some pulls time out just as jobs arrive. The remaining pulls must still get the jobs."""
     for _ in range(10):
         impatient = [Call(lambda: manager.pull("q", timeout=0.003)) for _ in range(3)]
         patient = [Call(lambda: manager.pull("q", timeout=TIMEOUT)) for _ in range(2)]
@@ -712,7 +711,7 @@ def test_a_pull_that_times_out_affects_no_other_waiting_pull(manager: QueueManag
 
 @pytest.mark.differs_on("postgres", "Claims", reason="waiting callers have no order")
 def test_the_first_waiting_pull_hands_over_its_timer_when_it_times_out() -> None:
-    """Only the head of the line holds the timer for the next due moment; it must be handed on."""
+    """Only the first waiter has a timer for the next delayed job."""
     clock = StandingClock()
     with QueueManager(clock=clock, background=False) as manager:
         manager.push("q", "due", delay=0.1)

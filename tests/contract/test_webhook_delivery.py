@@ -40,7 +40,7 @@ def manager(monkeypatch: pytest.MonkeyPatch) -> Iterator[QueueManager]:
     monkeypatch.setattr("bunqueue_py.engines.runtime.webhooks.TIMEOUT", TIMEOUT)
     with QueueManager(config=PRIVATE) as manager:
         yield manager
-    assert not [t for t in threading.enumerate() if "webhook" in t.name], "threads that stay"
+    assert not [t for t in threading.enumerate() if "webhook" in t.name], "webhook threads leaked"
 
 
 def run_one(manager: QueueManager, **options: Any) -> str:
@@ -131,12 +131,12 @@ def test_each_answer_of_a_server_is_handled_as_documented(
 
     until(ended, "the end of the delivery")
     (hook,) = manager.webhooks.list()
-    assert len(server.requests) == tries, "and no redirect is followed"
+    assert len(server.requests) == tries, "wrong number of tries, or a redirect was followed"
     assert len({request.headers["x-webhook-id"] for request in server.requests}) == 1
     assert (hook.delivered, hook.failed) == ((1, 0) if error is None else (0, 1))
     if error is not None:
         assert error in str(hook.last_error)
-        assert "secret" not in str(hook.last_error), "no answer is shown"
+        assert "secret" not in str(hook.last_error), "the error must not include the response"
 
 
 def test_a_webhook_that_fails_twenty_times_in_a_row_is_disabled_and_logged(
@@ -305,8 +305,8 @@ def test_tls_is_checked_against_the_known_certificates(
         assert not refused.ok
         assert "certificate verify failed" in str(refused.error).lower()
         monkeypatch.setenv("SSL_CERT_FILE", str(cert))
-        assert manager.webhooks.test(good).ok, "and the name is that of the URL"
-        assert not manager.webhooks.test(other).ok, "and no other"
+        assert manager.webhooks.test(good).ok, "a certificate for the URL's host must be accepted"
+        assert not manager.webhooks.test(other).ok, "a certificate for another host must be refused"
         assert len(server.requests) == 1
 
 
@@ -371,7 +371,7 @@ def test_requests_beyond_the_bound_are_dropped_and_counted(
             manager.push("q")
         until(lambda: len(server.requests) == 3, "every sender that one webhook may have hangs")
         until(lambda: webhook_sender(manager)._outbox.dropped, "the rest is dropped")
-        assert manager.counts("q").waiting == 20, "the engine goes on"
+        assert manager.counts("q").waiting == 20, "hanging webhooks must not block pushes"
         server.release.set()
     assert "were dropped" in caplog.text
     until(lambda: not any("webhook" in t.name for t in threading.enumerate()), "its end")

@@ -258,7 +258,7 @@ def test_without_threads_run_pending_sends_the_requests(monkeypatch: pytest.Monk
         assert len(posted) == 2
         clock.advance(seconds=1)
         manager.run_pending()
-        assert len(posted) == 2, "and the third two seconds after that"
+        assert len(posted) == 2, "the third try is two seconds after the second"
         clock.advance(seconds=1)
         manager.run_pending()
         assert [body["queue"] for body in posted] == ["mail"] * 3
@@ -310,7 +310,7 @@ def test_retries_ignore_wall_clock_jumps_and_are_signed_with_their_own_time(
         manager.run_pending()
         clock.set_wall_clock(clock.now + timedelta(days=3650))
         manager.run_pending()
-        assert len(tries) == 1, "a leap of ten years is not a second"
+        assert len(tries) == 1, "the jump of the wall clock caused a retry"
         clock.advance(seconds=1)
         manager.run_pending()
         clock.set_wall_clock(clock.now - timedelta(days=7300))
@@ -328,7 +328,7 @@ def test_retries_ignore_wall_clock_jumps_and_are_signed_with_their_own_time(
 def test_pending_requests_of_a_disabled_or_removed_webhook_are_dropped(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """A webhook that fails at each try would keep the senders from all others for hours."""
+    """Otherwise a webhook that always fails would occupy the sender threads for hours."""
     posted: list[str] = []
 
     def post(target: Target, *arguments: Any, **options: Any) -> int:
@@ -346,7 +346,7 @@ def test_pending_requests_of_a_disabled_or_removed_webhook_are_dropped(
             clock.advance(seconds=3)
         (hook,) = manager.webhooks.list()
         assert not hook.enabled
-        # the retries that bring it to 20 failures in a row, and none of the other five
+        # The webhook is disabled after 20 failed deliveries, so the other five get no third try.
         assert (hook.failed, len(posted)) == (20, 25 + 25 + 20)
         manager.webhooks.remove(bad)
         gone = manager.webhooks.add(f"{URL}gone", "job.pushed")

@@ -288,7 +288,7 @@ def test_a_job_without_a_handler_for_its_name_fails_and_can_be_retried_later(que
 
 
 class Odd(BaseException):
-    """Neither an `Exception` nor known to anybody."""
+    """An unknown error that is not an `Exception`."""
 
 
 def deep(depth: int) -> None:
@@ -497,7 +497,7 @@ class Bomb(BaseException):
 
 
 class MoodySerializer:
-    """Text only; raises something worse than an error for "bomb"."""
+    """Raises `Bomb` for the value "bomb"."""
 
     name = "moody"
 
@@ -693,7 +693,7 @@ def test_a_close_with_a_timeout_does_not_wait_for_a_listener_that_hangs(
         closing.join(TIMEOUT / 2)
         in_time = list(answers)
         release.set()
-    assert in_time == [True], "in time, and every handler had returned"
+    assert in_time == [True], "close() must return True without waiting for the listener"
 
 
 def test_a_listener_may_add_jobs_unsubscribe_and_close_the_worker(queue: Queue) -> None:

@@ -255,7 +255,8 @@ def test_a_second_signal_closes_without_waiting(queue: Queue) -> None:
 def test_closing_the_manager_does_not_wait_for_handlers_abandoned_by_their_worker(
     manager: QueueManager, queue: Queue
 ) -> None:
-    """A second signal, and then the end of the `with` block around the manager."""
+    """This happens when a second signal stops the worker, and the manager's `with` block then
+    ends."""
     began, gate = threading.Event(), threading.Event()
 
     def handler(job: Job) -> None:

@@ -139,7 +139,7 @@ def test_a_stale_worker_that_sends_a_heartbeat_is_active_again(
 def test_a_freeze_of_the_process_removes_no_worker(
     manager: QueueManager, clock: VirtualClock, received: list[JobEvent]
 ) -> None:
-    """All were silent with it: each may speak before it is judged."""
+    """The workers were frozen too, so each gets time to report before it counts as dead."""
     status = FakeStatus()
     join(manager, status)
     status.active, status.last_seen_ms = 1, clock.timeline_ms()
@@ -201,7 +201,7 @@ def test_the_times_until_stale_and_removed_can_be_configured(clock: VirtualClock
 def test_closing_a_worker_does_not_release_jobs_of_a_worker_with_the_same_name(
     manager: QueueManager, clock: VirtualClock
 ) -> None:
-    """Both hold their jobs under that name, and one of them goes."""
+    """Both workers hold their jobs under the same owner name."""
     gone, stays = FakeStatus(), FakeStatus()
     join(manager, gone)
     other_id = join(manager, stays)
