@@ -14,13 +14,14 @@ PENDING, _, ACTIVE, COMPLETED, FAILED = range(5)
 """The states of a job, as the file has them."""
 
 Op = dict[str, Any]
-"""An operation as it stands in the journal: thread `t`, number `i`, kind `op`, and what it is of.
-`end` is what it answered."""
+"""An operation in the journal: thread `t`, number `i`, kind `op`, and its arguments. `end` is its
+result."""
 
 
 class Entry(NamedTuple):
-    """All that must survive of a job; `logs` is how many lines its log has. A webhook stands in
-    the books as a job that is done with, under a number below zero; one that is off has failed."""
+    """The fields of a job that must survive a kill. `logs` is the number of its log lines. A
+    webhook is recorded as a job with a negative number: completed if enabled, and failed if
+    disabled."""
 
     queue: str
     state: int
@@ -37,13 +38,12 @@ class Entry(NamedTuple):
 
 
 def hook_entry(queue: str, k: int, *, on: bool) -> tuple[int, Entry]:
-    """The k-th webhook of a thread, and where it stands."""
+    """The ledger's number and entry for the k-th webhook of a thread."""
     state = COMPLETED if on else FAILED
     return -1 - k, Entry(queue, state, 0, 0, k, 0, None, None, None, None, False)
 
 
 def line_of(n: int, number: int) -> str:
-    """The text of that line in the log of that job."""
     return f"line {number} of job {n}"
 
 
@@ -52,7 +52,7 @@ def payload(n: int, size: int) -> dict[str, Any]:
 
 
 class Ledger:
-    """The jobs of one thread, by their numbers; `touched` are those of the last operations."""
+    """The jobs of one thread, by number. `touched` has those that the latest operations changed."""
 
     def __init__(self) -> None:
         self.jobs: dict[int, Entry] = {}
@@ -78,7 +78,7 @@ class Ledger:
         for job in op["jobs"]:
             if job["n"] in op.get("end", {}).get("duplicates", ()):
                 continue
-            # a finished job gives way to a new one of its custom id
+            # A new job replaces a finished job with the same custom id.
             for n, old in list(self.jobs.items()) if job["custom"] is not None else ():
                 same = old.queue == op["q"] and old.custom == job["custom"]
                 if same and old.state in (COMPLETED, FAILED):
@@ -160,8 +160,9 @@ def recovered(jobs: dict[int, Entry]) -> dict[int, Entry]:
 
 
 class Journal(NamedTuple):
-    """What a child wrote before it died: each thread's operations that returned, the one under way,
-    and how many had returned before the last cut that was committed, or by its last flush."""
+    """What a child wrote before it died. For each thread, `done` has the operations that returned,
+    and `under_way` the one that did not. `promised` is how many of them a commit or a flush has
+    covered."""
 
     done: dict[int, list[Op]]
     under_way: dict[int, Op]
@@ -202,8 +203,8 @@ def read_journal(lines: Iterable[str]) -> Journal:
 
 
 class Balance(NamedTuple):
-    """One thread's books: how many of its operations are on disk, of how many that returned; which
-    of those that are not was the first; the jobs as they are on disk."""
+    """The outcome for thread `t`. Of the `returned` operations, `kept` are on disk, and
+    `first_lost` is the first that is not. `jobs` are the jobs on disk."""
 
     t: int
     kept: int
@@ -213,7 +214,7 @@ class Balance(NamedTuple):
 
 
 def balance(t: int, journal: Journal, disk: dict[int, Entry]) -> Balance:
-    """Finds after which of the thread's operations the disk is as it is; fails if after none."""
+    """Finds the prefix of the thread's operations that explains the jobs on disk, or fails."""
     done, promised = journal.done[t], journal.promised.get(t, 0)
     ledger, kept = Ledger(), -1
     wrong = set(disk)
@@ -257,7 +258,7 @@ def _compare(ledger: Ledger, disk: dict[int, Entry], wrong: set[int]) -> None:
 
 
 def _outcomes(op: Op, ledger: Ledger, disk: dict[int, Entry]) -> Iterator[Op]:
-    """How an operation may have ended that did not return."""
+    """The possible results of an operation that did not return."""
     if op["op"] == "pull":
         got = [n for n in ledger.numbers(op["q"], PENDING) if _is(disk, n, ACTIVE)]
         yield {**op, "end": {"got": got[: op["max"]]}}

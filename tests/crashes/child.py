@@ -36,7 +36,7 @@ SIZES = (0, 0, 0, 0, 40, 5_000, 20_000)
 
 
 class Journal:
-    """Lines that the kernel has when `write` returns, in the order of the calls."""
+    """An unbuffered log, so that a line survives a kill as soon as `write` has returned."""
 
     def __init__(self, path: str) -> None:
         self._file = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
@@ -47,8 +47,8 @@ class Journal:
 
 
 class Killer:
-    """Ends the process at the n-th passage of a point: just before, just after, or shortly after
-    it began."""
+    """Kills the process when it reaches a kill point for the n-th time: before the call, after it,
+    or shortly after its start."""
 
     def __init__(self, journal: Journal, plan: dict[str, Any], seed: int) -> None:
         self._journal = journal
@@ -85,7 +85,7 @@ class Killer:
 
 
 def inject(journal: Journal, killer: Killer) -> None:
-    """Puts the points where the process may be killed into the engine."""
+    """Patches the kill points into the engine."""
 
     class Connection(sqlite3.Connection):
         def execute(self, text: str, *parameters: Any) -> sqlite3.Cursor:
@@ -158,7 +158,7 @@ class Actor:
         self.ids: dict[int, str] = {}
         self.hook_numbers = itertools.count()
         self.hooks: dict[int, str] = {}
-        #: the jobs whose outcomes are on disk when the call returns
+        #: The jobs whose outcomes are on disk when the call returns.
         self.durable: set[int] = set()
 
     def run(self) -> None:
@@ -370,7 +370,8 @@ class Actor:
             def call() -> tuple[Any, None]:
                 try:
                     return {"revived": self.manager.dlq_retry(queue, self.ids[n])}, None
-                except (DuplicateJobError, JobStateError):  # its key or custom id is another's now
+                except (DuplicateJobError, JobStateError):
+                    # Another job has its key or custom id now.
                     return {"revived": False}, None
 
             self.do({"op": "revive", "q": queue, "n": n}, call)
@@ -435,7 +436,7 @@ def main(plan: dict[str, Any]) -> None:
         threading.Thread(target=_run, args=(actor, journal), daemon=True).start()
     end = time.monotonic() + plan["seconds"]
     while time.monotonic() < end:
-        # the clean-up is at it all the time, and loses nothing
+        # Run the clean-up constantly, to show that it loses no job.
         manager.backend.state.cleanup_due.arm(manager.backend.state.now())
         time.sleep(0.002)
     journal.write("kill", point="in the end")

@@ -30,11 +30,11 @@ from tests.support.processes import SIGKILL
 
 POLICIES = ("fail_parent", "continue_parent", "ignore_dependency", "remove_dependency", "wait")
 MOST = 12
-"""Jobs of one flow."""
+"""The maximum number of jobs in a flow."""
 
 
 class Actor:
-    """One thread: its operations stand in the journal, numbered, with the flow that they add."""
+    """One thread's work. Each operation is journaled with its number and the flow that it adds."""
 
     def __init__(self, manager: QueueManager, journal: Journal, t: int, plan: dict[str, Any]):
         self.manager, self.journal, self.t = manager, journal, t
@@ -115,7 +115,7 @@ class Actor:
     def add_child(self) -> None:
         found = self.manager.get_job(self.some())
         if found is not None:
-            # of no flow that is counted
+            # The flow number -1 keeps this child out of the counts of flow sizes.
             node = self.node(-1, 1)
             self.ids.append(found.add_child(node).id)
 
@@ -126,7 +126,7 @@ class Actor:
 
 
 BIG = 10_000
-"""Jobs of the flow that is added by itself."""
+"""The number of jobs in `big_flow`."""
 
 
 def big_flow() -> FlowNode:

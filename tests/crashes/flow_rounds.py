@@ -35,7 +35,7 @@ class Found(Counter[str]):
 
 
 def play_flows(path: Path, seed: int, found: Found) -> None:
-    """One or two children, one after the other, each killed; then everything is finished."""
+    """Starts and kills one or two child processes in turn, and then finishes all jobs."""
     for generation in range(random.Random(seed).choice((1, 1, 2))):
         plan = {**plan_of(seed + 1000 * generation), "module": "tests.crashes.flow_child"}
         journal = kill_one(path, generation, plan)
@@ -97,7 +97,7 @@ def whole_or_not_at_all(path: Path, generation: int, journal: Journal, found: Fo
                     roots.add(key)
     for t, op in journal.under_way.items():
         if op["flow"] is not None and there[t, op["flow"]]:
-            assert there[t, op["flow"]] == sizes[t, op["flow"]], "a flow is there in part"
+            assert there[t, op["flow"]] == sizes[t, op["flow"]], "a flow is incomplete"
             found["adds that were killed and are whole"] += 1
         elif op["flow"] is not None:
             found["adds that were killed and left nothing"] += 1
@@ -127,7 +127,7 @@ def no_effect_is_half_applied(manager: QueueManager, found: Found) -> None:
             if record.state < COMPLETED and status_of(code) == MET and kinds[other] == DONE:
                 found["results read"] += 1
         if record.state == BLOCKED:
-            assert links.unmet, "it waits for nothing"
+            assert links.unmet, "a blocked job has no unmet dependency"
         failure = None if record.extras is None else record.extras.failure
         if record.state == FAILED and failure and failure.reason == "dependency_failed":
             assert any(kind in (DEAD, GONE, LIVE, DONE) for kind in kinds.values())

@@ -82,7 +82,7 @@ POINTS: list[dict[str, Any]] = [
 
 
 def plan_of(seed: int) -> dict[str, Any]:
-    """Where the round of that seed is killed."""
+    """Chooses the kill point for a seed."""
     rng = random.Random(seed)
     plan = dict(POINTS[seed % len(POINTS)] if seed % 3 else POINTS[0])
     span = {"mark": 1_000, "checkpoint": 1, "swap": 30, "commit": 8}.get(plan["point"], 12)
@@ -237,7 +237,7 @@ def _enter(books: Books, job: StoredJob, log: list[str]) -> None:
         job.options.get("remove_on_complete") is True,
         len(log),
     )
-    # of a log no line is missing, and none is another's
+    # The log has no gaps, and no lines of another job.
     assert log == [line_of(data["n"], number) for number in range(len(log))], log
     jobs = books.setdefault((generation, t), {})
     assert data["n"] not in jobs, f"job {data['n']} of {job.queue} is there twice"
@@ -253,7 +253,6 @@ def books_of(manager: QueueManager, path: Path) -> Books:
 
 
 def differences(found: Books, expected: Books) -> str:
-    """Some of the jobs that are not as they should be."""
     pairs = [
         (key, n, found.get(key, {}).get(n), expected.get(key, {}).get(n))
         for key in {**found, **expected}
@@ -264,13 +263,12 @@ def differences(found: Books, expected: Books) -> str:
 
 
 def play(path: Path, seed: int, totals: Totals) -> None:
-    """A whole round: one to three children, one after the other."""
+    """Starts and kills one to three child processes in turn."""
     generations = random.Random(seed).choice((1, 1, 2, 3))
     _play(path, [plan_of(seed + 1000 * n) for n in range(generations)], totals)
 
 
 def play_one(path: Path, plan: dict[str, Any], totals: Totals) -> None:
-    """A round with a single child, killed as planned."""
     _play(path, [plan], totals)
 
 
@@ -296,8 +294,8 @@ def _play(path: Path, plans: list[dict[str, Any]], totals: Totals) -> None:
 
 
 def _check_older(books: Books, before: Books, generation: int, journal: Journal) -> None:
-    """The jobs of an earlier child: as it left them, or as the next one recovered them, and that
-    once it has committed anything. All of them in one of the two ways."""
+    """The jobs of earlier children must be either all unchanged or all recovered. Once the new
+    child has committed anything, they must be recovered."""
     older = {key: jobs for key, jobs in books.items() if key[0] < generation}
     after = {key: recovered(jobs) for key, jobs in before.items()}
     if not (older == before and not journal.commits):

@@ -48,7 +48,7 @@ def test_a_kill_at_any_time_loses_no_accepted_job(
 def test_a_kill_leaves_each_flow_complete_or_absent(
     tmp_path: Path, slow_rounds: Callable[[int, int], int]
 ) -> None:
-    """The crash cases, with flows half done."""
+    """The process is killed while flows are partly finished."""
     found = Found()
     for seed in range(slow_rounds(3, 100)):
         folder = tmp_path / str(seed)

@@ -31,7 +31,8 @@ def own_threads() -> list[str]:
 
 def open_files() -> int:
     if os.name == "posix":
-        # it keeps one pipe for as long as this process lives
+        # The resource tracker keeps a pipe open until this process exits, so start it before
+        # counting.
         resource_tracker.ensure_running()
     return open_descriptors()
 
@@ -74,7 +75,7 @@ def test_processes_that_are_stopped_and_killed_at_random_lose_no_job(
             if living:
                 pid = dice.choice(living)._process.pid
                 pids.add(pid)
-                # one that stands still is killed when the time of its job is over
+                # The worker kills a suspended process when its job times out.
                 try:
                     os.kill(pid, dice.choice((signal.SIGSTOP, signal.SIGKILL)))
                 except ProcessLookupError:
