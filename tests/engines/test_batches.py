@@ -49,17 +49,13 @@ _T = TypeVar("_T")
 
 
 class Dice:
-    """Seeded choices."""
-
     def __init__(self, seed: int) -> None:
         self._random = SeededIds(seed).random
 
     def below(self, bound: int) -> int:
-        """A number from 0 to below the bound."""
         return int(self._random() * bound)
 
     def one_of(self, choices: Sequence[_T]) -> _T:
-        """One of these."""
         return choices[self.below(len(choices))]
 
 
@@ -91,7 +87,7 @@ class World:
         return [job for job in jobs if job is not None]
 
     def ack(self, acks: list[Ack]) -> list[str | None]:
-        """How each was answered: applied (`None`), or why not."""
+        """Returns `None` for each ack that was applied, and otherwise the reason."""
         if self.batches:
             return [outcome.reason for outcome in self.manager.ack_batch(acks)]
         answers = []
@@ -105,7 +101,7 @@ class World:
         return answers
 
     def facts(self, jobs: list[Job]) -> list[Any]:
-        """All that can be seen from outside."""
+        """The state that the public interface shows."""
         manager = self.manager
         check(manager)
         seen: list[Any] = [manager.counts("q"), manager.minute_counts("q", "completed")]
@@ -124,7 +120,7 @@ class World:
 
 
 def play(world: World, seed: int) -> list[Any]:
-    """One story of pushes, batches of runs, their ends, and time; returns all that was seen."""
+    """Pushes, pulls and finishes jobs at random while time passes. Returns the observations."""
     dice, manager = Dice(seed), world.manager
     jobs: list[Job] = []
     seen: list[Any] = []
@@ -143,7 +139,7 @@ def play(world: World, seed: int) -> list[Any]:
             jobs.append(manager.push("q", {"n": len(jobs)}, **options))
         waiting = manager.get_jobs("q", "waiting")
         if waiting and dice.below(3) == 0:
-            # what leaves from the middle of the line leaves a mark behind
+            # A removal from the middle of the queue leaves a stale entry behind.
             manager.remove(dice.one_of(waiting).id)
         world.clock.advance(milliseconds=dice.one_of([0, 0, 1, 1500, 6000]))
         got = world.pull(2 + dice.below(12))

@@ -16,7 +16,7 @@ SHORT = os.environ.get("BUNQUEUE_SLOW") == "short"
 
 
 def is_awake(waiter: Waiter) -> bool:
-    """Whether its wait is over: its lock is free."""
+    """A wake-up releases the waiter's lock."""
     return not waiter.lock.locked()
 
 
@@ -25,7 +25,7 @@ class WaitersMachine(RuleBasedStateMachine):
     def start(self) -> None:
         self.waiters = Waiters()
         self.line: list[Waiter] = []
-        self.idle = [Waiter() for _ in range(3)]  # outside, and asleep or woken
+        self.idle = [Waiter() for _ in range(3)]  # waiters that are not in the line, woken or not
         self.timer: int | None = None
 
     @precondition(lambda self: self.idle)
@@ -133,11 +133,11 @@ def test_a_wake_up_racing_with_a_timeout_does_not_end_the_next_wait() -> None:
     waiters, waiter = Waiters(), Waiter()
     waiters.join(waiter, first=False)
     waiters.wake()
-    waiters.join(waiter, first=True)  # it never took the lock
+    waiters.join(waiter, first=True)  # The waiter has not consumed the wake-up.
     assert waiter.lock.acquire(False) is False
     waiters.wake()
     assert waiter.lock.acquire(False) is True
-    waiters.join(waiter, first=True)  # it did
+    waiters.join(waiter, first=True)  # This time the waiter has consumed the wake-up.
     assert waiter.lock.acquire(False) is False
 
 

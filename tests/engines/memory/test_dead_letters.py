@@ -1,4 +1,5 @@
-"""Dead letters and runs without a lock against a naive list, over time and over rebuilds."""
+"""Compares dead letters and runs without a lock with simple models, as time passes and indexes are
+rebuilt."""
 
 from __future__ import annotations
 
@@ -41,7 +42,7 @@ def quiet_rebuilds() -> Iterator[None]:
 
 
 class Letter:
-    """One dead job of the model, in milliseconds."""
+    """The model of a dead letter. Times are in milliseconds."""
 
     def __init__(self, now: int) -> None:
         self.since = now
@@ -51,7 +52,8 @@ class Letter:
 
 
 class LetterMachine(RuleBasedStateMachine):
-    """Jobs die, come back and die again; the clock goes from due moment to due moment."""
+    """Jobs fail, are retried and fail again, while the clock advances from one due time to the
+    next."""
 
     @initialize(config=CONFIGS)
     def start(self, config: dict[str, Any]) -> None:
@@ -60,8 +62,8 @@ class LetterMachine(RuleBasedStateMachine):
             clock=self.clock, background=False, config=ManagerConfig(shards=1), _ids=SeededIds()
         )
         self.queue = Queue("q", self.manager)
-        self.dead: dict[str, Letter] = {}  # in the order in which they came in
-        self.away: dict[str, Letter] = {}  # on a retry
+        self.dead: dict[str, Letter] = {}  # oldest first
+        self.away: dict[str, Letter] = {}  # dead letters that are being retried
         self.configure(config)
 
     def teardown(self) -> None:
@@ -111,7 +113,7 @@ class LetterMachine(RuleBasedStateMachine):
     @precondition(lambda self: bool(self.away))
     @rule(good=st.booleans())
     def end(self, good: bool) -> None:
-        """The next job runs, a retried one first, in a millisecond of its own."""
+        """Advances the clock by a millisecond and runs the next job. Retried jobs come first."""
         self.advance(1)
         job = self.manager.pull("q")
         assert job is not None
@@ -136,7 +138,7 @@ class LetterMachine(RuleBasedStateMachine):
         letter = self.dead.pop(job_id)
         anew = Letter(0)
         anew.count = letter.count + 1
-        anew.since = -1  # its next stay begins when it comes back
+        anew.since = -1  # The time is set when the job fails again.
         self.away[job_id] = anew
 
     @precondition(lambda self: any(letter.since < 0 for letter in self.away.values()))
@@ -208,7 +210,7 @@ class TestLettersAtLength(LetterMachine.TestCase):  # type: ignore[misc, name-de
 
 
 class SilenceMachine(RuleBasedStateMachine):
-    """Runs without a lock beat or do not; settings change under them."""
+    """Runs without a lock send or omit heartbeats while the stall settings change."""
 
     @initialize()
     def start(self) -> None:

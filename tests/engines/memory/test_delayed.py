@@ -42,7 +42,8 @@ class DelayedMachine(RuleBasedStateMachine):
 
     @rule(step=st.integers(1, 40))
     def set_the_clock_back(self, step: int) -> None:
-        """As a wall clock may be: what was taken as due does not come again."""
+        """A wall clock can go back. Jobs that were already taken as due must not be returned
+        again."""
         self.now = max(1, self.now - step)
 
     @rule(
@@ -153,7 +154,7 @@ def agree(entries: AdmissionOrder, model: list[int], moment: int) -> None:
 
 
 @given(
-    # runs of equal moments, as batches leave them, and moments of each its own
+    # These give runs of equal timestamps, as batches do, and single timestamps.
     st.lists(st.tuples(st.integers(1, 60), st.integers(1, 9)), max_size=60),
     st.lists(st.integers(0, 10**6), max_size=40),
     st.integers(0, 10),

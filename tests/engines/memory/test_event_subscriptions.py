@@ -141,7 +141,7 @@ def by_callback(manager: QueueManager, got: list[JobEvent]) -> Callable[[], Any]
     events.on("health", got.append)
 
     def end() -> None:
-        assert events.off("health", got.append), "a method is the same at each look"
+        assert events.off("health", got.append), "off() must recognize an equal bound method"
         assert not events.off("health", [].append)
 
     return end

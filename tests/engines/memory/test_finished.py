@@ -1,4 +1,4 @@
-"""`Finished` against a list, and the store of proofs against a dictionary."""
+"""Compares `Finished` with a list, and the store of tombstones with a dictionary."""
 
 from __future__ import annotations
 

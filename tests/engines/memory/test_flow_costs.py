@@ -22,7 +22,7 @@ def test_the_cost_of_a_completion_does_not_depend_on_the_number_of_blocked_jobs(
             jobs = manager.pull_batch("q", 3)
             return measure(lambda: manager.ack(jobs.pop()))
 
-    completion(1)  # the interpreter specialises
+    completion(1)  # Warm up, because the interpreter specializes code on its first runs.
     assert completion(500) <= 1.1 * completion(1)
     assert completion(500, peak_bytes) < completion(1, peak_bytes) + 500 * 4
 
@@ -109,7 +109,7 @@ def run_all(manager: QueueManager) -> None:
 
 
 def a_job_more(make: Callable[[int], int]) -> float:
-    """The steps for one job more."""
+    """The steps that each additional job costs."""
     return (make(35) - make(15)) / 20
 
 
@@ -128,7 +128,7 @@ def test_a_job_of_a_chain_costs_less_than_two_plain_jobs(
             manager.push_batch("q", [("x", None)] * n)
             return steps(lambda: run_all(manager))
 
-    a_job_more(apart)  # the interpreter specialises
+    a_job_more(apart)  # Warm up, because the interpreter specializes code on its first runs.
     assert a_job_more(chain) < 1.75 * a_job_more(apart)
 
 

@@ -21,8 +21,6 @@ GROUPS = st.sampled_from((None, *NAMES))
 
 
 class Known:
-    """A job of the model."""
-
     def __init__(self, job: Job, number: int, group: str | None, lifo: bool, run_at: int) -> None:
         self.id = job.id
         self.number = number
@@ -34,7 +32,7 @@ class Known:
 
     @property
     def order(self) -> tuple[int, ...]:
-        """Its place within its group."""
+        """The job's sort key within its group."""
         if self.lifo:
             return (-self.priority, 0, -self.number, 0)
         return (-self.priority, 1, self.run_at, self.number)
@@ -62,8 +60,8 @@ class Setting:
 
 
 class GroupedQueue(RuleBasedStateMachine):
-    """Every verb that groups have to do with. Which group's turn it is is not the model's to say
-    beyond this: a group that could start all along is passed over at most once by any other."""
+    """Calls every operation that involves groups. The model does not predict the next group. It
+    requires only that no other group is served twice while a group could start a job."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -172,7 +170,7 @@ class GroupedQueue(RuleBasedStateMachine):
             assert self.manager.release(job, delay=0.003)
             known.run_at, known.number = self.now + 3, next(self.numbers)
         elif how == "fail" and job.attempt < job.max_attempts:
-            # the default wait is random: a retry that is removed is as good as one that is run
+            # The default back-off is random, so remove the job instead of predicting its retry.
             self.manager.fail(job, "broken")
             self.manager.remove(known.id)
             del self.jobs[known.id]
@@ -235,7 +233,8 @@ class GroupedQueue(RuleBasedStateMachine):
         could = self.open_groups()
         assert in_line <= could
         for name in could - in_line:
-            # not yet in line: a delayed job or a timer that is due, which the next pull sees
+            # The group is not in the rotation yet. It must have a due job or a due timer, which the
+            # next pull handles.
             group = None if groups is None else groups.by_name.get(name)
             assert group is not None
             due_timer = group.timer_ms is not None and group.timer_ms <= self.now
@@ -277,7 +276,7 @@ class TestGroupedQueueAtLength(GroupedQueue.TestCase):  # type: ignore[misc, nam
     batches=st.lists(st.integers(1, 5), min_size=1, max_size=30),
 )
 def test_round_robin_is_fair_to_within_one_turn(sizes: list[int], batches: list[int]) -> None:
-    """As long as groups have jobs, the number of turns that they have had differs by one."""
+    """Among groups that still have jobs, the numbers of turns differ by at most one."""
     with QueueManager(clock=VirtualClock(), background=False) as manager:
         for g, size in enumerate(sizes):
             for _ in range(size):
@@ -288,7 +287,6 @@ def test_round_robin_is_fair_to_within_one_turn(sizes: list[int], batches: list[
                 assert job.group is not None
                 had[int(job.group[1:])] += 1
                 for g, size in enumerate(sizes):
-                    # one that has jobs left is never more than a turn behind anybody
                     assert had[g] == size or had[g] >= max(had) - 1
         check(manager)
 

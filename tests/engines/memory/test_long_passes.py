@@ -19,7 +19,7 @@ MS = 1_000_000
 
 
 class Played(SystemClock):
-    """Time by hand: each look costs `step_ns`, and a rest comes to an end `late_ms` late."""
+    """A fake clock. Each reading takes `step_ns`, and each pause ends `late_ms` late."""
 
     def __init__(self, late_ms: int = 0, step_ns: int = 0) -> None:
         super().__init__()
@@ -34,13 +34,14 @@ class Played(SystemClock):
 
     def wait(self, lock: Lock, timeout_ms: int | None) -> bool:
         assert timeout_ms is not None
-        assert not lock.acquire(False), "a rest ends by time alone"
+        assert not lock.acquire(False), "only its timeout may end a pause"
         self.rests.append(timeout_ms)
         self.now_ns += (timeout_ms + self.late_ms) * MS
         return False
 
     def work(self, let_others_run: LetOthersRun, bites: int, each_ns: int) -> list[int]:
-        """After which bites it rested."""
+        """Simulates `bites` chunks of work, and returns the indexes of those that a pause
+        followed."""
         rested = []
         for bite in range(bites):
             self.now_ns += each_ns
@@ -79,7 +80,7 @@ def test_a_pass_among_many_busy_threads_still_gets_a_tenth_of_the_time() -> None
     assert [b - a for a, b in itertools.pairwise(rested[1:])] == [4] * (len(rested) - 2)
     crowd = Played(late_ms=500)
     rested = crowd.work(at_work(crowd), 24, MS)
-    assert rested[1:4] == [5, 10, 15], "never longer than the interpreter lets it"
+    assert rested[1:4] == [5, 10, 15], "a pass must pause at least once per switch interval"
 
 
 def test_a_pass_that_another_thread_waits_for_does_not_pause() -> None:
@@ -115,5 +116,5 @@ def test_every_long_background_pass_pauses_for_other_threads(what: str) -> None:
             pass_time(manager, clock, 60)
             assert queue.counts().completed == min(n, keep)
         assert len(rests) >= 2
-        assert not any(rests), "a lock was held meanwhile"
+        assert not any(rests), "a lock was held during a pause"
         check(manager)

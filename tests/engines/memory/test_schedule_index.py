@@ -53,7 +53,7 @@ def test_each_schedule_is_found_once_at_its_latest_time(steps: list[Any], limit:
                 del known[which]
                 stands.pop(which, None)
             elif what == "on":
-                # as those that are due do: away from the head
+                # Advance the due schedules, as a pass of the scheduler does.
                 due = index.due(moment, moment + OFFSET, limit)
                 late = {s.id: moment - s.armed_ms + OFFSET * s.armed_by_wall for s in due}  # type: ignore[operator]
                 wanted = {

@@ -96,7 +96,8 @@ def lines_of(call: Callable[[], object]) -> int:
 
 
 def costs(n: int, when: dict[str, Any]) -> tuple[float, float, float]:
-    """Lines of an upsert that is new, the same again, and another one, beside `n` others."""
+    """The lines that a new, an unchanged and a changed upsert run, with `n` other schedules
+    present."""
     with QueueManager(clock=VirtualClock(), background=False) as manager:
         fill(manager, n, **when)
         upsert = Queue("q0", manager).schedulers.upsert

@@ -49,8 +49,8 @@ class Hold:
 
 
 class UniqueKeysMachine(RuleBasedStateMachine):
-    """Jobs with keys come, run, fail, end, are removed, replaced and retried, while time passes
-    and sections break off; `taken` says whose each key is."""
+    """Jobs with keys are added, run, failed, removed, replaced and retried, while time passes and
+    changes are interrupted. `taken` has the owner of each key."""
 
     @initialize(gone=st.booleans(), listened=st.booleans())
     def start(self, gone: bool, listened: bool) -> None:
