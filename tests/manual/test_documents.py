@@ -25,7 +25,7 @@ def test_the_document_pipeline_shows_what_each_policy_does(tmp_path: Path) -> No
     said = {line[:18].strip(): line[19:] for line in done.stdout.splitlines()[:5]}
     assert said["fail_parent"].startswith("FAILED: child ")
     assert said["fail_parent"].endswith("ValueError: the page is torn")
-    # it goes on at once, with as many pages as there are then
+    # The parent runs at once, so its word count depends on how many pages have finished.
     assert said["continue_parent"].endswith("1 pages lost")
     assert said["ignore_dependency"] == "book.txt: 240 words, 1 pages lost"
     assert said["remove_dependency"] == "book.txt: 240 words, 0 pages lost"

@@ -1,4 +1,4 @@
-"""README's two commands stand as CI runs them, and the example that the first one shows works."""
+"""The README has the two commands that CI runs, and the example of the first command works."""
 
 import re
 import subprocess
