@@ -53,7 +53,8 @@ def has_day(fields: list[str], day: date) -> bool:
 
 
 def instants(naive: datetime, zone: ZoneInfo, *, elapsed: bool) -> Iterator[datetime]:
-    """When that time on the wall is: never, once or twice; a fixed one always once."""
+    """The instants at which a local time occurs. With `elapsed` there can be none, one or two.
+    Without it there is always one."""
     for fold in (0, 1):
         instant = naive.replace(tzinfo=zone, fold=fold).astimezone(timezone.utc)
         if instant.astimezone(zone).replace(tzinfo=None) == naive:
@@ -65,7 +66,7 @@ def instants(naive: datetime, zone: ZoneInfo, *, elapsed: bool) -> Iterator[date
         not elapsed
         and first.astimezone(timezone.utc).astimezone(zone).replace(tzinfo=None) != naive
     ):
-        # jumped over: to the first second that there is, one after the other
+        # The clock skipped this local time, so search for the first instant after the gap.
         low = naive.replace(tzinfo=zone, fold=1).astimezone(timezone.utc)
         offset = low.astimezone(zone).utcoffset()
         while low.astimezone(zone).utcoffset() == offset:
@@ -98,7 +99,7 @@ def following(expression: str, tz: str, after: datetime, n: int, days: int) -> l
             for at in times:
                 found.update(instants(datetime.combine(day, at), zone, elapsed=elapsed))
             ahead = sorted(moment for moment in found if moment > after)
-            # a day on, no clock is moved back behind these
+            # Search two more days, since a clock that is set back could still add an earlier time.
             if len(ahead) >= n and ahead[n - 1].astimezone(zone).date() < day - timedelta(days=2):
                 break
         day += timedelta(days=1)

@@ -22,7 +22,7 @@ MS = 1_000_000
 
 
 class Machine:
-    """The clocks of a machine: what the wall shows, how long it has been up, suspended or not."""
+    """Fakes a machine's wall clock, and its uptime with and without suspended time."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, *, has_boottime: bool) -> None:
         self.wall = 1_900_000_000_000 * MS
@@ -145,7 +145,7 @@ def test_a_thread_that_is_delayed_while_it_reads_the_clock_does_not_move_the_tim
     slow = SystemClock()
     for _ in range(3):
         machine.pass_time(20)
-        # it may tell the moment at which it began to read, and no later one than it is
+        # The result may be any time between the start of the reading and now.
         assert machine.wall // MS - 1_500 <= slow.timeline_ms() <= machine.wall // MS
         assert clock.timeline_ms() == machine.wall // MS
 

@@ -23,7 +23,7 @@ ROWS = [
     tuple(part.strip() for part in line.split("|"))
     for line in TABLE.read_text(encoding="utf-8").splitlines()
 ]
-"""expression, zone, from (UTC), the next five in the zone"""
+"""Each row has an expression, a zone, a start in UTC, and the next five local times."""
 
 
 def moments(expression: str, tz: str, after: datetime, n: int) -> list[datetime]:
@@ -70,7 +70,7 @@ def test_the_table_agrees_with_a_list_of_all_times_of_each_day() -> None:
 
 
 def test_croniter_agrees_except_at_daylight_saving_changes() -> None:
-    """croniter has other rules for gaps and overlaps, and so is asked where there are none."""
+    """croniter treats skipped and repeated local times differently, so those rows are left out."""
     compared = 0
     for row in ROWS:
         wanted, zone = expected(row), ZoneInfo(row[1])
@@ -100,7 +100,7 @@ def test_a_daily_run_comes_once_each_local_day_for_years() -> None:
         for expression in ("0 0 * * *", "30 2 * * *"):
             found = moments(expression, tz, start, 400)
             dates = [moment.astimezone(zone).date() for moment in found]
-            # Samoa had no 30th of December in 2011: what was to be on it was on the 31st too
+            # Samoa skipped 30 December 2011, so the run of that day also happened on the 31st.
             twice = tz == "Pacific/Apia" and expression != "0 0 * * *"
             assert len(set(dates)) == 400 - twice
             gaps = [b - a for a, b in pairwise(dates)]

@@ -19,7 +19,7 @@ ZONES = sorted(available_timezones() - {"localtime", "Factory"})
 
 @cache
 def changes(tz: str) -> tuple[int, ...]:
-    """About when the clocks of the zone are moved, from 1970 to 2100, in epoch seconds."""
+    """The approximate times of the zone's offset changes from 1970 to 2100, in epoch seconds."""
     zone = ZoneInfo(tz)
     found = []
     start, week = 0, 7 * 86_400
@@ -102,7 +102,7 @@ def look(expression: str, tz: str, after: datetime) -> None:
         moment = cron.next_ms(moment)
         if moment is None:
             return
-        assert moment > before, "not ahead"
+        assert moment > before, "the next time must be later than the previous one"
         before = moment
         found.append(datetime.fromtimestamp(moment // 1000, timezone.utc))
     fields = fields_of(expression)
@@ -120,4 +120,6 @@ def look(expression: str, tz: str, after: datetime) -> None:
         assert fits or moved, f"{local} does not match, and the clock was not moved"
     days = (found[-1] - after).days + 4
     if days < 60:
-        assert found == following(expression, tz, after, 6, days), "not the first there are"
+        assert found == following(expression, tz, after, 6, days), (
+            "the times differ from the oracle's"
+        )

@@ -15,7 +15,7 @@ from tests.support.waiting import TIMEOUT, until
 def test_every_event_added_by_many_threads_is_delivered_or_counted_as_lost(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Adders take no lock while there is room, and the reader is rung for only where it sleeps."""
+    """Adding takes no lock unless the buffer is full, and wakes the reader only if it sleeps."""
     monkeypatch.setattr(mailbox, "BUFFER_SIZE", 400)
     monkeypatch.setattr(mailbox, "AT_ONCE", 100)
     got: list[int] = []
@@ -63,7 +63,8 @@ def test_an_event_added_while_the_reader_goes_to_sleep_is_delivered() -> None:
 def test_an_interrupted_wake_up_is_repeated_by_the_next_event() -> None:
     got: list[int] = []
     box = mailbox.Mailbox("test", got.append, lambda: 0)
-    box._wakeup.release()  # as an exception leaves it that lands between bell and flag
+    # This simulates an exception between waking the reader and setting `awake`.
+    box._wakeup.release()
     box.offer(1)
     assert box.awake
     box.start()
@@ -74,11 +75,12 @@ def test_an_interrupted_wake_up_is_repeated_by_the_next_event() -> None:
 def test_a_reader_that_goes_to_sleep_while_an_event_is_added_is_woken(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Verbs add to a listener's buffer in line: each looks at its reader after that."""
+    """Operations append directly to a listener's buffer, and must check afterwards whether the
+    reader sleeps."""
 
     class Sleepy(deque[Any]):
         def append(self, item: Any) -> None:
-            box.awake = False  # it saw nothing, and sleeps
+            box.awake = False  # The reader found the buffer empty and went to sleep.
             box._wakeup.acquire(False)
             super().append(item)
 

@@ -18,7 +18,7 @@ STEPS = st.lists(st.integers(0, 40), min_size=1, max_size=120)
 
 
 def most_in_a_window(starts: Sequence[int], per: int) -> int:
-    """The most starts that any half-open window of that length holds, counted by hand."""
+    """The most starts in any half-open window of length `per`, by brute force."""
     return max(
         (sum(1 for other in starts if start <= other < start + per) for start in starts), default=0
     )
@@ -37,7 +37,7 @@ def test_a_rate_limit_allows_at_most_its_maximum_and_no_start_waits_too_long(
             window.take(now)
             starts.append(now)
         else:
-            # the moment that it names is the first at which there is room
+            # `next_ms` is the earliest time at which another start is allowed.
             assert window.next_ms() == recent[0] + per > now
         check_structure(window)
     assert most_in_a_window(starts, per) <= most
@@ -57,8 +57,8 @@ ACTS = st.lists(
 
 @given(acts=ACTS)
 def test_no_time_window_exceeds_the_limit_when_settings_change(acts: list[tuple]) -> None:
-    """What starts while a limit holds fits it; and a limit of the same or a shorter window takes
-    over what its forerunner let start."""
+    """A new limit with the same or a shorter window also counts the starts under the previous
+    limit."""
     limits, now = Limits(), 0
     setting: tuple[int, int, int | None] | None = None
     starts: list[int] = []
@@ -69,7 +69,8 @@ def test_no_time_window_exceeds_the_limit_when_settings_change(acts: list[tuple]
             most, per, ttl = value
             inherits = setting is not None and per <= setting[1]
             limits.set_window(most, per, None if ttl is None else now + ttl, now)
-            # more may lie in the new window than it allows; then nothing starts until they do not
+            # The new window may hold more starts than it allows. No job starts until enough of them
+            # have expired.
             starts = starts[-most:] if inherits else []
             setting = (most, per, None if ttl is None else now + ttl)
         elif act == "clear":

@@ -116,7 +116,7 @@ def serializer() -> JsonSerializer:
 def refusal(value: object, serializer: Serializer | None = None) -> SerializationError:
     with pytest.raises(SerializationError) as caught:
         (serializer or JsonSerializer()).dumps(value)
-    str(caught.value).encode()  # a message can always be logged
+    str(caught.value).encode()  # The message must be encodable, so that it can be logged.
     return caught.value
 
 
@@ -499,7 +499,7 @@ def test_a_time_zone_that_gives_no_offset_is_refused() -> None:
     assert isinstance(fault.__cause__, LookupError)
 
 
-# Classes of the user's
+# User-defined classes
 
 
 def test_register_returns_the_class_as_a_decorator() -> None:
@@ -573,7 +573,7 @@ def test_a_dataclass_instance_with_additional_attributes_is_refused(
     serializer: JsonSerializer,
 ) -> None:
     order = Order([1])
-    assert order.first == 1  # a cache is no data
+    assert order.first == 1  # A cached property does not count as an additional attribute.
     assert serializer.loads(serializer.dumps(order)) == order
     order.extra = 1  # type: ignore[attr-defined]
     assert "'extra'" in str(refusal([order], serializer))

@@ -59,7 +59,7 @@ def same(one: Any, other: Any) -> bool:
     if isinstance(one, (datetime, time)):
         offsets = one.utcoffset(), other.utcoffset()
         return one == other and offsets[0] == offsets[1] and repr(one) == repr(other)
-    if isinstance(one, (float, Decimal)):  # 0.0 is not -0.0, nor 1.0 1.00
+    if isinstance(one, (float, Decimal)):  # `==` would confuse 0.0 with -0.0, and 1.0 with 1.00.
         return repr(one) == repr(other)
     return bool(one == other)
 
@@ -130,7 +130,7 @@ def test_plain_values_are_written_as_compact_json(value: Any) -> None:
 
 @st.composite
 def spoiled(draw: st.DrawFn) -> tuple[Any, str]:
-    """A value with one part that cannot be kept, and the path to that part."""
+    """A value with one part that cannot be serialized, and the path to that part."""
     value: Any = draw(
         st.sampled_from([float("nan"), float("-inf"), Decimal("NaN"), "\udc00", 1j, object()])
     )

@@ -91,7 +91,8 @@ def test_a_lock_taken_out_of_order_is_refused_and_both_are_named(held: int, take
 def test_the_order_is_checked_against_every_lock_held_not_only_the_newest() -> None:
     high, low, middle = (make_lock(f"shard {i}", SHARD + i) for i in (5, 1, 3))
     with high:
-        assert low.acquire(False)  # a try cannot dead-lock, so it may go against the order
+        # A non-blocking acquire cannot deadlock, so it may ignore the order.
+        assert low.acquire(False)
         try:
             with pytest.raises(LockOrderError, match="shard 5"):
                 middle.acquire(timeout=1)
@@ -234,5 +235,5 @@ def test_contention_reports_a_held_lock_and_does_not_acquire_a_free_lock(
     assert not lock.locked()
     with lock:
         assert contended()
-        assert contended(), "and leaves a taken one taken"
+        assert contended(), "the first check released the lock"
     assert not contended()
