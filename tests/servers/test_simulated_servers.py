@@ -296,7 +296,7 @@ def test_changes_by_another_process_reach_the_file_but_send_no_local_events(
 
 @pytest.mark.slow
 def test_a_notebook_handler_is_refused_for_process_workers_and_fails_no_job() -> None:
-    """Its main module has no file, as that of a program on the command line has none."""
+    """A notebook's main module has no file. The test simulates that with `python -c`."""
     program = """
 from bunqueue_py import BunqueueError, Queue, QueueManager, Worker
 
