@@ -1,4 +1,4 @@
-"""Every example in the package's docstrings runs, and shows what it says."""
+"""Every example in the package's docstrings runs and prints the documented output."""
 
 import doctest
 import importlib

@@ -63,7 +63,7 @@ LAYERS = [
 DEPTH = {entry: depth for depth, line in enumerate(LAYERS) for entry in line.split()}
 ENTRIES = {name: entry for entry in DEPTH for name in entry.split("+")}
 
-# The four that the core depends on, and each extra's one module.
+# The core dependencies, and the modules that may import each optional dependency.
 CORE = frozenset({"cachetools", "sortedcontainers", "typing_extensions", "uuid_utils"})
 STANDARD = sys.stdlib_module_names | {"annotationlib"}  # since Python 3.14
 EXTRAS: Mapping[str, str] = {
@@ -81,8 +81,8 @@ EXTRAS: Mapping[str, str] = {
     "django": "django",  # the whole package: Django wants a file for an app, and for a command
 }
 
-# Where time and dice come from, and where a line may go round them if it says why, in the comment
-# that ruff wants there anyway: noqa, TID251, a dash and the reason.
+# The modules that provide time and randomness, and the modules that may bypass them. A line that
+# does so gives its reason after a dash, in the comment that suppresses TID251.
 SOURCES_OF_TIME_AND_DICE = frozenset({"clock", "testing.clock"})
 EXCEPTED_WITH_A_REASON = frozenset({"_util.forks", "storage.sqlite.writer"})
 REASON = re.compile(r"#\s*noqa:\s*TID251\s*[-—:(]+\s*\w+")
@@ -93,7 +93,8 @@ REASON = re.compile(r"#\s*noqa:\s*TID251\s*[-—:(]+\s*\w+")
 
 @dataclass(frozen=True)
 class Import:
-    """One imported name: `module` is as written out in full, `name` what was taken from it."""
+    """One imported name. `module` is the absolute module name, and `name` is what is imported from
+    it."""
 
     module: str
     name: str | None
@@ -155,7 +156,8 @@ def layer_of(module: str) -> str | None:
 
 
 def own_module(imported: Import, modules: frozenset[str]) -> str | None:
-    """Which of our modules an import reaches, named from below the package; None if not ours."""
+    """The imported module's name relative to the package, or `None` for another package's
+    module."""
     if imported.module != PACKAGE and not imported.module.startswith(f"{PACKAGE}."):
         return None
     below = imported.module[len(PACKAGE) + 1 :]
@@ -201,7 +203,8 @@ def upward_imports(source: Source, modules: frozenset[str]) -> list[str]:
 
 
 def foreign_imports(source: Source) -> list[str]:
-    """Imports of others' packages that are no core dependency, nor an extra in its one module."""
+    """Reports third-party imports, except core dependencies and extras in their permitted
+    modules."""
     complaints = []
     for imported in source.imports():
         top = imported.module.partition(".")[0]
