@@ -19,10 +19,10 @@ from tests.stateful.model import Model, ModelJob
 
 KEEP_RESULTS = 4
 MOST = 30
-"""With more jobs than that no more come in."""
+"""No more jobs are added above this number."""
 
 STATISTICS: Counter[str] = Counter()
-"""How often each verb was called, what it answered, how many steps and runs there were."""
+"""Counts the calls and results of each operation, and the steps and runs."""
 
 
 Rule = Callable[..., Any]
@@ -42,8 +42,8 @@ def needs(n: int, *states: str) -> Callable[[Rule], Rule]:
 
 
 def seldom(function: Rule) -> Rule:
-    """Stands right above the function of a rule, and has it never run twice in a row: few steps of
-    a run are to be spent on looking about, and in many runs few rules are drawn at all."""
+    """Keeps a rule from running twice in a row. Many runs enable only a few rules, and would
+    otherwise spend most steps on this one. Apply it as the innermost decorator."""
 
     @wraps(function)
     def call(self: Base, *arguments: Any, **named: Any) -> None:
@@ -54,8 +54,8 @@ def seldom(function: Rule) -> Rule:
 
 
 class Base(RuleBasedStateMachine):
-    """Every rule begins with `tick`, at a millisecond of its own, and calls each verb through
-    `both`. `issued` are the tokens that were ever drawn, `ids` the jobs that ever were."""
+    """Every rule begins with `tick`, which gives it its own millisecond, and calls each operation
+    through `both`. `issued` and `ids` have all tokens and job ids so far."""
 
     on_disk = False
     last = ""
@@ -90,7 +90,7 @@ class Base(RuleBasedStateMachine):
         raise NotImplementedError
 
     def open(self) -> None:
-        """A manager on what there is."""
+        """Opens a manager on the machine's storage."""
         self.manager = QueueManager(
             self.storage(),
             clock=self.clock,
@@ -135,7 +135,8 @@ class Base(RuleBasedStateMachine):
         self.clock.advance(milliseconds=milliseconds)
 
     def both(self, verb: str, engine: Callable[[], Any], model: Callable[[], Any]) -> Any:
-        """Calls the two, and asserts that they answer alike, be it by the same error."""
+        """Calls the engine and the model, and asserts that they give the same result or type of
+        error."""
         answers = []
         for call in (engine, model):
             try:
@@ -150,20 +151,20 @@ class Base(RuleBasedStateMachine):
         return found
 
     def some_id(self, pick: int) -> str:
-        """A job that is there, or was, or never has been."""
+        """The id of an existing, a deleted or an unknown job."""
         there = [job.id for job in self.model.jobs]
         if pick > 36 or not there:
             return self.ids[pick % len(self.ids)] if self.ids else "nobody"
         return there[pick % len(there)]
 
     def held(self, pick: int) -> tuple[str, str | None]:
-        """A run under way, and its token."""
+        """The id and the token of an active job."""
         active = [job for job in self.model.jobs if job.state == "active"]
         job = active[pick % len(active)]
         return job.id, job.token
 
     def not_held(self, pick: int, how: str) -> tuple[str, str | None]:
-        """A job, and a token that was never its own, or is so no longer: mostly."""
+        """A job id with a stale, missing or foreign token. By chance, the token can be valid."""
         if how == "stale" and self.issued:
             return self.issued[pick % len(self.issued)]
         job_id = self.some_id(pick)
@@ -180,7 +181,8 @@ class Base(RuleBasedStateMachine):
         group: Any,
         n: int,
     ) -> None:
-        """The engine has delivered these: the model agrees, and goes along."""
+        """Checks that the model allows the jobs that the engine delivered, and starts them in the
+        model."""
         model = self.model
         if not model.queue(queue).limits.paused:
             model.move_due(queue)
@@ -202,7 +204,7 @@ class Base(RuleBasedStateMachine):
             assert not left, f"{[job.id for job in left]} could have been pulled"
 
     def learn_expired(self, queue: str) -> None:
-        """A pull may fail those whose ttl ran out, as the next sweep would."""
+        """Updates the model if a pull has failed jobs with an expired ttl before the next sweep."""
         model = self.model
         for job in model.of(queue, "pending"):
             if job.is_expired(model.now) and self.manager.get_state(job.id) != job.shown(

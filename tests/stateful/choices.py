@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from bunqueue_py import ANY, Backoff, Deduplication, KeepJobs
 
 QUEUES = ("red", "blue")
-"""In two shards."""
+"""These names belong to different shards."""
 
 GROUPS = ("a", "b", "c")
 REASONS = ("max_attempts_exceeded", "unrecoverable", "stalled", "timeout", "ttl_expired")
@@ -73,7 +73,7 @@ PICK = st.integers(0, 40)
 """A choice among the existing ones."""
 
 HOW = st.sampled_from(["stale", "stale", "stale", "missing", "foreign"])
-"""Whose token is shown, if not that of the run under way."""
+"""The kind of invalid token that a call passes."""
 
 LOCKS = st.sampled_from([30, 30, 3, 100, None])
 OWNER = st.sampled_from([None, None, "w1", "w2"])

@@ -14,9 +14,9 @@ KEYS = ("k", "l")
 
 
 def compare(manager: QueueManager, model: Model) -> None:
-    """Asserts that the two agree on everything, and that the engine agrees with itself."""
+    """Asserts that the engine matches the model, and that its indexes are consistent."""
     check(manager)
-    assert manager.counts().total == len(model.jobs), "how many jobs there are"
+    assert manager.counts().total == len(model.jobs), "the numbers of jobs differ"
     for queue in model.queues.values():
         _compare_jobs(manager, model, queue)
         _compare_dead(manager, model, queue)
@@ -56,7 +56,7 @@ def _compare_jobs(manager: QueueManager, model: Model, queue: ModelQueue) -> Non
 
 
 def compare_job(seen: Job, job: ModelJob, now: int, wall: int) -> None:
-    """A snapshot that the engine has given out against the job of the model."""
+    """Compares the engine's snapshot of a job with the model's job."""
     run_at = job.run_at
     found = (
         str(seen.state),
@@ -94,8 +94,8 @@ def compare_job(seen: Job, job: ModelJob, now: int, wall: int) -> None:
 
 
 def _adopt_order(model: Model, order: list[str]) -> None:
-    """Where several ended in one millisecond the engine's order is as good as another; the model
-    goes on with that."""
+    """The order of jobs that finished in the same millisecond is unspecified, so the model adopts
+    the engine's order."""
     mine = [job.id for job in model.jobs if job.id in order]
     if mine != order:
         places = [i for i, job in enumerate(model.jobs) if job.id in order]
@@ -110,7 +110,7 @@ def _compare_dead(manager: QueueManager, model: Model, queue: ModelQueue) -> Non
         return
     entries = manager.dlq_entries(queue.name, limit=1000)
     order = [entry.job.id for entry in entries]
-    assert sorted(order) == sorted(job.id for job in dead), "who is among the dead letters"
+    assert sorted(order) == sorted(job.id for job in dead), "the dead letters differ"
     entered = [model.get(job_id).entered for job_id in order]
     assert entered == sorted(entered), "order of the dead letters"
     _adopt_order(model, order)
@@ -165,7 +165,7 @@ def _compare_limits(manager: QueueManager, model: Model, queue: ModelQueue) -> N
 
 
 def compare_result(manager: QueueManager, model: Model, job_id: str, on_disk: bool) -> None:
-    """The result of the job, which reading marks as used."""
+    """Compares the job's result. Reading a result also marks it as recently used."""
     job = model.find(job_id)
     if job is None:
         has = model.tombstones.get(job_id, False)

@@ -19,8 +19,6 @@ STATES = ("waiting", "prioritized", "delayed", "active", "completed", "failed")
 
 
 class JobControlRules(RunRules):
-    """Verbs on one job that waits or has ended."""
-
     @needs(1)
     @rule(pick=PICK, verb=st.sampled_from(["promote", "discard", "remove", "retry"]))
     def on_one(self, pick: int, verb: str) -> None:
@@ -59,8 +57,6 @@ class JobControlRules(RunRules):
 
 
 class QueueControlRules(Base):
-    """Verbs on a whole queue."""
-
     @needs(10)
     @rule(queue=QUEUE, verb=st.sampled_from(["drain", "drain", "obliterate"]), all=st.booleans())
     def empty(self, queue: str, verb: str, all: bool) -> None:
@@ -95,7 +91,8 @@ class QueueControlRules(Base):
     )
     @seldom
     def clean(self, queue: str, state: str, age: float, limit: int) -> None:
-        """The oldest, as far as it is defined since when they are in that state."""
+        """`clean` deletes the oldest jobs. Jobs whose time in the state is unspecified may go or
+        stay."""
         self.tick()
         STATISTICS["clean"] += 1
         gone = [self.model.get(i) for i in self.queues[queue].clean(age, state=state, limit=limit)]
@@ -104,19 +101,17 @@ class QueueControlRules(Base):
         there = [j for j in model.jobs if j.queue.name == queue and j.shown(now, wall) == state]
         sure = [job for job in there if not (job.vague or job.by_wall_clock)]
         old = [job for job in sure if job.since(now, wall) <= bound]
-        assert set(gone) <= {*old, *(set(there) - set(sure))}, "cleaned, and not so old"
-        assert len(gone) == limit or set(old) <= set(gone), "left, though it is old"
+        assert set(gone) <= {*old, *(set(there) - set(sure))}, "a job was deleted too young"
+        assert len(gone) == limit or set(old) <= set(gone), "an old job was not deleted"
         assert len(gone) <= limit
         stay = [job.since(now, wall) for job in set(old) - set(gone)]
         went = [job.since(now, wall) for job in set(old) & set(gone)]
-        assert max(went, default=0) <= min(stay, default=now), "not the oldest"
+        assert max(went, default=0) <= min(stay, default=now), "the oldest jobs must go first"
         for job in gone:
             model.forget(job, remember=True)
 
 
 class LookRules(Base):
-    """Reading."""
-
     @needs(3)
     @rule(
         queue=QUEUE,
@@ -129,7 +124,8 @@ class LookRules(Base):
     def page_and_walk(
         self, queue: str, states: list[str], offset: int, limit: int, newest_first: bool
     ) -> None:
-        """A page is a part of the whole, in either direction; a walk comes to all there are."""
+        """A page is a slice of the full listing in either direction, and `iter_jobs` yields every
+        job."""
         STATISTICS["get_jobs, iter_jobs"] += 1
         read = self.queues[queue].get_jobs
         whole = [job.id for job in read(states or None, limit=1000)]
@@ -181,7 +177,7 @@ class LookRules(Base):
             is_kept = job.result is None or is_cached or self.on_disk
             assert answer == ("completed" if is_kept else "ResultExpiredError")
             if answer == "completed":
-                # marks the result as used, as a look at it does
+                # The engine has marked the result as recently used, so the model must do so too.
                 compare_result(self.manager, self.model, job_id, self.on_disk)
         elif job.state == "failed":
             assert (answer, reason) == ("failed", job.reason)
@@ -190,8 +186,6 @@ class LookRules(Base):
 
 
 class LimitRules(Base):
-    """Limits and groups."""
-
     def limits(self, queue: str, group: str | None) -> tuple[Any, Limits]:
         its = self.queues[queue]
         if group is None:
@@ -232,7 +226,7 @@ class LimitRules(Base):
     )
     @seldom
     def hold_up(self, queue: str, group: str | None, verb: str, bound: int | None) -> None:
-        """Less may run of it from now on, or more again; a second pause ends the first."""
+        """Tightens or relaxes a limit. Pausing what is already paused resumes it."""
         self.tick()
         engine, mine = self.limits(queue, group)
         if verb == "set_concurrency":
@@ -278,7 +272,7 @@ STALLS = st.builds(
 
 
 class DeadLetterRules(Base):
-    """Dead letters, and how lost runs are found."""
+    """Rules for dead letters and the stall check."""
 
     @needs(1)
     @rule(queue=QUEUE, settings=st.one_of(DLQ, DLQ, STALLS))

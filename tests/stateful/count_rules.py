@@ -17,12 +17,12 @@ KINDS = ("completed", "failed")
 
 
 class CountRules(Base):
-    """`minute_counts`, `stats().totals`, the events of ends, `webhooks`."""
+    """Checks `minute_counts`, `stats().totals`, the events of finished jobs, and `webhooks`."""
 
     def open(self) -> None:
         super().open()
         self.received: Counter[tuple[str, str]] = Counter()
-        # what ended before, by the time that recovery was through
+        # These jobs finished before this manager had completed its recovery.
         self.ended_before = Counter(end[:2] for end in self.model.ends)
         self.ended_at_opening: Counter[tuple[str, str]] = Counter()
         self.ends_seen, self.looks = -1, 0
@@ -41,7 +41,7 @@ class CountRules(Base):
     @rule(what=st.sampled_from(["add", "disable", "enable", "remove"]))
     @seldom
     def change_a_webhook(self, what: str) -> None:
-        """It hears a queue that there is not, so nothing is ever sent."""
+        """The webhook is for a queue that does not exist, so no request is ever sent."""
         self.tick()
         STATISTICS[f"webhook {what}"] += 1
         hooks = self.manager.webhooks
@@ -78,7 +78,7 @@ class CountRules(Base):
             return
         self.looks += 1
         if len(self.model.ends) == self.ends_seen and self.looks % 4:
-            return  # the figures take as long as a step; nothing has ended
+            return  # Reading the metrics is slow, and no job has finished since the last check.
         self.ends_seen = len(self.model.ends)
         totals = self.manager.stats().queues
         if self.listens:

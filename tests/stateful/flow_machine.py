@@ -45,8 +45,6 @@ TREE = st.recursive(
 
 
 class FlowMachine(RuleBasedStateMachine):
-    """Over memory."""
-
     on_disk = False
 
     @initialize()
@@ -55,7 +53,7 @@ class FlowMachine(RuleBasedStateMachine):
         self.open()
         self.model = FlowModel()
         self.held: dict[str, Any] = {}
-        #: left without anybody who needed them when the process died: it may know them or not
+        #: Deleted jobs that no job depended on at a crash. The engine may or may not remember them.
         self.forgotten: set[str] = set()
         #: Deleted jobs that no unfinished job needed at some time, so their results may be gone.
         self.unprotected: set[str] = set()
@@ -278,7 +276,7 @@ class FlowMachine(RuleBasedStateMachine):
         self.forgotten.update(self.model.left.keys() - needed)
         for job in list(self.model.jobs.values()):
             if job.state == ACTIVE:
-                # the only attempt of each is lost
+                # The crash uses up the job's only attempt.
                 self.model.fail(job, "worker_lost")
 
     # -- what must agree ---------------------------------------------------------------------
@@ -324,6 +322,4 @@ class FlowMachine(RuleBasedStateMachine):
 
 
 class SqliteFlowMachine(FlowMachine):
-    """Over a file."""
-
     on_disk = True

@@ -31,11 +31,11 @@ class MemoryMachine(
     WatchRules,
     CancelRules,
 ):
-    """Over memory."""
+    """Runs the rules on a manager in memory."""
 
 
 class SqliteMachine(StorageRules, MemoryMachine):
-    """Over a file."""
+    """Runs the rules on a manager with a file."""
 
 
 MACHINES = (MemoryMachine, SqliteMachine, ScheduleMachine, SqliteScheduleMachine)

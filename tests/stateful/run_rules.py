@@ -34,10 +34,8 @@ def has_room(self: Base) -> bool:
 
 
 class PushRules(Base):
-    """`push`, `push_batch`."""
-
     def given(self, chosen: Chosen) -> dict[str, Any]:
-        """The options, with a moment for `run_at`."""
+        """The options, with `run_at` converted from seconds to a datetime."""
         options = options_of(chosen)
         if "run_at" not in options:
             return options
@@ -45,7 +43,7 @@ class PushRules(Base):
         return {**options, "run_at": wall + timedelta(seconds=options["run_at"])}
 
     def admitted(self, queue: str, job: Job, data: int, options: dict[str, Any]) -> None:
-        """The engine has answered a push with this job: so does the model."""
+        """Repeats a push in the model, and compares the outcome with the engine's `job`."""
         mine = self.model.push(queue, job.id, data, options)
         assert mine.id == job.id, f"{job.id} came in place of {mine.id}"
         assert job.duplicate is (mine.data != data), "duplicate"
@@ -99,7 +97,8 @@ class PushRules(Base):
             full, jobs = True, list(error.accepted)
         STATISTICS["push_batch BulkAddError" if full else "push_batch"] += 1
         for job, (data, options) in zip(jobs, entries, strict=False):
-            # what came in is judged as it was then: a later one may have taken its place
+            # States are not compared here, since a later job of the batch may have replaced this
+            # one.
             mine = self.model.push(queue, job.id, data, options)
             assert mine.id == job.id, f"{job.id} came in place of {mine.id}"
             assert job.duplicate is (mine.data != data), "duplicate"
@@ -348,8 +347,6 @@ class RunRules(Base):
 
 
 class CancelRules(Base):
-    """`Worker.cancel`."""
-
     @needs(1, "active")
     @rule(pick=PICK)
     def cancel_a_run(self, pick: int) -> None:
@@ -373,8 +370,6 @@ class CancelRules(Base):
 
 
 class LogRules(Base):
-    """`add_log`, `job_logs`."""
-
     def _add_log(self, job_id: str, token: str | None) -> None:
         self.serial += 1
         text = f"line {self.serial}"

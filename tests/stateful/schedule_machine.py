@@ -49,19 +49,19 @@ CRONS = [
 PERIODS = [1, 250, 1_000, 7_000, 60_000, 5_400_000]
 BLOCK = 86_400_000
 MOST = 40
-"""With more jobs than that nothing is added by hand."""
+"""Above this number of jobs, the rules add no more jobs themselves."""
 
 
 @lru_cache(maxsize=4096)
 def moments_of(expression: str, tz: str, block: int) -> list[int]:
-    """What the expression means on one day of UTC."""
+    """The scheduled times of the expression on one UTC day."""
     before = ms_to_datetime(block * BLOCK) - timedelta(seconds=1)
     found = following(expression, tz, before, 1 << 30, 2)
     return [m for m in (datetime_to_ms(each, "") for each in found) if m < (block + 1) * BLOCK]
 
 
 class Cron:
-    """An expression, by the oracle."""
+    """A cron expression that the brute-force oracle evaluates."""
 
     by_wall = True
 
@@ -75,7 +75,7 @@ class Cron:
         return hash(self.of)
 
     def next(self, after: int) -> int:
-        """The first moment after that one."""
+        """The first scheduled time after `after`."""
         block = after // BLOCK
         while True:
             there = moments_of(*self.of, block)
@@ -93,7 +93,7 @@ class Cron:
 
 
 def times_of(choice: Any) -> tuple[Times, dict[str, Any]]:
-    """For the model, and for the engine."""
+    """Returns the times for the model, and the matching arguments for the engine."""
     if isinstance(choice, int):
         return Every(choice), {"every": choice / 1000}
     return Cron(*choice), {"cron": choice[0], "tz": choice[1]}
@@ -108,7 +108,7 @@ WISH = st.tuples(
         max_size=3,
     ),
 )
-"""When, and which of its flags are on; a limit comes by a change."""
+"""The times and flags of a new schedule. Only a later change sets a limit."""
 
 LIMIT = st.sampled_from([None, None, 1, 3])
 STEP = st.sampled_from([0, 1, 249, 250, 1_000, 6_999, 61_000, 1_800_000, 7_200_000, 40_000_000])
@@ -131,8 +131,6 @@ AWAY = st.sampled_from([0, 1, 400, 8_000, 59_000, 61_000, 700_000, 20_000_000])
 
 
 class ScheduleMachine(RuleBasedStateMachine):
-    """Over memory."""
-
     on_disk = False
 
     @initialize(
@@ -149,7 +147,7 @@ class ScheduleMachine(RuleBasedStateMachine):
         self.series: list[ModelSeries] = []
         self.received: Counter[Any] = Counter()
         self.serial = 0
-        #: what each name stands for, as it was upserted last
+        #: The arguments of each schedule's latest upsert.
         self.wishes: dict[str, tuple[Any, Wish]] = {}
         self.open()
         for name, (times, options) in zip("abc", first, strict=False):
@@ -315,7 +313,7 @@ class ScheduleMachine(RuleBasedStateMachine):
 
     @rule(pick=st.integers(0, 9), late=st.sampled_from([0, 0, 0, 1, 3_000]))
     def advance_to_the_next(self, pick: int, late: int) -> None:
-        """Time moves to where one of them is due, and a little further."""
+        """Advances the clock to `late` ms after the next run of a schedule or a repeating job."""
         waits = [
             schedule.planned - (self.wall if schedule.wish.times.by_wall else self.now)
             for schedule in self.model.by_id.values()
@@ -324,7 +322,7 @@ class ScheduleMachine(RuleBasedStateMachine):
         waits += [s.due - (self.wall if s.by_wall_clock else self.now) for s in self.series]
         if waits:
             wait = max(0, waits[pick % len(waits)]) + late
-            # not into the next year, for one that a clock was set back from
+            # After the clock was set back, the next run can be very far away, so limit the step.
             self.advance(min(wait, 300_000_000))
 
     @rule(ms=JUMP)
@@ -401,6 +399,4 @@ class ScheduleMachine(RuleBasedStateMachine):
 
 
 class SqliteScheduleMachine(ScheduleMachine):
-    """Over a file, which outlives its processes."""
-
     on_disk = True

@@ -35,7 +35,7 @@ class StorageRules(Base):
     def open(self) -> None:
         super().open()
         storage: Any = memory_engine(self.manager).state.storage
-        # what a power cut would cost is not looked at here, and the disk would take all the time
+        # These tests do not simulate power cuts, and syncing would take most of their time.
         storage._session._committer.connection.execute("PRAGMA synchronous = OFF").fetchall()
 
     def teardown(self) -> None:
@@ -59,7 +59,7 @@ class StorageRules(Base):
     @rule()
     @seldom
     def back_up(self) -> None:
-        """What is in the copy is what is here; and the file has nothing wrong."""
+        """The file must pass `verify`, and its backup must have the same jobs."""
         STATISTICS["backup, verify"] += 1
         assert self.manager.verify().ok
         self.files += 1
@@ -85,7 +85,7 @@ class StorageRules(Base):
     @rule(die=DIE)
     @seldom
     def crash(self, die: float) -> None:
-        """A kill is a copy of the file and its log, which is all that a kill leaves."""
+        """Simulates a kill by continuing with a copy of the file and its write-ahead log."""
         self.tick()
         STATISTICS["crash"] += 1
         self.files += 1
@@ -98,7 +98,7 @@ class StorageRules(Base):
         self.count_what_a_kill_left()
 
     def count_what_a_kill_left(self) -> None:
-        """Of ends that were not marked yet the counts are lost; none is made up."""
+        """A kill may lose the latest counts of finished jobs, but must never increase a count."""
         for queue in QUEUES:
             for kind in ("completed", "failed"):
                 points = self.manager.minute_counts(queue, kind)
@@ -113,5 +113,5 @@ class StorageRules(Base):
         before = Counter(end[:2] for end in self.model.ends)
         self.model.restart(clean=clean)
         self.open()
-        # of the jobs that died with the process some have failed for good at the opening
+        # Recovery may permanently fail jobs that were running at the crash.
         self.ended_at_opening = self.ended_before - before

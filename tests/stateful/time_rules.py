@@ -20,8 +20,6 @@ MOMENTS = 60
 
 
 class TimeRules(Base):
-    """The timeline, the wall clock, the sweeps."""
-
     def sweep_both(self) -> None:
         self.manager.run_pending()
         self.model.sweep()
@@ -42,7 +40,7 @@ class TimeRules(Base):
         self._pass_time(seconds, die)
 
     def _pass_time(self, seconds: int, die: float) -> None:
-        """Every moment on the way, of either of the two, is met by a sweep of its own."""
+        """Advances the clock, with a sweep at each deadline of the engine or the model."""
         self.tick()
         STATISTICS["time passes"] += 1
         self.model.die = die
@@ -62,7 +60,7 @@ class TimeRules(Base):
     @needs(1, "active")
     @rule(seconds=st.sampled_from([2, 20]), die=DIE)
     def live_on(self, seconds: int, die: float) -> None:
-        """All that runs gives signs of life, twice."""
+        """Sends two rounds of heartbeats for all active jobs."""
         for _ in range(2):
             self.tick()
             for job in [job for job in self.model.jobs if job.state == "active"]:
@@ -77,7 +75,8 @@ class TimeRules(Base):
     @rule(seconds=st.sampled_from([3, 3, 31, 31, 200, 100_000]), die=DIE, sweeps=st.booleans())
     @seldom
     def leap(self, seconds: int, die: float, sweeps: bool) -> None:
-        """All that was due meanwhile is met by one sweep, at once or later."""
+        """Jumps ahead, so that one sweep, now or in a later step, handles all deadlines that have
+        passed."""
         self.tick(seconds * 1000)
         STATISTICS["a leap in time"] += 1
         self.model.die = die
@@ -88,7 +87,7 @@ class TimeRules(Base):
     @rule(seconds=st.sampled_from([-86_400, -4, 0, 0, 5, 3_600]))
     @seldom
     def set_wall_clock(self, seconds: int) -> None:
-        """That much beside the timeline."""
+        """Sets the wall clock to an offset of `seconds` from the timeline."""
         STATISTICS["set_wall_clock"] += 1
         self.clock.set_wall_clock(self.clock.now + timedelta(seconds=seconds))
 
@@ -103,7 +102,8 @@ class WatchRules(Base):
     @rule(sweep=st.booleans())
     @seldom
     def clean_up(self, sweep: bool) -> None:
-        """All of it, now; with `sweep` even where little is stale."""
+        """Runs a complete clean-up. With `sweep`, stale deadlines are deleted even if there are
+        few."""
         self.tick()
         STATISTICS["clean-up"] += 1
         state = memory_engine(self.manager).state
