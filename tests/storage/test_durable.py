@@ -245,7 +245,7 @@ def test_while_the_disk_fails_a_durable_push_is_refused_before_anything_changes(
         manager.push_batch("q", [("n", 1), JobSpec("n", durable=True)])
     assert not raised.value.accepted
     assert manager.queues() == ["other"]
-    # neither the custom id nor the key is taken, and what is not durable goes on
+    # The refused pushes took neither the custom id nor the key. Non-durable pushes still work.
     assert not manager.push("q", custom_id="one").duplicate
     assert not manager.push("q", deduplication=Deduplication("one")).duplicate
     assert len(manager.push_batch("q", [("n", 1), ("n", 2)])) == 2
@@ -342,7 +342,7 @@ def test_pushes_are_accepted_up_to_max_unflushed_while_the_disk_fails(
             manager.push_batch("new", [("n", 1)])
         assert manager.counts("q").total == 19
         assert manager.queues() == ["other", "q"]
-        # what is there can be worked off
+        # The existing jobs can still run.
         held = manager.pull("q")
         assert held is not None
         assert manager.ack(held).applied
@@ -432,7 +432,8 @@ def test_a_slow_disk_does_not_block_an_event_loop(disk: Disk, path: Path) -> Non
                 manager.ack(held)
 
         asyncio.run(push_all())
-        # and anybody else is: not at a push within the millisecond in which another has just looked
+        # An ordinary thread is blocked. The writer checks only once per millisecond, so reset that
+        # timer.
         storage._writer._throttle_at = 0.0
         blocked = threading.Thread(target=manager.push, args=("q",))
         blocked.start()
@@ -585,7 +586,7 @@ def test_a_job_that_kills_its_process_uses_an_attempt_each_time(tmp_path: Path) 
         subprocess.run([sys.executable, "-c", program, str(path), how], timeout=60).returncode
         for how in ("clean", "killer", "killer", "killer")
     ]
-    # the third death is its last: the fourth process finds nothing to run
+    # The third kill uses the last attempt, so the fourth process finds no job.
     assert codes == [9, 9, 9, 0]
     with QueueManager(path) as manager:
         found = manager.get_job(job.id)

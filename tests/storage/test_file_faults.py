@@ -92,18 +92,18 @@ def test_a_full_file_stores_each_batch_completely_or_not_at_all_and_loses_no_run
     cause: BaseException | None = full.value
     while cause is not None and not isinstance(cause, sqlite3.Error):
         cause = cause.__cause__
-    assert cause is not None, "what SQLite said"
+    assert cause is not None, "SQLite's error must be among the causes"
     with pytest.raises(StorageFullError) as refused:
         manager.push_batch("big", [JobSpec("n", durable=True) for _ in range(100)])
     assert not refused.value.accepted
     assert manager.counts("big").total == 100
-    # what ends meanwhile has ended in memory; of what did not, the file has the run
+    # An ack takes effect in memory, although it cannot be written.
     with pytest.raises(StorageFullError) as accepted:
         manager.ack(held[0], "done")
     assert accepted.value.accepted
     assert manager.get_state(running[0]) == "completed"
     with stepped(crash_copy(path, tmp_path / "b.db"), clock) as again:
-        assert again.counts("big").total == 0, "all or nothing"
+        assert again.counts("big").total == 0, "a part of the batch was written"
         assert again.counts("q").total == 4
     make_room()
     manager.flush()
@@ -349,7 +349,7 @@ def test_a_truncated_write_ahead_log_recovers_the_first_pushed_jobs(tmp_path: Pa
 
 
 def with_bad_payload(path: Path, size: int) -> list[str]:
-    """A file with three jobs, the payload of the second of which is no longer what it was."""
+    """Writes a file with three jobs, and corrupts the payload of the second. Returns their ids."""
     with QueueManager(path, background=False) as manager:
         ids = [manager.push("q", ["x" * size, i], backoff=Backoff.fixed(0)).id for i in range(3)]
     with closing(sqlite3.connect(path)) as connection, connection:

@@ -35,7 +35,7 @@ def test_after_a_crash_expired_keys_are_free_and_other_keys_are_held(tmp_path: P
         keys = memory_engine(h.manager).state.queues["q"].unique_keys
         assert sorted(keys.holders) == ["long", "short"]
         h.advance(seconds=3600)
-        assert sorted(keys.holders) == ["short"], "its job lives"
+        assert sorted(keys.holders) == ["short"], "only the new job's key must remain"
 
 
 def test_expired_limits_stay_deleted_after_a_crash(tmp_path: Path) -> None:
@@ -48,7 +48,7 @@ def test_expired_limits_stay_deleted_after_a_crash(tmp_path: Path) -> None:
         kept.groups["g"].cool_down(7200)
         h.advance(seconds=60)
         crash(h, path)
-        assert h.manager.queues() == ["kept"], "nothing is left that would need it"
+        assert h.manager.queues() == ["kept"], "a queue with only expired limits came back"
         assert queue.limits.status().rate_limit is None
         assert kept.limits.status().concurrency == 3
         assert list(kept.groups) == ["g"]
@@ -94,7 +94,8 @@ def test_surplus_finished_jobs_are_deleted_from_the_file_and_their_dependents_ru
         queue = Queue("q", manager)
         waiting = [queue.add("later", delay=3600) for _ in range(30)]
         jobs = [queue.add("n", i) for i in range(60)]
-        # the first to make room, and the dependent waits on
+        # Retention deletes `jobs[0]` first, while the dependent still waits for its other
+        # dependency.
         dependent = queue.add("dependent", depends_on=[jobs[0], waiting[0]])
         for _ in jobs:
             job = manager.pull(queue)
@@ -105,7 +106,7 @@ def test_surplus_finished_jobs_are_deleted_from_the_file_and_their_dependents_ru
         manager.flush()
         kept = [job.id for job in queue.get_jobs("completed")]
         assert 0 < len(kept) <= 20
-        # what a kill right now would leave
+        # Copy the files as a kill would leave them.
         for suffix in ("", "-wal"):
             shutil.copyfile(f"{first}{suffix}", f"{second}{suffix}")
     with opened(second) as manager:

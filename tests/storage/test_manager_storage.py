@@ -384,7 +384,6 @@ def test_open_readonly_creates_no_file(path: Path) -> None:
 
 
 def run(code: str, folder: Path, **environment: str) -> None:
-    """Runs the code in a process of its own, in that folder."""
     done = subprocess.run(
         [sys.executable, "-c", textwrap.dedent(code)],
         cwd=folder,

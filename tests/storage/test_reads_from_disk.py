@@ -162,7 +162,7 @@ def test_if_all_jobs_are_kept_an_evicted_job_is_found_in_the_file(path: str, siz
     clock = VirtualClock()
     with opened(path, clock, **ALL) as manager:
         job = archived(manager, data, result, priority=3, tags=("a",), custom_id="c")
-        for _ in range(2):  # with its proof, and without
+        for _ in range(2):  # The first round has the job's tombstone, and the second does not.
             found = manager.get_job(job.id)
             assert found is not None
             assert (found.data, found.priority, found.tags) == (data, 3, ("a",))

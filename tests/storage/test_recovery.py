@@ -47,7 +47,7 @@ START = datetime(2030, 1, 1, tzinfo=timezone.utc)
 
 
 class Bench:
-    """Managers on files, one after the other, on a clock that stands still."""
+    """Opens one manager after another on a file, with a virtual clock."""
 
     def __init__(self, folder: Path, disk: Disk) -> None:
         self.folder = folder
@@ -131,7 +131,7 @@ def test_an_attempt_is_counted_once_even_if_the_recovery_is_killed(bench: Bench)
 def test_a_job_that_kills_its_process_again_and_again_ends_as_worker_lost(
     bench: Bench, attempts: int, kills: int
 ) -> None:
-    """At its last attempt, or at the queue's bound of stalls."""
+    """The job fails at its last attempt or at the queue's `max_stalls`."""
     manager = bench.open()
     job = manager.push("q", "poison", attempts=attempts, backoff=Backoff.fixed(0))
     for _ in range(kills):
@@ -155,7 +155,7 @@ def test_a_kill_uses_an_attempt_only_for_prefetched_jobs_that_had_started(bench:
     assert [job.id for job in held] == ids[:4]
     for job in held[1:3]:
         assert manager.backend.begin(job.id, job.token)
-    # the worker's beat lets this follow, unless the job has ended by then, as the third has
+    # The worker's heartbeat reports starts later. By then, the third job has already finished.
     manager.backend.mark_begun([(held[1].id, held[1].token)])
     manager.ack(held[2])
     manager.backend.mark_begun([(held[2].id, held[2].token)])
@@ -324,8 +324,8 @@ def test_a_finished_run_is_not_run_again_once_it_is_flushed(bench: Bench) -> Non
 
 
 def test_the_order_survives_kills_with_changes_between_them(bench: Bench) -> None:
-    """Numbers in memory and on disk must be the same ones: a job that is written anew must not
-    fall behind those that are not."""
+    """Sequence numbers must be the same in memory and on disk. Otherwise a rewritten job would move
+    behind the others."""
     manager = bench.open()
     ids = [manager.push("q", n).id for n in range(6)]
     ids.append(manager.push("q", 6, delay=60).id)
@@ -430,7 +430,7 @@ def test_rows_with_contradictory_order_are_listed_by_time(
     with closing(sqlite3.connect(bench.path)) as connection, connection:
         connection.execute(f"UPDATE jobs SET {change} WHERE id = ?", (ids[1],))
     bench.clock.advance(seconds=1)
-    manager = bench.open()  # and all of its structures are checked
+    manager = bench.open()  # `open` also checks all indexes.
     listed = [ids[0], ids[2], ids[3]]
     listed.insert(place, ids[1])
     assert [job.id for job in manager.get_jobs("q", "waiting")] == listed
@@ -857,7 +857,8 @@ def test_all_other_stored_state_survives_a_kill(tmp_path: Path) -> None:
     mail.schedulers.upsert("nightly", every=3600, job=JobSpec("report"))
     manager.webhooks._resolve = to()
     hook = manager.webhooks.add(URL, "job.failed", secret="hush")
-    # a proof: it leaves at once, and a job that needs its result waits for another besides
+    # This job leaves a tombstone: it is deleted on completion, while its dependent still waits for
+    # another job.
     left = other.add("left", remove_on_complete=True)
     second = other.add("second", delay=3600)
     waits = other.add("waits", depends_on=[left, second])
@@ -865,13 +866,13 @@ def test_all_other_stored_state_survives_a_kill(tmp_path: Path) -> None:
     assert taken is not None
     taken.log("begun")
     manager.ack(taken, {"n": 1})
-    # a line of log of a job that is kept
+    # This job is kept, and has a log line.
     other.add("first")
     done = manager.pull("other")
     assert done is not None
     done.log("half")
     manager.ack_batch([Ack(done)])
-    # a key that outlives its job
+    # This key outlives its job.
     throttled = Deduplication("throttled", ttl=600, hold="ttl")
     mail.add("once", deduplication=throttled, remove_on_complete=True)
     once = manager.pull("mail")
@@ -882,7 +883,7 @@ def test_all_other_stored_state_survives_a_kill(tmp_path: Path) -> None:
     manager.run_pending()
     before = said_of(manager)
     killed(manager)
-    for _ in range(2):  # a kill before anything was done is survived as well
+    for _ in range(2):  # The second round follows a kill right after recovery.
         manager = opened(path, clock)
         check(manager)
         check_storage(manager, str(path))

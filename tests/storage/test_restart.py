@@ -65,7 +65,7 @@ class House:
         self.manager.close()
 
     def restart(self) -> None:
-        """Nothing at all in memory."""
+        """Reopens the file. Does nothing for a manager in memory."""
         if self.path is not None:
             self.close()
             self.open()
@@ -96,8 +96,8 @@ def result_of(manager: QueueManager, job: Job) -> Any:
 
 
 def picture(house: House) -> dict[str, Any]:
-    """All that the public interface shows of the queue, but for the order of jobs that entered
-    their state in the same millisecond: after a restart that is the order of admission."""
+    """What the public interface shows of the queue. Ignores the order of jobs that entered their
+    state in the same millisecond, which a restart changes to the order of admission."""
     manager, queue = house.manager, house.queue
     listed = {
         state: manager.get_jobs("q", states=(state,), limit=1000)
@@ -330,7 +330,7 @@ def given_back(house: House) -> None:
 
 
 def three_times(attempt: int, error: BaseException | str) -> float:
-    """A back-off that a file can keep by its name."""
+    """A module-level back-off function, so that a file can store it by name."""
     return attempt * 3
 
 
@@ -437,7 +437,7 @@ def held_rows(house: House) -> list[str]:
 
 
 def hold(house: House, key: str, ttl: float = 10, **options: Any) -> Job:
-    """A job that is gone and holds its key."""
+    """Adds and removes a job whose key stays held for `ttl`."""
     job = house.queue.add("job", deduplication=Deduplication(key, ttl, hold="ttl"), **options)
     house.queue.remove(job)
     return job
@@ -595,8 +595,8 @@ def test_a_job_released_between_two_restarts_keeps_its_position(
 
 
 def moved_about(house: House) -> list[int]:
-    """Waiting jobs that became ready in another order than that of their admission; the data of
-    them in the order in which they did."""
+    """Adds jobs that become ready in a different order than they were added. Returns their data in
+    the order of becoming ready."""
     queue, clock = house.queue, house.clock
     for n in range(6):
         queue.add("job", n, delay=3 if n == 1 else 0, group="g" if n > 4 else None, lifo=n == 4)
@@ -605,7 +605,7 @@ def moved_about(house: House) -> list[int]:
     for priority in (7, 0):
         queue.change_priority(jobs[0], priority)
         clock.advance(seconds=1)
-    house.manager.release(house.pull())  # the fifth, LIFO
+    house.manager.release(house.pull())  # This pulls the fifth job, which is LIFO.
     clock.advance(seconds=1)
     queue.add("job", 6)
     return [2, 3, 1, 5, 0, 4, 6]
@@ -616,7 +616,7 @@ def test_ready_jobs_are_listed_in_the_order_of_becoming_ready_after_a_restart(
     house: House, broken_off: bool
 ) -> None:
     order = moved_about(house)
-    # the delayed one came due with the admission of another
+    # The delayed job became due at the same time as another job was added.
     assert [job.data for job in house.queue.get_jobs("waiting")] == order
     if broken_off:
         break_off(house.manager)

@@ -146,7 +146,7 @@ def test_a_group_whose_change_was_interrupted_is_written_again(
     queue.groups["a"].set_concurrency(1)
     groups = memory_engine(manager).state.queues["q"].groups
     assert groups is not None
-    # as an exception leaves it that lands between the change and its mark
+    # Simulate an exception between a change and its mark.
     groups.by_name["a"].limits.concurrency = None
     break_off(manager)
     assert list(queue.groups) == []

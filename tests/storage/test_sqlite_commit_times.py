@@ -61,7 +61,7 @@ def test_after_a_group_commit_the_next_commit_waits_briefly_for_as_many_durable_
     for _ in range(3):
         coordinator.wait_for(1, tell, force=False)
     coordinator.begin_commit()
-    coordinator.wait_for(2, tell, force=False)  # came while it was under way
+    coordinator.wait_for(2, tell, force=False)  # This job arrives during the commit.
     assert len(coordinator.succeeded(1, 3, 5.0, 5.1)) == 3
     coordinator.wait_for(2, tell, force=False)
     assert coordinator.next_action(5.1) == (WRITE, pytest.approx(GROUP_WAIT))
@@ -86,7 +86,7 @@ def test_a_commit_waits_for_durable_jobs_as_soon_as_one_is_marked(
         coordinator.wait_for(1, tell, force=False)
     coordinator.begin_commit()
     coordinator.succeeded(1, 3, 5.0, 5.1)
-    coordinator.marked(5.1)  # the first one is back; in a moment it will wait
+    coordinator.marked(5.1)  # The first caller has pushed again, but does not wait yet.
     assert coordinator.next_action(5.1) == (WRITE, pytest.approx(GROUP_WAIT))
     # no durable job came
     assert coordinator.next_action(5.1 + GROUP_WAIT) == (WRITE, pytest.approx(0.01 - GROUP_WAIT))
@@ -98,20 +98,20 @@ def test_the_writer_wakes_up_when_the_last_expected_durable_job_waits(
     clock = HurriedClock()
     for _ in range(3):
         coordinator.wait_for(1, tell, force=False)
-    coordinator.sleep(clock, None)  # rung by those
+    coordinator.sleep(clock, None)  # This consumes the wake-up from those three jobs.
     coordinator.begin_commit()
     coordinator.succeeded(1, 3, 5.0, 5.1)
     coordinator.marked(5.1)
     coordinator.next_action(5.1)
     coordinator.wait_for(2, tell, force=False)
-    coordinator.sleep(clock, GROUP_WAIT)  # by time: two more are waited for
+    coordinator.sleep(clock, GROUP_WAIT)  # This sleep times out, since two more jobs are expected.
     assert clock.now == pytest.approx(1000 + GROUP_WAIT)
     coordinator.begin_commit()
     coordinator.succeeded(2, 1, 5.1, 5.2)
     coordinator.marked(5.2)
     coordinator.next_action(5.2)
     coordinator.wait_for(3, tell, force=False)
-    coordinator.sleep(clock, 10)  # by the bell
+    coordinator.sleep(clock, 10)  # The last expected job ends this sleep at once.
     assert clock.now == pytest.approx(1000 + GROUP_WAIT)
 
 
@@ -175,7 +175,8 @@ def test_the_unwritten_row_limit_follows_the_speed_of_the_disk(
 ) -> None:
     assert coordinator.row_limit == 2 * coordinator_module.COMMIT_ROWS
     for _ in range(50):
-        # one is under way while the next one gathers: 100,000 rows/s
+        # Half of the rows are being written while the other half collect. The disk writes 100,000
+        # rows/s.
         rows = round(coordinator.row_limit / 2)
         coordinator.succeeded(1, rows, 5.0, 5.0 + rows / 100_000)
     assert coordinator.row_limit == pytest.approx(5000, rel=0.01)
@@ -184,14 +185,15 @@ def test_the_unwritten_row_limit_follows_the_speed_of_the_disk(
     assert coordinator.row_limit == coordinator_module.MIN_ROW_LIMIT
     coordinator.succeeded(1, 1000, 5.0, 5.01)
     room = coordinator.row_limit
-    coordinator.succeeded(1, 1, 5.0, 6.0)  # says nothing about how fast it could be
+    # A commit of one row says nothing about the disk's throughput.
+    coordinator.succeeded(1, 1, 5.0, 6.0)
     assert coordinator.row_limit == room > coordinator_module.MIN_ROW_LIMIT
 
 
 def test_an_oversized_cut_does_not_lower_the_unwritten_row_limit_to_zero(
     coordinator: CommitCoordinator,
 ) -> None:
-    # 100,000 rows/s, in which 2,500 take a quarter of the lag
+    # At 100,000 rows/s, 2,500 rows take a quarter of `max_lag`.
     coordinator.succeeded(1, 20_000, 5.0, 5.2)
     assert coordinator.row_limit == pytest.approx(2500)
 
@@ -200,11 +202,11 @@ def test_the_unwritten_row_limit_falls_quickly_and_grows_slowly(
     coordinator: CommitCoordinator,
 ) -> None:
     coordinator.row_limit = 8000.0
-    coordinator.succeeded(1, 4000, 5.0, 5.1)  # four times as long as it may take
+    coordinator.succeeded(1, 4000, 5.0, 5.1)  # This commit takes four times its target.
     assert coordinator.row_limit == pytest.approx(2000)
     coordinator.succeeded(1, 1000, 5.0, 5.001)
     assert coordinator.row_limit == pytest.approx(2500)
-    coordinator.succeeded(1, 1250, 5.0, 5.02)  # so near to what it may take
+    coordinator.succeeded(1, 1250, 5.0, 5.02)  # This commit takes slightly less than its target.
     assert coordinator.row_limit == pytest.approx(2500 * 1.25)
 
 
@@ -212,7 +214,8 @@ def test_a_small_fast_commit_does_not_change_the_unwritten_row_limit(
     coordinator: CommitCoordinator,
 ) -> None:
     coordinator.row_limit = 8000.0
-    coordinator.succeeded(1, 300, 5.0, 5.02)  # 15,000 rows/s, if it had not waited for disk and GIL
+    # This looks like 15,000 rows/s, but a small commit mostly waits for the disk and the GIL.
+    coordinator.succeeded(1, 300, 5.0, 5.02)
     assert coordinator.row_limit == 8000
     coordinator.succeeded(1, 300, 5.0, 5.03)
     assert coordinator.row_limit == pytest.approx(8000 * 25 / 30)
@@ -228,7 +231,7 @@ def test_after_backpressure_the_writer_collects_changes_for_an_interval(
     assert bell is not None
     coordinator.succeeded(1, 4000, 5.0, 5.02)
     assert bell.acquire(blocking=False)
-    # what they mark now gathers
+    # The changes of the released callers collect before the next commit.
     assert coordinator.next_action(5.02) == (WRITE, pytest.approx(0.01))
 
 

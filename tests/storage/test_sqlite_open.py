@@ -62,7 +62,7 @@ from tests.support.sqlite_files import (
 
 
 def make_unclean(path: Path, jobs: int = 0) -> Path:
-    """A file of ours whose owner was killed; all that it wrote is in the file itself."""
+    """Makes a file whose owner seems to have been killed, with nothing in the write-ahead log."""
     make_file(path, jobs)
     connection = sqlite3.connect(path)
     connection.execute("UPDATE meta SET value = 0 WHERE key = 'clean'")
@@ -93,7 +93,7 @@ ODD_NAMES = [
 
 
 class OddPath:
-    """Says that it is a path, and is what it is given."""
+    """A path-like object whose `__fspath__` can return a value of any type."""
 
     def __init__(self, path: object) -> None:
         self.path = path
@@ -230,7 +230,7 @@ def test_a_file_where_a_folder_should_be_is_a_clear_error(tmp_path: Path) -> Non
 
 
 def test_a_file_with_a_second_hard_link_is_refused(tmp_path: Path) -> None:
-    # each name would have a log of its own, and a lock
+    # Each name would get its own write-ahead log and its own lock.
     make_file(tmp_path / "jobs.db")
     os.link(tmp_path / "jobs.db", tmp_path / "same.db")
     for name in ("jobs.db", "same.db"):
@@ -258,7 +258,7 @@ def test_file_names_may_have_any_characters(path: Path, name: str) -> None:
     odd = usable_path(absolute(path.with_name(name)))
     with opened(odd) as connection:
         add_job(connection, 1)
-        assert read_transaction(odd, count) == 1  # beside the owner
+        assert read_transaction(odd, count) == 1  # The owner still has the file open.
     assert names(path.parent) == [name]
     assert read_transaction(odd, count) == 1
     assert names(path.parent) == [name]
@@ -333,7 +333,7 @@ def test_a_file_whose_creation_was_killed_gets_its_tables_at_the_next_opening(
 
 
 def test_a_kill_before_the_first_checkpoint_loses_nothing(path: Path, tmp_path: Path) -> None:
-    # All is in the log, and the file's header still says that there is nothing.
+    # All data are in the write-ahead log, and the file's header still describes an empty database.
     connection = connect_writable(str(path), create=True)
     enable_wal(connection, str(path))
     database.create_tables(connection)
@@ -387,7 +387,7 @@ def test_a_foreign_file_with_an_interrupted_checkpoint_is_refused_unchanged(
 
 
 def test_a_file_system_without_write_ahead_logs_is_refused() -> None:
-    # memory takes none either
+    # An in-memory database also refuses a write-ahead log, so it stands in for such a file system.
     with (
         closing(sqlite3.connect(":memory:", isolation_level=None)) as connection,
         pytest.raises(StorageError, match=r"/data/jobs\.db.*write-ahead log.*'memory'"),
@@ -407,7 +407,7 @@ def test_a_too_old_sqlite_is_named(path: Path, monkeypatch: pytest.MonkeyPatch) 
 
 
 def refuses(path: Path, kind: type[StorageError], says: str) -> None:
-    """Opening fails like that, and every file in the folder is as it was."""
+    """Asserts that opening raises this error and changes no file in the folder."""
     before = folder(path.parent)
     with pytest.raises(kind, match=says) as caught:
         open_database(str(path))
@@ -442,14 +442,14 @@ def test_a_foreign_database_in_use_is_refused_and_its_log_unchanged(
         connection.execute("PRAGMA journal_mode = WAL")
         connection.execute("CREATE TABLE songs (title)")
         crash_copy(source, path)
-    # all of it is in the log: the file itself is one page without a table
+    # All data are in the write-ahead log. The file itself is one page without a table.
     with closing(connect_immutable(str(path))) as frozen:
         assert read_header(frozen).blank
     before = folder(path.parent)
     with pytest.raises(StorageError, match="another application"):
         open_database(str(path))
     after = folder(path.parent)
-    after.pop("jobs.db-shm", None)  # SQLite cannot read a log without an index of it
+    after.pop("jobs.db-shm", None)  # SQLite must create this index to read the write-ahead log.
     assert after == before
 
 
@@ -460,7 +460,8 @@ def test_a_foreign_database_is_recognized_by_its_first_page(path: Path, tmp_path
         connection.execute("INSERT INTO songs VALUES ('y')")
         crash_copy(source, path)
     assert names(path.parent) == ["jobs.db", "jobs.db-wal"]
-    refuses(path, StorageError, "another application")  # or there would be a -shm
+    # Reading the write-ahead log would create a -shm file, which `refuses` would notice.
+    refuses(path, StorageError, "another application")
 
 
 @pytest.mark.parametrize(
@@ -731,7 +732,8 @@ def test_a_refused_file_is_not_kept_open(path: Path) -> None:
 def test_reading_a_file_does_not_release_the_locks_of_its_owner_in_the_same_process(
     path: Path,
 ) -> None:
-    # Reading the header by open() would: on POSIX, closing any descriptor of a file does.
+    # On POSIX, closing any descriptor of a file releases the process's locks on it. So the header
+    # must not be read with open().
     with opened(path) as connection:
         add_job(connection, 1)
         with closing(connect_immutable(str(path))) as frozen:
@@ -755,7 +757,8 @@ def test_a_leaked_connection_is_never_closed_by_the_garbage_collector(path: Path
     assert sys.getrefcount(connection) == before + 1
     import ctypes
 
-    ctypes.pythonapi.Py_DecRef(ctypes.py_object(connection))  # this is no forked child
+    # Undo the leak, which only a forked child needs.
+    ctypes.pythonapi.Py_DecRef(ctypes.py_object(connection))
     connection.close()
 
 
@@ -768,7 +771,7 @@ def test_a_forked_child_does_not_damage_the_log_of_a_later_owner(path: Path) -> 
     def forget() -> None:
         leak(held[0])
         held.clear()
-        gc.collect()  # a connection is part of a cycle
+        gc.collect()  # A connection is in a reference cycle, so only the collector would free it.
 
     def succeed() -> None:
         successor = open_database(str(path)).connection
@@ -788,7 +791,7 @@ def test_a_forked_child_does_not_damage_the_log_of_a_later_owner(path: Path) -> 
 
 
 class Told(sqlite3.OperationalError):
-    """An error as SQLite's, with a code as Python 3.11 has it or none."""
+    """An SQLite error, optionally with the error code that Python 3.11 and later provide."""
 
     def __init__(self, message: str, code: int | None = None) -> None:
         super().__init__(message)
@@ -948,7 +951,7 @@ def test_on_a_read_only_file_system_nothing_is_opened_for_writing_and_reading_wo
 def test_a_crashed_file_on_a_read_only_file_system_is_a_clear_error(
     path: Path, tmp_path: Path
 ) -> None:
-    # SQLite reads no log without an index of it, which it cannot make there
+    # SQLite needs an index file to read a write-ahead log, and cannot create one here.
     with opened(path) as connection:
         add_job(connection, 1)
         with mounted(tmp_path / "disk") as disk:

@@ -53,7 +53,7 @@ def test_the_lock_file_names_the_owner_and_is_deleted_by_its_release(path: str) 
     owned.release()
     assert owned.find_problem()
     assert not os.path.exists(path + ".lock")
-    owned.release()  # twice is once
+    owned.release()  # A second release does nothing.
 
 
 def test_a_second_manager_of_this_process_is_refused_at_once(path: str) -> None:
@@ -153,7 +153,7 @@ def test_a_wait_ends_at_its_timeout_and_the_error_names_it(path: str) -> None:
     with pytest.raises(StorageLockedError, match=r"after waiting 1\.5 s"):
         Ownership.take(path, 1500, clock)
     assert 1500 <= sum(clock.waits) <= 1502
-    assert max(clock.waits) <= 50  # so that it is noticed soon
+    assert max(clock.waits) <= 50  # Short waits notice a release quickly.
     owned.release()
 
 
@@ -215,7 +215,8 @@ def test_locking_is_retried_if_the_lock_file_was_deleted_meanwhile(
     removed: list[str] = []
 
     def lock(descriptor: int, lock_path: str) -> bool:
-        if not removed:  # its holder releases between our opening the file and our locking it
+        # The holder releases the lock file after we have opened it and before we lock it.
+        if not removed:
             os.unlink(lock_path)
             removed.append(lock_path)
         return real(descriptor, lock_path)
@@ -257,7 +258,7 @@ def test_a_file_can_be_locked_on_a_full_disk(tmp_path: Path) -> None:
         path = str(folder / "jobs.db")
         owned = take(path)
         with pytest.raises(StorageLockedError, match="another process"):
-            take(path)  # who it is found no room
+            take(path)  # The full disk had no space for the owner's details.
         owned.release()
 
 
@@ -266,7 +267,7 @@ def test_a_file_can_be_locked_on_a_full_disk(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_an_unreferenced_ownership_is_released_by_the_garbage_collector(path: str) -> None:
-    take(path)  # as when Ctrl-C comes between two steps of an opening
+    take(path)  # Drop the result, as happens when Ctrl-C interrupts an opening.
     gc.collect()
     take(path).release()
 
@@ -276,7 +277,8 @@ def test_an_unreferenced_ownership_is_released_by_the_garbage_collector(path: st
 def test_garbage_collection_in_a_forked_child_does_not_release_the_lock_of_the_parent(
     path: str,
 ) -> None:
-    # of a thread, say, that was opening a file at the fork, and is not there any more
+    # The ownership could belong to a thread that was opening a file, and that does not exist in the
+    # child.
     held = [take(path)]
 
     def child() -> None:
@@ -320,7 +322,7 @@ def test_disowning_in_a_forked_child_does_not_release_the_lock_of_the_parent(
 def test_a_child_between_fork_and_exec_does_not_keep_the_lock(
     path: str, monkeypatch: pytest.MonkeyPatch, removable: bool
 ) -> None:
-    def refuse(_: str) -> None:  # as in a folder where only the owner of a file may remove it
+    def refuse(_: str) -> None:  # This simulates a folder with the sticky bit.
         raise PermissionError
 
     if not removable:
@@ -409,11 +411,11 @@ def test_a_released_ownership_is_no_longer_held(path: str) -> None:
 # locked.
 
 Bytes = tuple[int, int, int]
-"""Device and inode of a file, and the place of a byte in it."""
+"""The device and inode of a file, and the offset of a byte in it."""
 
 
 class Locks(ModuleType):
-    """Plays `msvcrt`."""
+    """A fake `msvcrt`."""
 
     LK_UNLCK, LK_NBLCK = 0, 2
 
@@ -445,7 +447,7 @@ def locks() -> Locks:
 
 @pytest.fixture
 def windows(locks: Locks, monkeypatch: pytest.MonkeyPatch) -> Any:
-    """The module as it is on Windows, beside the one of this system."""
+    """A second copy of the module, imported as if on Windows."""
     assert module.__file__ is not None
     spec = importlib.util.spec_from_file_location(
         "bunqueue_py.storage.sqlite.ownership_on_windows", module.__file__
@@ -495,7 +497,7 @@ def test_on_windows_the_lock_file_is_deleted(windows: Any, path: str) -> None:
     owned = take_there(windows, path)
     assert owned.find_problem() is None
     owned.release()
-    owned.release()  # twice is once
+    owned.release()  # A second release does nothing.
 
 
 def test_on_windows_a_lock_file_that_is_being_deleted_is_opened_again(

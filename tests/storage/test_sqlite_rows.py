@@ -89,7 +89,7 @@ def there_and_back(row: JobRow) -> JobRow:
 
 
 def worn_record() -> JobRecord:
-    """One that has everything there is."""
+    """A record with all optional fields set."""
     record = new_record(Options(attempts=9, max_timeline=7))
     record.state = PENDING
     record.started_ms, record.attempts_made = 1100, 2
@@ -114,7 +114,7 @@ def worn_record() -> JobRecord:
 
 
 def first_cell(connection: sqlite3.Connection, path: Path) -> int:
-    """How many bytes the only row of `jobs` takes: what the first byte of its cell says."""
+    """The size in bytes of the only row of `jobs`, read from the header of its b-tree cell."""
     connection.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()
     (page,) = connection.execute(
         "SELECT rootpage FROM sqlite_schema WHERE name = 'jobs'"
@@ -144,7 +144,7 @@ def test_the_row_of_a_plain_job_is_as_expected() -> None:
 
 
 def test_the_row_of_a_plain_job_has_the_same_size_in_every_state(tmp_path: Path) -> None:
-    # then SQLite writes the new row over the old one, and divides no page
+    # SQLite can then overwrite the row in place, without splitting a page.
     now = 1_800_000_000_000
     record = new_record()
     record.created_ms = record.run_at_ms = record.entered_ms = now
@@ -288,7 +288,7 @@ def test_a_row_is_read_back_equal(make: Any) -> None:
     assert row_of(back, 3)[:OPTIONS] == row_of(record, 3)[:OPTIONS]
     expected = row_of(record, 3)
     if expected[EXTRAS] is not None:
-        # of the stacks only that of the failure comes back
+        # The stack traces of earlier attempts are not stored.
         extras = list(expected[EXTRAS])
         extras[1] = tuple(
             a._replace(failure=a.failure._replace(stack=())) for a in expected[EXTRAS][1]
@@ -364,7 +364,7 @@ def completed(result: bytes | None, size: int) -> list[Any]:
         (completed(None, 2), b"42"),  # the result stays
         (completed(b"7", 1), b"7"),
         (completed(None, -1), ABSENT),
-        (completed(None, INLINE_BYTES + 1), ABSENT),  # it stands apart now
+        (completed(None, INLINE_BYTES + 1), ABSENT),  # a large result is stored in its own table
         (encoded(row_of(new_record(), 1)), ABSENT),  # retried
     ],
 )
@@ -488,7 +488,7 @@ def test_a_missing_back_off_function_is_replaced_by_the_default(
     back = RowDecoder(DEFAULT).row(stored(values))
     assert back[OPTIONS].backoff.wait_ms(1, "error", lambda: 0.5) == 1000
     assert "No module named 'some_rules'" in caplog.text
-    assert encoded(back) == values  # it is still known, should it come back
+    assert encoded(back) == values  # The function's name stays stored, in case its module returns.
 
 
 # -- damaged rows ----------------------------------------------------------------------------------
@@ -568,12 +568,12 @@ WRONG_ROWS = {
 @pytest.mark.parametrize("raw", WRONG_ROWS.values(), ids=WRONG_ROWS)
 def test_a_damaged_row_is_reported_and_kept_unchanged(raw: Any) -> None:
     decoder = RowDecoder(DEFAULT)
-    decoder.row(broken())  # the short way is open
+    decoder.row(broken())  # A valid row first enables the decoder's fast path.
     with pytest.raises(UndecodableRowError, match="cannot be parsed") as caught:
         decoder.row(raw)
     assert caught.value.raw is raw
     assert isinstance(caught.value, StorageError)
-    assert decoder.row(broken())[DATA] == b"{}"  # and the next one is not the worse for it
+    assert decoder.row(broken())[DATA] == b"{}"  # The damaged row does not affect the next row.
 
 
 @pytest.mark.parametrize("raw", WRONG_ROWS.values(), ids=WRONG_ROWS)

@@ -83,7 +83,7 @@ attempts = st.builds(
     counts,
     st.none() | moments,
     moments,
-    # of an earlier attempt the stack is not kept
+    # The stack traces of earlier attempts are not stored.
     st.builds(Failure, st.sampled_from(FailureReason), texts, st.just(())),
 )
 
@@ -240,7 +240,7 @@ def test_arbitrary_rows_do_not_break_the_reader(data: st.DataObject) -> None:
         row = decoder.row(tuple(good))
     except UndecodableRowError:
         return
-    # what is let through makes a whole record, which can be written again
+    # A row that the reader accepts must give a complete record, which can be written again.
     values: list[Any] = []
     RowEncoder().add((row_of(record_from(row, Queue, b""), row[SEQ]),), values)
     assert len(values) == len(COLUMNS)
@@ -278,10 +278,10 @@ def test_merging_marks_in_any_way_gives_the_same_rows(
     model: dict[str, tuple[int, bytes | None] | None] = {}
     for seq, (job_id, what, jump) in enumerate(given_steps):
         if model.get(job_id, ()) is None:
-            continue  # no job comes back under its old id
+            continue  # The id of a deleted job is never reused.
         before = model.get(job_id)
         if what is not None and before is not None and before[0] != what[0]:
-            what = (what[0], True)  # a result that stays is the one that was there
+            what = (what[0], True)  # A row may omit its result only if the result is unchanged.
         row = None if what is None else simple_row(job_id, seq, *what)
         if jump == 0:
             groups.append(no_marks())

@@ -38,7 +38,7 @@ STEPS = ((NEXT, add_colour), (LAST, colour_by_seq))
 def migrated(
     path: Path, to: int = LAST, steps: tuple[tuple[int, database.MigrationStep], ...] = STEPS
 ) -> int:
-    """Opens and closes the file; the version that it had, 0 if the right one."""
+    """Opens and closes the file. Returns its earlier version, or 0 if it needed no migration."""
     before = ask(path, "PRAGMA user_version") if path.exists() else to
     owner = open_database(str(path), to=to, steps=steps)
     close_database(owner.connection, str(path))
@@ -128,7 +128,7 @@ def test_an_older_file_is_migrated_step_by_step_after_a_backup(
     assert ask(path, "PRAGMA user_version") == LAST
     assert ask(path, "SELECT group_concat(colour) FROM jobs") == "red0,red1,red2,red3,red4"
     assert ask(copy, "PRAGMA user_version") == database.VERSION
-    with opened(copy) as connection:  # as good as the original
+    with opened(copy) as connection:  # The backup is a usable file.
         assert connection.execute("SELECT COUNT(*) FROM jobs").fetchone() == (5,)
     assert migrated(path) == 0
 
@@ -164,7 +164,7 @@ def broken(connection: sqlite3.Connection) -> None:
 
 
 class Interrupt(BaseException):
-    """As Ctrl-C."""
+    """Simulates Ctrl-C."""
 
 
 def interrupted(connection: sqlite3.Connection) -> None:
@@ -181,7 +181,7 @@ def test_a_failed_migration_keeps_the_old_version_and_the_backup(
         migrated(path, steps=((NEXT, add_colour), (LAST, step)))
     copy = f"jobs.db.v{database.VERSION}.bak"
     assert names(path.parent) == ["jobs.db", copy]
-    with opened(path) as connection:  # this release goes on with it
+    with opened(path) as connection:  # The file still opens with its old version.
         assert read_header(connection).version == database.VERSION
         assert connection.execute("SELECT COUNT(*) FROM jobs").fetchone() == (5,)
     assert migrated(path) == database.VERSION
@@ -192,7 +192,8 @@ def test_a_kill_during_a_migration_keeps_the_old_version(path: Path) -> None:
     make_file(path, jobs=500)
 
     def kill(connection: sqlite3.Connection) -> None:
-        connection.execute("PRAGMA cache_size = 5")  # so that much of it is in the log already
+        # A small cache makes the update spill into the write-ahead log before the kill.
+        connection.execute("PRAGMA cache_size = 5")
         connection.execute("UPDATE jobs SET seq = -1, data = zeroblob(4000)")
         os.kill(os.getpid(), 9)
 
@@ -203,7 +204,7 @@ def test_a_kill_during_a_migration_keeps_the_old_version(path: Path) -> None:
         pass
     assert "jobs.db-wal" in names(path.parent)
     owner = open_database(str(path))
-    assert owner.clean  # as far as jobs go: none has been run since
+    assert owner.clean  # No job has run since the last regular close.
     assert owner.connection.execute("SELECT MIN(seq), MAX(seq) FROM jobs").fetchone() == (0, 499)
     close_database(owner.connection, str(path))
     assert migrated(path) == database.VERSION
@@ -213,7 +214,7 @@ def test_a_kill_during_a_migration_keeps_the_old_version(path: Path) -> None:
 def test_a_file_is_not_migrated_if_its_backup_fails(path: Path) -> None:
     make_file(path, jobs=2)
     copy = path.with_name(f"jobs.db.v{database.VERSION}.bak")
-    copy.mkdir()  # in the way
+    copy.mkdir()  # A folder at this path makes the backup fail.
     (copy / "file").touch()
     with pytest.raises(StorageError, match=r"Is a directory|not empty|Access (is )?denied"):
         migrated(path)

@@ -374,7 +374,8 @@ def test_changes_to_a_deleted_file_are_saved_beside_it(path: Path) -> None:
     with pytest.raises(StorageError, match=r"2 changes are not in it: they are in .*jsonl"):
         manager.close()
     assert names(path.parent) == ["jobs.db.unflushed.jsonl"]
-    assert waiting_in(path) == []  # a new file: what was kept is of another
+    # This creates a new file, to which the saved changes do not belong.
+    assert waiting_in(path) == []
     assert names(path.parent) == ["jobs.db", "jobs.db.unflushed.jsonl.stale"]
 
 

@@ -34,7 +34,7 @@ root = pytest.mark.skipif(
 
 @pytest.fixture(autouse=True)
 def temporary(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """The system's temporary folder, for these tests."""
+    """Replaces the system's temporary folder."""
     folder = tmp_path / "temporary"
     folder.mkdir()
     monkeypatch.setattr(tempfile, "tempdir", str(folder))
@@ -46,7 +46,7 @@ def beside(path: Path) -> Path:
 
 
 def blocked(path: Path) -> None:
-    """Nothing can be written beside the database: a folder stands in the way."""
+    """Creates a folder that prevents saving the changes beside the database."""
     Path(f"{beside(path)}.partial").mkdir()
 
 
@@ -69,7 +69,7 @@ def left(path: Path, disk: Disk, jobs: int = 1, **storage: Any) -> list[str]:
 
 
 def with_line(text: str, line: Any) -> str:
-    """That text of such a file, with another line in the place of the last."""
+    """Replaces the last line of a file of saved changes."""
     return "".join(text.splitlines(keepends=True)[:-1]) + json.dumps(line) + "\n"
 
 
@@ -176,7 +176,7 @@ def test_changes_saved_before_the_last_opening_are_not_applied(
 ) -> None:
     left(path, disk)
     hidden = Path(f"{path}.hidden")
-    beside(path).rename(hidden)  # as if it lay in a folder that this open does not look into
+    beside(path).rename(hidden)  # The next opening must not find the saved changes.
     with managed(path) as between:
         job = between.push("emails")
     hidden.rename(beside(path))

@@ -121,7 +121,7 @@ def test_a_backup_is_consistent_while_the_owner_writes(
 
         class Busy(sqlite3.Connection):
             def backup(self, *arguments: object, **options: object) -> None:
-                def write(*_: object) -> None:  # a commit between any two pages
+                def write(*_: object) -> None:  # This commits between the steps of the backup.
                     steps.append(manager.push("emails"))
                     manager.change_priority(ids[0], len(steps))
 
@@ -142,7 +142,7 @@ def test_a_backup_is_consistent_while_the_owner_writes(
 
 
 def test_a_backup_replaces_an_older_one_together_with_its_log(path: Path, target: Path) -> None:
-    # left where it is, the log would be taken for one of the new copy
+    # Otherwise SQLite would apply the old write-ahead log to the new backup.
     ids = filled(path)
     other = path.with_name("other.db")
     backed_up(other, 40)
@@ -316,13 +316,14 @@ def test_a_garbled_schema_is_reported_as_corruption(path: Path, target: Path) ->
     assert not report.ok
     assert "damaged" in report.problems[0]
     filled(path.with_name("other.db"))
-    for source in (path, path.with_name("other.db")):  # as source and as target
+    # First the source is damaged, and then only the target.
+    for source in (path, path.with_name("other.db")):
         with pytest.raises(StorageCorruptError, match="damaged"):
             backup(source, target)
 
 
 class Interrupt(BaseException):
-    """As Ctrl-C."""
+    """Simulates Ctrl-C."""
 
 
 @pytest.mark.parametrize("at", ["_copy", "sync_file", "sync_folder"])
@@ -467,7 +468,7 @@ def test_verify_returns_corruption_instead_of_raising(path: Path) -> None:
     report = verify(path)
     assert not report.ok
     assert report.jobs is None
-    assert len(report.problems) > 1  # what was found before it could not go on
+    assert len(report.problems) > 1  # The report keeps the problems found before the fatal one.
     assert "damaged" in report.problems[-1]
     os.truncate(path, 4 * 4096)
     report = verify(path)
@@ -479,7 +480,7 @@ def test_verify_returns_corruption_instead_of_raising(path: Path) -> None:
 
 
 def test_verify_finds_an_index_that_does_not_fit_its_table(path: Path) -> None:
-    # the quick check at opening does not see that
+    # The quick check at opening does not find this damage.
     filled(path)
     with closing(sqlite3.connect(path, isolation_level=None)) as connection:
         connection.execute("UPDATE jobs SET state = 3")

@@ -38,8 +38,8 @@ IOERR = sqlite3.OperationalError("disk I/O error")
 
 
 class FaultyConnection:
-    """A connection that raises `fault`, if there is one, instead of executing what begins with
-    `at`; and that stands still at it while `gate` is closed, having set `reached`."""
+    """A connection that intercepts statements that begin with `at`. It raises `fault` if one is
+    set. While `gate` is closed, it sets `reached` and blocks."""
 
     def __init__(self, inner: sqlite3.Connection) -> None:
         self.inner = inner
@@ -82,7 +82,7 @@ OPTIONS = Options()
 
 
 class Bench:
-    """A writer and one shard that marks into it."""
+    """A writer, and one shard whose changes it writes."""
 
     def __init__(
         self,
@@ -137,7 +137,7 @@ class Bench:
         return self.connections[-1]
 
     def add(self, *job_ids: str, data: bytes = b"{}") -> int:
-        """Marks new jobs, in one hold; returns the number of the cut they are in."""
+        """Marks new jobs atomically, and returns the number of the commit that will write them."""
         self.add_records(*job_ids, data=data)
         return self.writer.next_commit
 
@@ -152,7 +152,7 @@ class Bench:
             return records
 
     def complete(self, *records: JobRecord) -> None:
-        """Marks that those have run and are completed."""
+        """Completes the jobs, and marks them for writing."""
         with self.lock:
             for i, record in enumerate(records):
                 record.state, record.started_ms, record.entered_ms = COMPLETED, 2000 + i, 3000
@@ -170,7 +170,7 @@ class Bench:
             self.dirty.mark_metadata("queue", key, body)
 
     def ids(self) -> list[str]:
-        """The jobs on disk, seen from outside."""
+        """The ids of the jobs on disk, read through another connection."""
         return [row[0] for row in self.look("SELECT id FROM jobs ORDER BY id")]
 
     def look(self, query: str) -> list[tuple[Any, ...]]:
@@ -225,7 +225,8 @@ def inserts(bench: Bench) -> list[str]:
 def in_thread(
     target: Callable[[], object], name: str = "", **flags: Any
 ) -> tuple[threading.Thread, list[Any]]:
-    """A thread that runs it, and where its result or error will be."""
+    """Runs `target` on a thread. Returns the thread, and a list that receives the result or
+    error."""
     got: list[Any] = []
 
     def run() -> None:
@@ -331,7 +332,7 @@ def test_long_payloads_are_split_over_several_statements(bench: Bench) -> None:
 def test_a_step_without_marks_writes_nothing(bench: Bench) -> None:
     assert bench.writer.step()
     bench.add("a")
-    bench.remove("a")  # within the cut: it never was
+    bench.remove("a")  # A job that is removed before its first commit is never written.
     assert bench.writer.step()
     assert inserts(bench) == []
 
@@ -402,7 +403,7 @@ def test_a_full_disk_is_reported_and_writing_continues_when_there_is_room(bench:
     assert bench.writer.step()
     for i in range(200):
         bench.add(f"large-{i}", data=bytes(INLINE_BYTES))
-    bench.keep("emails", {})  # several statements: SQLite itself ends the transaction
+    bench.keep("emails", {})  # With several statements, SQLite itself rolls the transaction back.
     assert not bench.writer.step()
     error = bench.writer.health().error
     assert isinstance(error, StorageFullError)
@@ -412,7 +413,7 @@ def test_a_full_disk_is_reported_and_writing_continues_when_there_is_room(bench:
     assert bench.writer.step()
     assert len(bench.ids()) == 300
     assert bench.writer.health().error is None
-    assert len(bench.connections) == 1  # nothing was wrong with that
+    assert len(bench.connections) == 1  # A full disk is no reason to reconnect.
 
 
 def test_an_interrupt_in_the_middle_of_a_commit_loses_nothing(bench: Bench) -> None:
@@ -461,11 +462,11 @@ def test_a_file_taken_by_another_owner_is_not_written_to(make: Callable[..., Ben
     for job_id in "abc":
         bench.add(job_id)
         bench.writer.step()
-    assert len(asked) == 1  # once a second will do
+    assert len(asked) == 1  # Ownership is checked only once a second.
     trouble.append(StorageError("replaced by another file"))
     bench.clock.now += 1
     bench.add("d")
-    for tries in (2, 3):  # while it fails, each time
+    for tries in (2, 3):  # After a failure, ownership is checked at every step.
         assert not bench.writer.step()
         assert len(asked) == tries
     assert bench.ids() == ["a", "b", "c"]
@@ -588,7 +589,7 @@ def test_flush_writes_everything_or_raises(bench: Bench) -> None:
     assert bench.ids() == ["a"]
     bench.add("b")
     bench.connection.fault = BUSY
-    for _ in range(2):  # it tries each time
+    for _ in range(2):  # Each flush tries to write again.
         with pytest.raises(StorageError, match="not everything is on disk"):
             bench.writer.flush()
     bench.connection.fault = None
@@ -643,7 +644,7 @@ def test_the_thread_writes_marks(threaded: Bench) -> None:
 def test_the_thread_collects_marks_for_an_interval(threaded: Bench) -> None:
     assert threaded.clock.endless.acquire(timeout=60)
     threaded.add("a")
-    # it sleeps again, with all written and after it has tidied up
+    # Wait until the thread has written the job, made a checkpoint, and gone back to sleep.
     assert threaded.clock.endless.acquire(timeout=60)
     assert threaded.ids() == ["a"]
     assert threaded.clock.slept == [None, 10, 1000, None]
@@ -656,7 +657,7 @@ def test_an_idle_thread_sleeps_without_a_timeout(threaded: Bench) -> None:
     assert threaded.clock.endless.acquire(timeout=60)
     assert threaded.clock.slept[-1] is None
     wal = f"{threaded.path}-wal"
-    assert os.path.getsize(wal) == 0  # idle, it has brought the log into the file
+    assert os.path.getsize(wal) == 0  # The idle thread has made a checkpoint.
 
 
 def test_a_durable_wait_shortens_the_interval(threaded: Bench) -> None:
@@ -792,7 +793,7 @@ def test_flush_raises_after_its_timeout(threaded: Bench) -> None:
 
 
 def stuck(bench: Bench) -> None:
-    """A commit is under way that does not end, and has been for longer than is good."""
+    """Blocks a commit, and advances the clock beyond `max_lag`."""
     bench.connection.gate.clear()
     bench.add("stuck")
     assert bench.connection.reached.wait(60)
@@ -812,7 +813,7 @@ def push(bench: Bench) -> Callable[[], object]:
 def test_new_changes_wait_while_one_is_older_than_max_lag(threaded: Bench) -> None:
     stuck(threaded)
     thread, got = in_thread(push(threaded))
-    assert threaded.clock.endless.acquire(timeout=60)  # it waits
+    assert threaded.clock.endless.acquire(timeout=60)  # The thread is blocked.
     assert got == []
     threaded.connection.gate.set()
     thread.join(60)
@@ -900,7 +901,7 @@ def test_threads_of_workers_wait_beyond_max_unflushed(
 
     thread, got = in_thread(bench.writer.wait_for_writer, "aio-1", slot=object())
     if rows == 10:
-        assert bench.clock.endless.acquire(timeout=60)  # it waits
+        assert bench.clock.endless.acquire(timeout=60)  # The thread is blocked.
         assert got == []
         bench.connection.gate.set()
     thread.join(60)
@@ -913,7 +914,7 @@ def test_a_thread_of_the_application_waits_whatever_its_name(make: Callable[...,
     bench.add_many(10)
     thread = threading.Thread(target=bench.writer.wait_for_writer, name="bunqueue-x")
     thread.start()
-    assert bench.clock.endless.acquire(timeout=60)  # it waits
+    assert bench.clock.endless.acquire(timeout=60)  # The thread is blocked.
     bench.connection.gate.set()
     thread.join(60)
 
@@ -926,7 +927,7 @@ def test_marks_being_written_do_not_shorten_the_interval(bench: Bench) -> None:
     writer.wait_for_writer()
     assert writer._coordinator.next_action(bench.clock.now) == (WRITE, pytest.approx(0.01))
     bench.add_many(coordinator.COMMIT_ROWS)
-    bench.clock.now += 0.001  # so often it is looked at
+    bench.clock.now += 0.001  # The writer checks its backlog once per millisecond.
     writer.wait_for_writer()
     assert writer._coordinator.next_action(bench.clock.now) == (WRITE, 0.0)
 
@@ -966,7 +967,7 @@ def test_the_thread_makes_checkpoints_between_commits(threaded: Bench) -> None:
     for number in range(40):
         threaded.add(*(f"{number}-{i}" for i in range(50)), data=bytes(1000))
         threaded.writer.flush()
-        # never idle: what tidies up then is not what is tried here
+        # Set the clock back, so that the checkpoint of an idle writer never runs.
         threaded.clock.now -= 10
     assert wal_bytes(threaded) < 300_000
 
@@ -976,14 +977,14 @@ def test_a_log_that_grows_because_of_a_long_read_is_reported(
     bench: Bench, caplog: pytest.LogCaptureFixture
 ) -> None:
     write_much(bench, 1)
-    for content in (b"x", b"z"):  # once is not for ever
+    for content in (b"x", b"z"):  # A second long read must be reported too.
         caplog.clear()
         reader = sqlite3.connect(bench.path)
         reader.execute("BEGIN")
         reader.execute("SELECT COUNT(*) FROM jobs").fetchone()
         write_much(bench, 30, content)
         assert bench.writer.health().log_bytes > commits.LOG_BOUND_BYTES
-        # at each doubling
+        # The warning repeats each time the log doubles in size.
         assert caplog.text.count("the write-ahead log has grown") in (2, 3)
         reader.close()
         write_much(bench, 10, b"y")
@@ -1029,7 +1030,7 @@ def test_the_writer_waits_longer_for_readers_if_the_log_is_long(
     assert patience[0] == 1
     assert patience == sorted(patience)
     assert patience[-1] == 10
-    assert len(patience) < 30, "and the less often"
+    assert len(patience) < 30, "longer waits must also be less frequent"
     reader.close()
 
 
@@ -1037,7 +1038,7 @@ def test_the_writer_waits_longer_for_readers_if_the_log_is_long(
 def test_overlapping_readers_do_not_prevent_a_checkpoint_forever(
     bench: Bench, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    # One is there at every moment, and each takes the place of the one before.
+    # There is always a reader, because each one starts before the previous one ends.
     monkeypatch.setattr(commits, "READER_WAIT_MS", 1000)
 
     def reader() -> sqlite3.Connection:
@@ -1059,7 +1060,7 @@ def test_overlapping_readers_do_not_prevent_a_checkpoint_forever(
     monkeypatch.setattr(commits, "_never_set", Relief())
     write_much(bench, 11)
     assert looks
-    assert len(looks) <= 6, "two of them at most, and the third reads the file alone"
+    assert len(looks) <= 6, "the writer waited for more than two readers"
     assert wal_bytes(bench) < commits.LOG_BOUND_BYTES
     readers.pop().close()
 
