@@ -80,6 +80,6 @@ class Disk:
 
 
 def on_disk(path: Any) -> dict[str, int]:
-    """The jobs in the file and their states, seen from outside."""
+    """The states of the jobs in the file by id, read through another connection."""
     with closing(sqlite3.connect(f"file:{path}?mode=ro", uri=True)) as outside:
         return dict(outside.execute("SELECT id, state FROM jobs").fetchall())

@@ -23,7 +23,7 @@ TIMEOUT = 60
 @dataclass(frozen=True)
 class Block:
     language: str
-    line: int  # of the code's first line, from 1
+    line: int  # the 1-based number of the code's first line
     code: str
     no_run: str | None  # the reason; "" if there is a mark without one
 
@@ -60,7 +60,7 @@ def blocks_of(text: str) -> list[Block]:
 
 
 def script_of(blocks: list[Block]) -> str:
-    """The blocks that run, each line where it stands on the page."""
+    """Joins the blocks into a script whose line numbers match those of the page."""
     lines: list[str] = []
     for block in blocks:
         lines += [""] * (block.line - 1 - len(lines))
@@ -83,7 +83,7 @@ def run_page(page: str, text: str, folder: Path) -> None:
     runnable = [block for block in blocks if block.no_run is None]
     if not runnable:
         return
-    # Not the page's own name: docs/queue.md would stand in the way of the standard library's queue.
+    # Without the prefix, the script for a page queue.md would shadow the standard library's queue.
     script = folder / f"page_{re.sub(r'[^a-z0-9]+', '_', page.lower().removesuffix('.md'))}.py"
     script.write_text(script_of(runnable), encoding="utf-8")
     commands = [[sys.executable, str(script)]]
@@ -92,7 +92,7 @@ def run_page(page: str, text: str, folder: Path) -> None:
             pytest_flags = ["-q", "-p", "no:cacheprovider", "-p", "no:xdist", "--rootdir", "."]
             commands.append([sys.executable, "-m", "pytest", *pytest_flags, str(script)])
     except SyntaxError:
-        pass  # the first command says where
+        pass  # Running the script reports the error with its line.
     environment = {key: value for key, value in os.environ.items() if "PYTEST" not in key}
     for command in commands:
         run = subprocess.run(
@@ -112,7 +112,7 @@ def run_page(page: str, text: str, folder: Path) -> None:
 
 
 def culprit(blocks: list[Block], script: str, output: str) -> str:
-    """The block that the last line of the page named in a traceback stands in."""
+    """Describes the block that contains the script's last line in the traceback."""
     named = re.findall(rf"{re.escape(script)}(?:\", line |:)(\d+)", output)
     if not named:
         return "a block"

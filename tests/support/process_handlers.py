@@ -1,4 +1,4 @@
-"""Handlers that processes of workers import."""
+"""Handlers for worker processes to import."""
 
 import asyncio
 import builtins
@@ -27,7 +27,7 @@ from tests.support.waiting import TIMEOUT
 
 
 class Peculiar(Exception):
-    """No builtin, and not to be pickled."""
+    """A custom exception that cannot be pickled."""
 
     def __init__(self, a: int, b: int) -> None:
         super().__init__(f"{a} and {b}")
@@ -155,7 +155,7 @@ def fork_in_batch(jobs: list[Job]) -> list[Any]:
 
 
 def die_and_leave_a_child(job: Job) -> str:
-    """A child by fork that holds its end of the pipe outlives it."""
+    """Dies on the first attempt, and leaves a forked child that keeps the pipe open."""
     if job.attempt > 1:
         return "second life"
     child = os.fork()
@@ -300,7 +300,7 @@ def deep(frames: int) -> None:
 
 
 def end_badly(job: Job) -> Any:
-    """Ends as the data says."""
+    """Misbehaves in the way that `job.data` names."""
     kind = job.data
     if kind in ("SystemExit", "KeyboardInterrupt", "GeneratorExit", "StopIteration"):
         raise getattr(builtins, kind)
@@ -333,7 +333,7 @@ async def end_badly_later(job: Job) -> Any:
 
 
 def serve_file(path: Any, jobs: int) -> None:
-    """A program of its own: adds jobs to that file and runs them, one more of which fails."""
+    """Opens the file, and runs `jobs` jobs that complete and one that fails."""
 
     def handler(job: Job) -> float:
         return 1 / int(job.data)

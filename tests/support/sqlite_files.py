@@ -73,7 +73,6 @@ def add_job(
     data: bytes | int = b"{}",
     result: bytes | int = 0,
 ) -> str:
-    """Writes the row of one job, and returns its id."""
     job_id = f"job-{number:06}"
     connection.execute(
         "INSERT INTO jobs VALUES (?, ?, ?, ?, ?, ?, ?, '{}', ?, ?)",
@@ -83,7 +82,7 @@ def add_job(
 
 
 def make_file(path: Path | str, jobs: int = 0, size: int = 100) -> Path:
-    """A file of ours with that many jobs, closed in good order."""
+    """Creates a cleanly closed file with `jobs` jobs."""
     managed(path).close()
     with closing(sqlite3.connect(path, isolation_level=None)) as connection:
         connection.execute("BEGIN")
@@ -94,8 +93,8 @@ def make_file(path: Path | str, jobs: int = 0, size: int = 100) -> Path:
 
 
 def crash_copy(source: Path, target: Path) -> Path:
-    """The file with its log as a crash would leave them now, at another path. The index of the log
-    is not taken along: after a power cut there is none either."""
+    """Copies the file and its write-ahead log as a crash would leave them. The log's index is left
+    out, because it would not survive a power cut."""
     for suffix in ("", "-wal", "-journal"):
         if os.path.exists(f"{source}{suffix}"):
             shutil.copy(f"{source}{suffix}", f"{target}{suffix}")
@@ -103,8 +102,8 @@ def crash_copy(source: Path, target: Path) -> Path:
 
 
 def torn_copy(connection: sqlite3.Connection, source: Path, target: Path) -> Path:
-    """The same, with a checkpoint broken off after its first page, which tells of pages that only
-    the log has. Makes that checkpoint in `source`."""
+    """Like `crash_copy`, but during a checkpoint that has written only the first page. That page
+    refers to pages that are only in the log. Also checkpoints `source`."""
     crash_copy(source, target)
     assert connection.execute("PRAGMA wal_checkpoint").fetchone()[0] == 0
     with open(source, "rb") as whole, open(target, "r+b") as torn:
@@ -114,8 +113,8 @@ def torn_copy(connection: sqlite3.Connection, source: Path, target: Path) -> Pat
 
 
 def folder(path: Path) -> dict[str, bytes]:
-    """Name and content of every file in it. To be asked only while no SQLite connection of this
-    process is open: closing the files takes away SQLite's locks."""
+    """The content of each file in the folder, by name. Call this only while this process has no
+    SQLite connection, because closing the files releases SQLite's locks."""
     return {each.name: each.read_bytes() for each in sorted(path.iterdir()) if each.is_file()}
 
 
@@ -130,22 +129,22 @@ def names(path: Path) -> list[str]:
 
 
 def damage(path: Path, offset: int, content: bytes) -> None:
-    """Overwrites a part of the file."""
     with open(path, "r+b") as file:
         file.seek(offset)
         file.write(content)
 
 
 def garble_schema(path: Path) -> None:
-    """Puts bytes that are no text into the statement that made a table, so that SQLite's message
-    about it cannot be read either."""
+    """Puts invalid UTF-8 into the schema, so that SQLite's error message cannot be decoded
+    either."""
     damage(path, path.read_bytes().index(b"CREATE TABLE jobs") + 3, b"\xff")
 
 
 def fork(child: Callable[[], object]) -> int:
-    """The pid of a forked child that runs the call and ends with it: code 1 if it raised."""
+    """Runs `child` in a forked process, and returns its pid. The exit code is 1 if `child`
+    raises."""
     with warnings.catch_warnings():
-        # Python 3.12+ warns of a fork beside threads, which pytest-xdist has
+        # Python 3.12 and later warn about forking with threads, and pytest-xdist has threads.
         warnings.simplefilter("ignore", DeprecationWarning)
         pid = os.fork()
     if pid:
@@ -186,13 +185,13 @@ class Neighbour:
             raise AssertionError(f"the other process ended with {self.finish()}")
 
     def go_on(self) -> None:
-        """Lets it run `end`, and does not wait for that."""
+        """Lets the process run `end`, without waiting for it."""
         if self._go is not None:
             os.close(self._go)
             self._go = None
 
     def finish(self) -> int:
-        """Lets it run `end` and waits for it; its exit code."""
+        """Lets the process run `end`, and returns its exit code."""
         if self._exit_code is None:
             self.go_on()
             self._exit_code = os.waitstatus_to_exitcode(os.waitpid(self.pid, 0)[1])
@@ -216,8 +215,8 @@ def neighbour(
 
 @contextmanager
 def mounted(folder: Path, *options: str) -> Iterator[Path]:
-    """A file system of its own, in memory, mounted on a new folder; skips the test where even root
-    may not do that, as in most containers."""
+    """Mounts a tmpfs on a new folder. Skips the test if mounting is not allowed, as in most
+    containers."""
     folder.mkdir()
     mount = ["mount", "-t", "tmpfs", *options, "tmpfs", str(folder)]
     try:
@@ -260,7 +259,8 @@ class CountingClock:
 
 
 class HurriedClock(SystemClock):
-    """Timed waits are over at once, and move `now`; those without end are real, and counted."""
+    """A wait with a timeout advances `now` and returns at once. A wait without one releases
+    `endless` and really blocks."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -281,8 +281,7 @@ class HurriedClock(SystemClock):
 
 @contextmanager
 def opened(path: Path | str) -> Iterator[sqlite3.Connection]:
-    """The owner's connection, closed in good order at the end. It does not wait for the disk, or
-    the tests would do little else."""
+    """Opens the file as its owner, and closes it cleanly. Syncing is off to keep the tests fast."""
     connection = open_database(str(path)).connection
     connection.execute("PRAGMA synchronous = OFF").fetchall()
     database.write_meta(connection, "clean", 0)

@@ -16,8 +16,6 @@ ANSWERS = {
 
 
 class Request(NamedTuple):
-    """One request: its path, its headers by lower-case name, its body."""
-
     path: str
     headers: dict[str, str]
     body: bytes
@@ -127,7 +125,7 @@ URL = "https://hook.example/"
 
 
 def to(*addresses: str) -> Any:
-    """A resolver that answers so."""
+    """A fake `getaddrinfo` that returns these addresses, or fails if there are none."""
 
     def resolve(host: str, port: int, *more: Any) -> list[Any]:
         if not addresses:
