@@ -97,7 +97,7 @@ Around = Callable[..., Any]
 
 
 def played(fixture: Any, *arguments: Any) -> Any:
-    """The generator that a fixture is made of."""
+    """Calls a fixture's underlying function, and returns its generator."""
     function = getattr(fixture, "_get_wrapped_function", lambda: fixture.__wrapped__)()
     return function(*arguments)
 
@@ -124,7 +124,6 @@ def test_a_fixture_gives_a_harness_and_closes_it(name: str, tmp_path: Path) -> N
 def test_a_fixture_fails_the_test_that_leaks_a_thread(
     name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """One failing test cannot poison the next."""
     monkeypatch.setattr(pytest_plugin, "_GRACE", 0.01)
     around = played(getattr(pytest_plugin, name), *(() if name == "bunqueue" else (tmp_path,)))
     next(around)
@@ -154,7 +153,7 @@ def test_a_thread_that_is_about_to_end_is_not_a_leak() -> None:
 
 @pytest.mark.slow
 def test_the_testing_package_does_not_need_pytest() -> None:
-    """The plugin alone imports it, and only who asks for the plugin imports that."""
+    """Only the plugin imports pytest, and the plugin is loaded only on request."""
     import subprocess
 
     code = "import sys, bunqueue_py.testing; sys.exit('pytest' in sys.modules)"
