@@ -47,7 +47,7 @@ def groups_to_spare(world: World) -> None:
 
 
 def settled(world: World) -> None:
-    """What limits a queue may have is all taken back; the places of its groups are right."""
+    """Removes all limits of the queue and its groups, and checks the indexes."""
     queue = Queue("q", world.manager)
     queue.limits.set_concurrency(None)
     queue.limits.clear_rate_limit()
@@ -311,7 +311,7 @@ BEFORE_FLOWS = frozenset(SCENARIOS)
 
 
 def a_flow(world: World, *children: FlowNode, **options: Any) -> Job:
-    """A parent with those children, who are ready; returns the parent."""
+    """Adds a parent with these children, and returns the parent."""
     added = FlowProducer(world.manager).add(
         FlowNode("q", "parent", children=children, attempts=1, **options)
     )
@@ -383,7 +383,7 @@ def adding_of_a_child(world: World) -> Verb:
 
 
 def held_children(world: World, count: int) -> list[Job]:
-    """That many children of a parent, each out."""
+    """Adds a parent with `count` children, and pulls the children."""
     a_flow(world, *(leaf() for _ in range(count)))
     found = world.manager.pull_batch("q", count, lock_duration=LEASE)
     world.held += found
@@ -446,12 +446,12 @@ def failure_of_children(world: World) -> Verb:
             world.manager.fail(job, "no", unrecoverable=True)
 
     def aftermath() -> None:
-        # who waits for a retry gets it
+        # Let the leases expire, and then retry the failed children.
         world.clock.advance(seconds=60)
         world.manager.run_pending()
         world.may_go.add(parents[0].id)
         if parents[0].refresh().state == "failed":
-            # it cannot be retried before its child
+            # A failed parent cannot be retried before its child.
             parents[0].remove()
         for job in children[::2]:
             if job.refresh().state == "failed":
@@ -507,4 +507,4 @@ def parking_of_a_parent(world: World) -> Verb:
 
 
 OF_FLOWS = SCENARIOS.keys() - BEFORE_FLOWS
-"""Theirs are long ways: they are swept in greater steps."""
+"""These scenarios run many lines, so they are interrupted at larger intervals."""

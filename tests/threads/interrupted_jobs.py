@@ -630,7 +630,8 @@ def pause_and_resume(world: World) -> Verb:
 
 
 def one_owner(world: World) -> Callable[[], None]:
-    """What must hold of key "k" after the exception: never no job, and one that owns it."""
+    """Returns a check that an unfinished job owns the key "k", and that no other job with it is
+    pending."""
 
     def aftermath() -> None:
         live = [

@@ -53,9 +53,9 @@ LEASE = 30
 
 @cache
 def lock_lines(path: str) -> frozenset[int]:
-    """The lines of `with ...lock` statements and of `finally` parts that release a lock: a trace
-    function is called there at moments (before the release, and between it and the return) at
-    which no real signal can land."""
+    """The lines of `with ...lock` statements, and of `finally` blocks that release a lock. A trace
+    function runs there at points where a real signal cannot raise: before the release, and between
+    the release and the return."""
     lines: set[int] = set()
     for node in ast.walk(ast.parse(Path(path).read_text(encoding="utf-8"))):
         if isinstance(node, ast.With):
@@ -120,10 +120,10 @@ class Trap:
 
 
 class World:
-    """A manager on a virtual clock and what is known of its jobs.
+    """A manager on a virtual clock, and what is known of its jobs.
 
-    `pushed`: every id that a push returned. `held`: deliveries that are out. `may_go`: ids that
-    the verb under test may make disappear.
+    `pushed` has every id that a push returned, and `held` the pulled jobs. `may_go` has the ids of
+    jobs that the operation under test may delete.
     """
 
     def __init__(self, **config: Any) -> None:
@@ -134,7 +134,7 @@ class World:
             config=ManagerConfig(shards=1, **config),
             _ids=SeededIds(),
         )
-        #: ends what listens, so that verbs go their short ways
+        #: Call this to unsubscribe the listener, so that operations take their fast paths.
         self.silence = self.manager.events.subscribe(lambda event: None)
         self.letters = Queue("q", self.manager).dlq
         self.pushed: list[str] = []
@@ -148,7 +148,6 @@ class World:
         return job
 
     def hold(self, data: Any = None, **options: Any) -> Job:
-        """Pushes a job and pulls it."""
         pushed = self.push(data, **options)
         pulled = self.manager.pull("q", lock_duration=LEASE)
         assert pulled is not None
@@ -171,7 +170,7 @@ class World:
     # -- the books -------------------------------------------------------------------------
 
     def look(self) -> dict[str, JobState]:
-        """Every job once, in exactly one state; asserts that all views agree on it."""
+        """Returns the state of each job, and asserts that all queries agree on it."""
         check(self.manager)
         seen: dict[str, JobState] = {}
         for state in ALL_STATES:
@@ -202,10 +201,10 @@ class World:
             for earlier in self.held:
                 if earlier.id == job.id and earlier.token is not None:
                     renewed = self.manager.heartbeat(earlier)
-                    assert not renewed, "a job is out twice"
+                    assert not renewed, "a job has two valid tokens"
             assert self.manager.ack(job, "drained").applied
             taken += 1
-            assert taken < 1_000, "the queue never ends"
+            assert taken < 1_000, "the queue never becomes empty"
         return taken
 
     def manager_ids(self) -> set[str]:
@@ -213,7 +212,7 @@ class World:
         return {job.id for job in jobs}
 
     def settle(self) -> None:
-        """Goes on until nothing is pending or active: leases run out, delays come due."""
+        """Runs jobs and advances the clock until no job is pending or active."""
         for _ in range(12):
             self.take_all()
             self.look()
@@ -229,7 +228,7 @@ class World:
         raise AssertionError(f"still there after all leases and delays: {self.manager.counts('q')}")
 
     def balance(self) -> None:
-        """The books after an exception."""
+        """Asserts that no job was lost by the exception, and that all jobs can still finish."""
         self.look()
         self.manager.resume("q")
         self.aftermath()

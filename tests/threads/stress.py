@@ -15,7 +15,7 @@ PATIENCE = 120
 
 
 def step(manager: QueueManager) -> None:
-    """Passes of the scheduler until nothing is due now."""
+    """Runs maintenance passes until nothing is due."""
     now = memory_engine(manager).state.now()
     manager.run_pending()
     while memory_engine(manager).state.alarm.due_ms <= now:

@@ -34,7 +34,7 @@ def test_a_delayed_job_never_starts_early(
             done.release()
 
         with Worker(queue, handler):
-            # fifty at one moment each, so that many have equals
+            # Fifty jobs share each delay, so that many are due at the same time.
             delays = [dice.random() * longest for _ in range(n // 50)]
             specs = [JobSpec("n", i, delay=delays[i % len(delays)]) for i in range(n)]
             dice.shuffle(specs)
@@ -44,7 +44,7 @@ def test_a_delayed_job_never_starts_early(
                 assert done.acquire(timeout=PATIENCE)
     for run in started:
         assert run.started_at is not None
-        assert run.started_at >= jobs[run.id].run_at, "not one millisecond"
+        assert run.started_at >= jobs[run.id].run_at, "a job started early"
     assert sorted(place) == sorted(run.id for run in started)
     for before, after in pairwise(started):
         if before.run_at == after.run_at:

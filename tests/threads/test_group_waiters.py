@@ -32,7 +32,7 @@ from tests.support.waiting import TIMEOUT, until
 pytestmark = pytest.mark.threads
 
 SOON = 0.15
-"""How long a thread is watched that must sleep on."""
+"""How long to watch a thread that must not wake up."""
 
 
 @pytest.fixture
@@ -41,7 +41,7 @@ def config():
 
 
 class Waiting:
-    """A thread that waits in `pull` for a job of that choice, and stands in line when made."""
+    """A thread that waits in `pull` for a job of `group`. The constructor returns once it waits."""
 
     def __init__(self, manager: QueueManager, group: Any = ANY) -> None:
         self.job: Job | None = None
@@ -59,12 +59,12 @@ class Waiting:
 
         self.thread = threading.Thread(target=run, daemon=True)
         self.thread.start()
-        # or has its job already, where a loaded machine let the moment pass meanwhile
+        # On a busy machine, the job may be due already, so that the thread never waits.
         until(lambda: self.done.is_set() or len(line(manager)) > before, "it stands in line")
 
     def takes(self, data: object = ...) -> Job:
-        """It is woken in time, by the job with that data."""
-        assert self.done.wait(TIMEOUT / 2), "the waiter sleeps on"
+        """Asserts that the pull returns in time, with a job that has `data`."""
+        assert self.done.wait(TIMEOUT / 2), "the waiter was not woken"
         assert self.job is not None
         assert data is ... or self.job.data == data
         return self.job
@@ -138,7 +138,7 @@ def test_a_slow_cancelled_pull_does_not_withhold_a_job_from_the_next_pull() -> N
 
 
 def test_two_jobs_of_a_batch_wake_the_two_pulls_that_accept_them(manager: QueueManager) -> None:
-    """The first waiter is woken for the plain job, and must not be counted on for the other."""
+    """The first waiter is woken for the plain job, so the grouped job must wake another waiter."""
     for _ in range(20):
         waiting = [Waiting(manager, choice) for choice in (ANY, None, ANY)]
         manager.push_batch("q", [JobSpec("j", 1), JobSpec("j", 2, group="a")])
@@ -406,7 +406,8 @@ def test_a_pull_of_ungrouped_jobs_does_not_spin_when_a_group_may_start(
 def test_the_timer_of_a_group_is_set_when_a_pull_for_it_arrives(
     manager: QueueManager, queue: Queue
 ) -> None:
-    """The head wants no group, and had no reason to mind the refill."""
+    """The first waiter accepts no grouped jobs, so it has set no timer for the group's rate
+    limit."""
     none = Waiting(manager, None)
     queue.groups["a"].set_rate_limit(1, per=0.05)
     queue.add_bulk([JobSpec("j", i, group="a") for i in range(2)])
@@ -624,7 +625,7 @@ def test_a_worker_with_a_rate_limit_claims_no_job_early(queue: Queue) -> None:
         jobs[0].result(timeout=TIMEOUT)
         assert not threading.Event().wait(0.05)
         counts = queue.counts()
-        assert (counts.waiting, counts.active) == (2, 0), "what cannot run is left for others"
+        assert (counts.waiting, counts.active) == (2, 0), "the worker claimed jobs early"
 
 
 def test_the_group_concurrency_of_a_worker_applies_until_it_closes(
@@ -643,7 +644,7 @@ def test_the_group_concurrency_of_a_worker_applies_until_it_closes(
             running[job.group] -= 1
 
     queue.groups["own"].set_concurrency(3)
-    # two of one name: the end of one must not end what the other asks for
+    # The workers share a name. Closing one must not remove the other's limit.
     one = Worker(queue, handler, concurrency=4, group_concurrency=1, name="same")
     two = Worker(queue, handler, concurrency=4, group_concurrency=1, name="same")
     with one, two:

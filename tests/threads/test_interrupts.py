@@ -47,8 +47,8 @@ from tests.threads.interruption import LEASE, SCENARIOS, Trap, World, len_ready
 def sweep(
     name: str, error: type[BaseException], step: int = 1, first: int = 1, **config: Any
 ) -> None:
-    """Interrupts the scenario at every `step`-th line from the `first` on, then once not at all;
-    fails with the list of all lines after which the books did not balance."""
+    """Interrupts the scenario at every `step`-th line from `first` on, and finally runs it
+    uninterrupted. Fails with a list of the lines that left an inconsistent state."""
     broken: list[str] = []
     at = first
     hit: str | None = "the start"
@@ -137,8 +137,8 @@ def test_an_exception_during_a_rebuild_is_repaired_by_the_next_call(
 
 
 def keys_in_all_states(world: World) -> Callable[[], object]:
-    """Keys of jobs in every state, and the push that takes over a pending job's key. The keys are
-    right whatever happens: `aftermath` looks."""
+    """Adds jobs with keys in every state, and returns a push that takes over a pending job's key.
+    `aftermath` checks the owners of the keys."""
     push, manager = world.push, world.manager
     owners: dict[str, str | None] = {}
 
@@ -178,7 +178,7 @@ def keys_in_all_states(world: World) -> Callable[[], object]:
 
 
 def line_between_a_newcomer_and_the_end_of_its_predecessor() -> int:
-    """At which line the push must break off to leave two jobs of one key to the rebuild."""
+    """Finds the line at which an interrupted push leaves two jobs with the same key."""
     for at in range(1, 1000):
         world = World()
         push = keys_in_all_states(world)
@@ -209,8 +209,8 @@ def test_an_exception_during_a_rebuild_keeps_every_deduplication_key(
     caplog: pytest.LogCaptureFixture,
     slow_rounds: Callable[[int, int], int],
 ) -> None:
-    """A `replace` breaks off with two jobs of one key there; then, at every line in turn, the
-    rebuild that ends the older one."""
+    """An interrupted `replace` leaves two jobs with one key. The rebuild that deletes the older job
+    is then interrupted too, at one line after another."""
     caplog.set_level(100)
     step = max(step, slow_rounds(17, 1))
     broken: list[str] = []
@@ -325,7 +325,7 @@ WAKERS: dict[str, Callable[[QueueManager, Job | None], Any]] = {
 def test_an_exception_while_a_blocked_pull_is_woken_loses_no_wake_up(
     waker: str, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Wherever it lands: the next push reaches the waiting thread at once."""
+    """Wherever the exception is raised, the next push must wake the waiting thread."""
     caplog.set_level(100)
     at = 0
     hit: str | None = "the start"
@@ -390,7 +390,7 @@ LIMITED_WAKERS: dict[str, tuple[Callable[[Queue], object], Callable[[Queue, Job]
 def test_an_exception_while_a_limit_is_changed_loses_no_wake_up(
     waker: str, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Wherever it lands: once the verb has been repeated the waiting thread has its job."""
+    """Wherever the exception is raised, repeating the call must wake the waiting thread."""
     caplog.set_level(100)
     block, unblock = LIMITED_WAKERS[waker]
     at = 0
@@ -424,10 +424,10 @@ def test_an_exception_while_a_limit_is_changed_loses_no_wake_up(
 
 
 class Victim:
-    """A thread that repeats `step`, into which exceptions are thrown.
+    """A thread that repeats `step` while exceptions are thrown into it.
 
-    At most one is on its way at any time, and only while the thread stands inside the `try`, so
-    that none can end the thread itself.
+    At most one exception is pending at a time, and only while the thread is inside the `try`, so
+    that no exception can end the thread.
     """
 
     def __init__(self, step: Callable[[], None]) -> None:
@@ -455,7 +455,8 @@ class Victim:
                     self._step()
                 with self._gate:
                     under_way, self._ready = not self._ready, False
-                for _ in range(1000 * under_way):  # what is under way must land in here
+                # Spin, so that a pending exception is raised inside the `try`.
+                for _ in range(1000 * under_way):
                     pass
             except (KeyboardInterrupt, MemoryError):
                 self.caught += 1
@@ -504,7 +505,7 @@ def bombard(books: Books, error: type[BaseException], hits: int) -> None:
         victim.thread.start()
     deadline = time.monotonic() + 5 * TIMEOUT
     while sum(victim.caught for victim in victims) < hits:
-        assert time.monotonic() < deadline, "the exceptions do not land"
+        assert time.monotonic() < deadline, "too few exceptions reached the threads"
         dice.choice(victims).throw(error)
         for _ in range(dice.randrange(200)):
             pass
@@ -513,13 +514,13 @@ def bombard(books: Books, error: type[BaseException], hits: int) -> None:
         victim.stop = True
     for victim in victims:
         victim.thread.join(TIMEOUT)
-        assert not victim.thread.is_alive(), "a thread hangs: a lock was lost"
+        assert not victim.thread.is_alive(), "a thread hangs: a lock was never released"
         if victim.problem is not None:
             raise victim.problem
 
 
 def close_the_books(books: Books, clock: VirtualClock, *, may_fail: bool) -> None:
-    """Everything pushed ends exactly once."""
+    """Runs the remaining jobs, and asserts that each pushed job has finished exactly once."""
     manager = books.manager
     check(manager)
     for _ in range(20):
@@ -566,7 +567,8 @@ def test_exceptions_thrown_into_busy_threads_lose_and_duplicate_no_job(
     monkeypatch: pytest.MonkeyPatch,
     slow_rounds: Callable[[int, int], int],
 ) -> None:
-    """Plain locks, because a checking one is Python code that the exception itself could tear."""
+    """Uses plain locks, because the exception could interrupt the Python code of a checking
+    lock."""
     monkeypatch.setenv("BUNQUEUE_CHECK_LOCKS", "0")
     for seed in range(slow_rounds(1, 10)):
         clock = VirtualClock()
@@ -576,7 +578,7 @@ def test_exceptions_thrown_into_busy_threads_lose_and_duplicate_no_job(
         ) as manager:
             books = Books(manager)
             bombard(books, error, slow_rounds(300, 1_000))
-            # a MemoryError may also hit the encoding of a result, which fails the job for good
+            # A MemoryError may also hit the encoding of a result, which fails the job permanently.
             close_the_books(books, clock, may_fail=error is MemoryError)
 
 
@@ -613,7 +615,8 @@ def test_signals_in_the_main_thread_lose_and_duplicate_no_job(
                     others.work()
 
             def work_until_hit() -> None:
-                # not in the `try` itself: CPython 3.13 does not guard the jump back of a loop
+                # The loop has its own function, because in CPython 3.13 a `try` does not cover a
+                # loop's backward jump.
                 while armed:
                     books.push()
                     books.work()
@@ -630,7 +633,7 @@ def test_signals_in_the_main_thread_lose_and_duplicate_no_job(
             signal.setitimer(signal.ITIMER_REAL, 0)
             stop.set()
             thread.join(TIMEOUT)
-            assert not thread.is_alive(), "the other thread hangs: a lock was lost"
+            assert not thread.is_alive(), "the other thread hangs: a lock was never released"
             books.pushed += others.pushed
             books.applied += others.applied
             close_the_books(books, clock, may_fail=False)
@@ -648,8 +651,8 @@ def test_signals_in_the_main_thread_lose_and_duplicate_no_job(
 def test_a_signal_in_a_blocked_pull_passes_its_wake_up_to_the_next(
     monkeypatch: pytest.MonkeyPatch, slow_rounds: Callable[[int, int], int], quiet: None
 ) -> None:
-    """Main thread and another wait; the main thread leaves by Ctrl-C about when a job comes:
-    one of the two has it, or it is still there for the taking, and the other never sleeps on."""
+    """Ctrl-C interrupts the main thread's pull just as a job arrives. The job must be delivered or
+    stay available, and the next waiter must still be woken."""
     monkeypatch.setenv("BUNQUEUE_CHECK_LOCKS", "0")
     dice = random.Random()
     armed = False

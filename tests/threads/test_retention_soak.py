@@ -22,8 +22,8 @@ ROOM = 64 * MIB
 
 LOG = 64 * MIB
 LOG_OF_A_SECOND = 2 * 10 * 32 * MIB
-"""What the log may have, and what more for each second that a reader stays: so long it is before
-readers are waited for twice that long."""
+"""The write-ahead log may reach `LOG`, plus this much for each second that a read lasts. At that
+size, the writer waits for readers twice as long as the read lasts."""
 
 
 def pass_through(manager: QueueManager, jobs: int, look: Callable[[], None]) -> None:
@@ -74,7 +74,7 @@ def test_two_million_jobs_leave_a_file_about_as_large_as_what_is_kept(
     kept = kept_bytes(path)
     assert os.path.getsize(path) <= kept + ROOM, (os.path.getsize(path), kept)
     assert not os.path.exists(f"{path}-wal")
-    # one look in vain comes before the next when the log is a quarter longer
+    # After a failed checkpoint, the writer tries again only when the log has grown by a quarter.
     bound = 1.3 * (LOG + LOG_OF_A_SECOND * max(stays))
     assert max(logs) <= bound, (max(logs), max(stays))
 
@@ -94,7 +94,7 @@ def test_with_the_defaults_memory_is_bounded_and_totals_count_all_jobs(
 
         pass_through(manager, jobs, look)
         look()
-        # the oldest go in bites, as jobs end
+        # The oldest jobs are deleted in batches, so the bound can be exceeded briefly.
         assert max(sizes) <= 50_000 + 2 * BATCH
         assert manager.counts("q").completed == manager.counts("q").total <= 50_000
         stats = manager.stats()

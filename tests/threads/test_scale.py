@@ -86,7 +86,7 @@ def backlog(manager: QueueManager, clock: VirtualClock, n: int) -> Queue:
 
 
 def cost(storage: Path | None, n: int) -> dict[str, int]:
-    """The lines that each call runs with that backlog: the fewest of several."""
+    """The lines that each call runs with a backlog of `n` jobs, as the minimum of several tries."""
     clock, steps = VirtualClock(), Steps()
     with QueueManager(
         storage, clock=clock, background=False, config=ManagerConfig(shards=1)

@@ -70,5 +70,5 @@ def _one_round(path: Path, disk: Disk, odds: float, seed: int) -> None:
     check_storage(manager, str(path))
     with closing(sqlite3.connect(path)) as outside:
         query = "SELECT COUNT(*) FROM payloads JOIN jobs USING (id) WHERE jobs.data <> 0"
-        assert outside.execute(query).fetchone() == (0,), "a payload stands in two places"
+        assert outside.execute(query).fetchone() == (0,), "a payload is stored twice"
     manager.close()

@@ -58,9 +58,9 @@ Act = Callable[[QueueManager, list[Job]], None]
 
 
 def most_steps(n: int, act: Act, advance: float) -> int:
-    """The most lines that are run in one hold of a lock while that goes on, with n active jobs."""
+    """The most lines that `act` runs without releasing the lock, with `n` active jobs."""
     clock = VirtualClock()
-    # finished jobs that make room, in bites of their own, would be counted with many only
+    # Keep all completed jobs. Otherwise retention would add work only for a large `n`.
     config = ManagerConfig(shards=1, keep_completed=1_000_000)
     with QueueManager(clock=clock, background=False, config=config) as manager:
         queue = Queue("q", manager)
@@ -95,11 +95,11 @@ def requeue_run(manager: QueueManager, held: list[Job]) -> None:
 
 
 def end_half(manager: QueueManager, held: list[Job]) -> None:
-    """One after the other: half of the deadlines are stale then, and are swept."""
+    """Acks just over half of the jobs, which starts a sweep of their stale deadlines."""
     deadlines = memory_engine(manager).state.shards.shards[0].deadlines
     for job in held[: len(held) // 2 + 100]:
         assert manager.ack(job).applied
-    assert deadlines.old or len(deadlines) < len(held), "a sweep has begun"
+    assert deadlines.old or len(deadlines) < len(held), "no sweep has begun"
 
 
 def end_all_and_look(manager: QueueManager, held: list[Job]) -> None:
@@ -113,7 +113,7 @@ def end_all_and_look(manager: QueueManager, held: list[Job]) -> None:
 
 
 def clean(manager: QueueManager, held: list[Job]) -> None:
-    """Nearly half of the deadlines are stale, which no verb sweeps."""
+    """Runs the clean-up with 45 % stale deadlines, too few for an ack to start a sweep."""
     sys.settrace(None)
     ended = len(held) * 9 // 20
     for job in held[:ended]:

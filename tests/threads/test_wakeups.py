@@ -32,7 +32,8 @@ HERE = tuple(
 
 
 def broken_off_at(n: int, call: Callable[[], object]) -> bool:
-    """Raises at the n-th step of ours within the call; says whether it got that far."""
+    """Raises KeyboardInterrupt at the n-th traced line of `call`. Returns whether that line was
+    reached."""
     left = n
 
     def trace(frame: Any, event: str, argument: Any) -> Any:
@@ -41,7 +42,8 @@ def broken_off_at(n: int, call: Callable[[], object]) -> bool:
             return None
         line = linecache.getline(frame.f_code.co_filename, frame.f_lineno)
         if event == "line" and "with self._lock" not in line:
-            # between taking a lock and what it guards no exception of a signal can land
+            # Lines that take the lock are skipped, since a real signal cannot raise between taking
+            # a lock and entering its block.
             left -= 1
             if left == 0:
                 raise KeyboardInterrupt
@@ -87,7 +89,7 @@ def test_an_interrupted_change_of_the_alarm_still_wakes_its_thread() -> None:
         assert rings(alarm._wakeup)
         alarm.sleep(SystemClock())
         alarm.set(300)
-        assert rings(alarm._wakeup), "and at the next moment too"
+        assert rings(alarm._wakeup), "later changes must wake the thread too"
 
 
 def test_an_interrupted_event_does_not_block_the_next_ones() -> None:
@@ -162,7 +164,7 @@ def test_a_loop_whose_start_was_interrupted_ends_up_with_one_thread(interrupted:
 
 
 class Bell:
-    """The bell of a mailbox whose ringer is held up, once, until its reader has been through."""
+    """A mailbox's wake-up lock. The thread that releases it is delayed until the reader has run."""
 
     def __init__(self, real: threading.Lock, been_through: Callable[[], bool]) -> None:
         self.acquire, self.locked = real.acquire, real.locked
