@@ -1,10 +1,10 @@
-"""What a long queue costs: blocked groups, looking at it, changes of priority.
+"""The cost of a long queue: pulls among blocked groups, queries, and changes of priority.
 
-A pull among blocked groups is measured in units of a pull from a queue without
-groups, a change of priority in a long queue in units of one in a short queue;
-both in pieces that take turns. Counts and first pages are milliseconds, the
-median over many calls on a queue of 1,000,000 jobs (100,000 in the quick form)
-in a fresh interpreter, and so is the memory that changes of priority leave.
+A pull among blocked groups is relative to a pull without groups, and a change of priority in a long
+queue is relative to one in a short queue. Each alternates with its baseline. Counts and first pages
+are in milliseconds: the median of many calls on a queue of 1,000,000 jobs (100,000 in the quick
+form). They are measured in a fresh interpreter, as is the memory that changes of priority
+retain.
 """
 
 from __future__ import annotations
@@ -49,13 +49,13 @@ ALONE = "pull, 1 group"
 
 
 class Backlog:
-    """A queue that is kept at one length; its new jobs are of that group."""
+    """A queue of constant length. Pulled jobs are replaced by new jobs of `group`."""
 
     def __init__(self, manager: QueueManager, group: str | None, others: int) -> None:
         self.manager = manager
         self.group = group
         names = [f"customer {i}" for i in range(others)]
-        # half of the jobs are the others'
+        # Half of the jobs belong to the other groups.
         spare = [group] * max(1, others) + names
         fill(
             manager,
@@ -69,7 +69,7 @@ class Backlog:
             assert manager.pull("q", group=name) is None
 
     def pull(self, jobs: int) -> float:
-        """Seconds for one pull, over so many; acks and new jobs are outside the clock."""
+        """Mean seconds per pull. The acks and the refill are not timed."""
         pull = self.manager.pull
         start = perf_counter()
         pulled = [pull("q") for _ in range(jobs)]
@@ -82,7 +82,6 @@ class Backlog:
 
 
 def pulls(settings: Settings) -> list[Row]:
-    """Two rows: what a pull costs among blocked groups, and with one group alone."""
     pieces = settings.size(quick=20, full=60)
     found = {BLOCKED: Samples(), ALONE: Samples()}
     with QueueManager() as among, QueueManager() as alone, QueueManager() as plain:
@@ -118,7 +117,7 @@ def look(queued: int) -> dict[str, float]:
     kinds: list[Callable[[], JobSpec]] = [
         lambda: JobSpec("default", PAYLOAD),
         lambda: JobSpec("default", PAYLOAD, priority=dice.randint(*PRIORITIES)),
-        # as many come due, and nobody moves them
+        # Half of these jobs become due, and stay in the delayed index since nothing pulls.
         lambda: JobSpec("default", PAYLOAD, delay=HOUR if dice.random() < 0.5 else SOON),
     ]
     with QueueManager() as manager:
@@ -142,7 +141,6 @@ def timed(call: Callable[[], object]) -> float:
 
 
 def looks(settings: Settings) -> list[Row]:
-    """Four rows: counts, and a first page for each kind of jobs."""
     queued = settings.size(quick=100_000, full=1_000_000)
     found = each_round("looking", settings, lambda: in_child(Path(__file__).name, "look", queued))
     note = "waiting, prioritized, delayed, a third each, of the last half due"
@@ -158,7 +156,7 @@ def looks(settings: Settings) -> list[Row]:
 
 
 class Prioritized:
-    """A queue of so many jobs with priorities by the dice."""
+    """A queue of `queued` jobs with random priorities."""
 
     def __init__(self, manager: QueueManager, queued: int) -> None:
         self.dice = Random(7)
@@ -166,11 +164,10 @@ class Prioritized:
         self.ids = fill(manager, queued, self.spec)
 
     def spec(self, index: int) -> JobSpec:
-        """A job with a priority by the dice."""
         return JobSpec("default", PAYLOAD, priority=self.dice.randint(*PRIORITIES))
 
     def change(self, jobs: int) -> float:
-        """Seconds for one change, over so many."""
+        """Mean seconds per change of priority."""
         choice, priority = self.dice.choice, self.dice.randint
         changes = [(choice(self.ids), priority(*PRIORITIES)) for _ in range(jobs)]
         change = self.queue.change_priority
@@ -181,7 +178,6 @@ class Prioritized:
 
 
 def changes(settings: Settings) -> Row:
-    """A row: the cost of a change in a long queue."""
     pieces = settings.size(quick=50, full=100)
     found = Samples()
     with QueueManager() as long, QueueManager() as short:
@@ -195,7 +191,7 @@ def changes(settings: Settings) -> Row:
 
 
 def kept(changes: int) -> dict[str, float]:
-    """Bytes that a change leaves, by the growth of the resident set."""
+    """Bytes retained per change of priority, measured as growth of the resident set."""
     with QueueManager() as manager:
         queue = Prioritized(manager, SHORT)
         queue.change(PIECE)
@@ -210,7 +206,6 @@ def kept(changes: int) -> dict[str, float]:
 
 
 def memory(settings: Settings) -> list[Row]:
-    """A row: what changes leave in memory."""
     if rss() is None:
         print("psutil not installed and no /proc: memory of changes skipped")
         return []
@@ -222,7 +217,7 @@ def memory(settings: Settings) -> list[Row]:
 
 
 def fill(manager: QueueManager, jobs: int, spec: Callable[[int], JobSpec]) -> list[str]:
-    """Pushes so many jobs, in batches; returns their ids."""
+    """Pushes `jobs` jobs in batches, and returns their ids."""
     ids: list[str] = []
     for start in range(0, jobs, FILL):
         batch = [spec(i) for i in range(start, min(start + FILL, jobs))]
@@ -231,7 +226,6 @@ def fill(manager: QueueManager, jobs: int, spec: Callable[[int], JobSpec]) -> li
 
 
 def measure(settings: Settings) -> list[Row]:
-    """Eight rows: pulls from groups, counts, three first pages, changes and what they leave."""
     return [
         *pulls(settings),
         *looks(settings),

@@ -1,9 +1,9 @@
-"""The cost of a job's life without a worker: push, pull, read `data`, ack.
+"""The cost of a job's round trip without a worker: push, pull, read `data`, ack.
 
-Unit: yardsticks (see `yardstick.py`) for one job, one thread, memory mode.
-Each cycle has a new manager in each round, warmed up and closed outside the
-clock, and is measured in pieces that take turns with yardsticks. The steady
-line has one manager, in which retention forgets a finished job for each new one.
+The unit is the baseline of `yardstick.py`, per job, on one thread and in memory. Each cycle gets a
+new manager in each round, whose warm-up and close are not timed. Short runs alternate with the
+baseline. The steady-state row uses one manager, in which retention deletes a finished job for each
+new one.
 """
 
 from __future__ import annotations
@@ -66,7 +66,7 @@ def with_result(manager: QueueManager, jobs: int) -> float:
 
 
 def batches(manager: QueueManager, jobs: int) -> float:
-    """The plain cycle in batches of a thousand, the specs made inside the clock."""
+    """The plain cycle in batches of a thousand. The time includes creating the specs."""
     start = perf_counter()
     for _ in range(0, jobs, BATCH):
         manager.push_batch("q", [JobSpec("default", PAYLOAD) for _ in range(BATCH)])
@@ -95,7 +95,7 @@ PROMISES: dict[str, tuple[float | None, float | None]] = {
 
 
 def one_round(found: Samples, cycle: Cycle, manager: QueueManager, jobs: int) -> None:
-    """Measure `cycle` over so many jobs, in short pieces between yardsticks."""
+    """Measures `cycle` over `jobs` jobs, in short runs that alternate with the baseline."""
     piece = BATCH if cycle is batches else PIECE
     cycle(manager, piece)
     found.add_pieces(
@@ -104,7 +104,6 @@ def one_round(found: Samples, cycle: Cycle, manager: QueueManager, jobs: int) ->
 
 
 def measure(settings: Settings) -> list[Row]:
-    """Five rows: plain, with options, with a result, in batches, and at retention."""
     jobs = settings.size(quick=5_000, full=20_000)
     samples = {name: Samples() for name in CYCLES}
     for number in rounds(settings, "cycle"):
@@ -122,6 +121,5 @@ def measure(settings: Settings) -> list[Row]:
 
 
 def row(name: str, found: Samples, floor: float | None, aim: float | None) -> Row:
-    """The table's line for one cycle."""
     note = f"{micros(found.measured)} a job; yardstick {micros(found.baseline)}"
     return Row(name, "yardsticks", found.cost(), floor=floor, aim=aim, note=note)

@@ -52,7 +52,6 @@ def drain(kind: str, queued: int, dice: Random) -> float:
 
 
 def spec(kind: str, dice: Random) -> JobSpec:
-    """A job with a priority by the dice, or with none."""
     if kind == "one":
         return JobSpec("default", PAYLOAD)
     return JobSpec("default", PAYLOAD, priority=dice.randint(*PRIORITIES))
@@ -89,7 +88,6 @@ def measure(settings: Settings) -> list[Row]:
 
 
 def title(kind: str, queued: int) -> str:
-    """The name of a row."""
     return f"drain {queued:,}, {TITLES[kind]}"
 
 

@@ -1,8 +1,8 @@
-"""Pushes that are on disk when they return, against the least that SQLite can do for that.
+"""Durable pushes, compared with bare SQLite commits.
 
-Unit: times the rate of one thread that does `INSERT` and `COMMIT`, one row each, at
-`synchronous=FULL` with a write-ahead log, in the same folder. Where many threads
-push at once they share their commits; a commit is one sync of the disk.
+Rates are relative to one thread that inserts and commits single rows, with `synchronous=FULL` and a
+write-ahead log, in the same folder. Threads that push at the same time share commits. Each commit
+syncs the disk once.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ def raw(jobs: int) -> float:
 
 
 def pushed(threads: int, jobs: int, served: list[float]) -> float:
-    """Seconds for one durable push; adds how many there were to a commit to `served`."""
+    """Seconds per durable push. Appends the number of pushes per commit to `served`."""
     with tempfile.TemporaryDirectory() as folder:
         storage = SqliteStorage(Path(folder) / "jobs.db")
         with QueueManager(storage) as manager:
@@ -66,7 +66,6 @@ def pushed(threads: int, jobs: int, served: list[float]) -> float:
 
 
 def measure(settings: Settings) -> list[Row]:
-    """Three rows: one thread, sixteen, and how many jobs shared a sync."""
     jobs = settings.size(quick=300, full=1_000)
     served: list[float] = []
     baseline = partial(raw, jobs)

@@ -1,8 +1,8 @@
-"""What coroutines, processes and many threads cost.
+"""The cost of coroutines, processes and many threads.
 
-Coroutines: 10,000 jobs that each sleep 10 ms, 1,000 at once, against as many plain asyncio tasks
-under a semaphore; unit: times that. Processes: no-op jobs a second with 2 of them, and how much
-faster they compute than 2 threads. Threads: a no-op job with 64 of them, times one with 4.
+Coroutines: 10,000 jobs that each sleep 10 ms, 1,000 at once, relative to plain asyncio tasks under
+a semaphore. Processes: no-op jobs per second with 2 processes, and their speed-up over 2 threads
+for computation. Threads: the cost of a no-op job with 64 threads, relative to 4.
 """
 
 from __future__ import annotations
@@ -23,12 +23,11 @@ PARTS = 40
 
 
 async def nap(job: Job) -> None:
-    """10 ms."""
     await asyncio.sleep(SLEEP_S)
 
 
 def no_op(job: Job) -> None:
-    """Nothing at all."""
+    """A handler that does nothing."""
 
 
 def compute(job: Job) -> int:
@@ -37,7 +36,7 @@ def compute(job: Job) -> int:
 
 
 def plain_tasks(jobs: int) -> float:
-    """Seconds for one sleep, of so many, 1,000 at once."""
+    """Seconds per sleeping asyncio task, with 1,000 running at once."""
 
     async def main() -> float:
         gate = asyncio.Semaphore(AT_ONCE)
@@ -54,7 +53,7 @@ def plain_tasks(jobs: int) -> float:
 
 
 def async_worker(jobs: int) -> float:
-    """The same as jobs, from the worker's start to the last ack."""
+    """Seconds per sleeping job, from the worker's start to the last ack."""
     with QueueManager() as manager:
         queue = Queue("q", manager)
         manager.push_batch("q", [JobSpec("default") for _ in range(jobs)])
@@ -78,7 +77,7 @@ def process_rate(jobs: int) -> float:
 
 
 def computing(executor: str) -> float:
-    """Seconds for forty parts with two warm threads, or processes."""
+    """Seconds for `PARTS` CPU-bound jobs on two warm threads or processes."""
     with QueueManager() as manager:
         queue = Queue("q", manager)
         with Worker(queue, compute, executor=executor, concurrency=2):  # type: ignore[arg-type]
@@ -91,7 +90,6 @@ def computing(executor: str) -> float:
 
 
 def measure(settings: Settings) -> list[Row]:
-    """Four rows."""
     jobs = settings.size(quick=5_000, full=10_000)
     name = "async worker, 10 ms, 1,000 at once"
     samples = interleave(

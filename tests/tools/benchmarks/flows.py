@@ -26,7 +26,6 @@ BATCH = 64
 
 @contextmanager
 def opened(on_disk: bool) -> Iterator[QueueManager]:
-    """A new manager, in memory or on a file."""
     if not on_disk:
         with QueueManager() as manager:
             yield manager
@@ -49,8 +48,7 @@ def run_all(manager: QueueManager, jobs: int) -> None:
 
 
 def drained(manager: QueueManager, jobs: int) -> float:
-    """Seconds a job, of running what has been added, from when that is on disk until the last end
-    is."""
+    """Seconds per job to run the added jobs and flush their outcomes."""
     manager.flush()
     start = perf_counter()
     run_all(manager, jobs)
@@ -59,26 +57,25 @@ def drained(manager: QueueManager, jobs: int) -> float:
 
 
 def nodes(count: int) -> list[FlowNode]:
-    """That many jobs of one queue."""
     return [FlowNode("q", "x", PAYLOAD) for _ in range(count)]
 
 
 def chain(jobs: int, on_disk: bool) -> float:
-    """Seconds a job, of a chain."""
+    """Seconds per job of a chain."""
     with opened(on_disk) as manager:
         FlowProducer(manager).chain(nodes(jobs))
         return drained(manager, jobs)
 
 
 def apart(jobs: int, on_disk: bool) -> float:
-    """Seconds a job, of jobs without ties."""
+    """Seconds per job without dependencies."""
     with opened(on_disk) as manager:
         manager.push_batch("q", [("x", PAYLOAD)] * jobs)
         return drained(manager, jobs)
 
 
 def through_a_worker(tied: bool, jobs: int, on_disk: bool) -> float:
-    """Seconds a job, where a worker with one slot runs a chain, or the same jobs without ties."""
+    """Seconds per job on a worker with one slot. With `tied`, the jobs form a chain."""
     with opened(on_disk) as manager:
         if tied:
             FlowProducer(manager).chain(nodes(jobs))
@@ -95,7 +92,7 @@ def through_a_worker(tied: bool, jobs: int, on_disk: bool) -> float:
 
 
 def wide(jobs: int, on_disk: bool) -> float:
-    """Seconds a job, adding included, of a parent and its children."""
+    """Seconds per job to add and run a parent and its children."""
     with opened(on_disk) as manager:
         start = perf_counter()
         FlowProducer(manager).fan_in(nodes(jobs - 1), FlowNode("q", "end"))
@@ -104,7 +101,7 @@ def wide(jobs: int, on_disk: bool) -> float:
 
 
 def bulk(jobs: int, on_disk: bool) -> float:
-    """Seconds a job, adding included, of the same jobs without a parent, added as one flow too."""
+    """Seconds per job to add independent jobs through `FlowProducer` and run them."""
     with opened(on_disk) as manager:
         start = perf_counter()
         FlowProducer(manager).add_bulk(nodes(jobs))
@@ -113,7 +110,7 @@ def bulk(jobs: int, on_disk: bool) -> float:
 
 
 def batch(jobs: int, on_disk: bool) -> float:
-    """Seconds a job, adding included, of the same jobs as one plain batch."""
+    """Seconds per job to add independent jobs as a plain batch and run them."""
     with opened(on_disk) as manager:
         start = perf_counter()
         manager.push_batch("q", [("x", PAYLOAD)] * jobs)
@@ -122,7 +119,7 @@ def batch(jobs: int, on_disk: bool) -> float:
 
 
 def beside(jobs: int, blocked: int) -> float:
-    """Seconds for a cycle of a job of another queue, beside jobs that wait for something else."""
+    """Seconds per round trip while another queue has `blocked` blocked jobs."""
     with opened(False) as manager:
         blocker = manager.push("blocked", name="blocker", delay=3600)
         if blocked:
@@ -139,7 +136,6 @@ def beside(jobs: int, blocked: int) -> float:
 
 
 def measure(settings: Settings) -> list[Row]:
-    """A row for each kind of tie, in memory and on a file."""
     jobs = settings.size(quick=2_000, full=10_000)
     things = []
     for where, on_disk in (("memory", False), ("SQLite", True)):

@@ -27,7 +27,6 @@ PAYLOAD: dict[str, Any] = {"to": "ada@example.com", "n": 12345}
 """The small payload: about 40 bytes of JSON."""
 
 RESULT: dict[str, Any] = {"ok": True, "n": 1}
-"""The small result of a job that has one."""
 
 Timed = Callable[[], float]
 """A piece of work that times itself: seconds for one job."""
@@ -47,16 +46,15 @@ class Settings:
     """The revision that `revision.py` compares this checkout with."""
 
     def size(self, *, quick: int, full: int) -> int:
-        """The amount that goes with the chosen form."""
         return quick if self.quick else full
 
 
 @dataclass
 class Row:
-    """One line of the table: a value for each round, and what it is held against.
+    """One line of the table, with a value for each round.
 
-    `floor` is the promise and `aim` what the design is after; `None` means that
-    nothing is promised and the line is there to read the others by.
+    `floor` is the required value and `aim` the design goal. A row without them is only for
+    comparison.
     """
 
     name: str
@@ -69,7 +67,6 @@ class Row:
 
     @property
     def median(self) -> float:
-        """The figure itself."""
         return statistics.median(self.values)
 
     @property
@@ -92,16 +89,16 @@ class Thing:
 
 @dataclass
 class Samples:
-    """Seconds for one job, one pair a round."""
+    """Seconds per job of the work and of its baseline, for each round."""
 
     measured: list[float] = field(default_factory=list)
     baseline: list[float] = field(default_factory=list)
 
     def add_pieces(self, measured: Timed, baseline: Timed, pieces: int) -> None:
-        """One round of many short pieces, each between two runs of the baseline.
+        """Measures one round of short runs, each between two runs of the baseline.
 
-        Both sides are summed up over the round. Where the two take about as long,
-        whatever else runs on the machine takes its share of both.
+        Both sides are averaged over the round. If they take about equally long, other load on the
+        machine affects them equally.
         """
         works, brackets = [], [baseline()]
         for _ in range(pieces):
@@ -120,7 +117,8 @@ class Samples:
 
 
 def rounds(settings: Settings, label: str) -> Iterator[int]:
-    """The rounds by number, garbage collected before each; the collector stays on."""
+    """Yields the round numbers, and collects garbage before each round. The collector stays
+    enabled."""
     for number in range(settings.rounds):
         progress(f"{label}: round {number + 1} of {settings.rounds}")
         gc.collect()
@@ -128,7 +126,7 @@ def rounds(settings: Settings, label: str) -> Iterator[int]:
 
 
 def turned(things: Sequence[T], number: int) -> list[T]:
-    """The same things from another one on each round, so that none always comes first."""
+    """Rotates `things` by the round number, so that none always comes first."""
     turn = number % len(things)
     return [*things[turn:], *things[:turn]]
 
@@ -176,10 +174,9 @@ def child_environment() -> dict[str, str]:
 
 
 def in_child(script: str, *arguments: object) -> dict[str, float]:
-    """Run a module of this folder in a fresh interpreter; what it printed, as JSON.
+    """Runs a module of this folder in a fresh interpreter, and parses its output as JSON.
 
-    What earlier work left behind in this process (arenas, caches, a grown heap)
-    cannot flatter or spoil a figure taken there.
+    This keeps the caches and the heap of earlier work from affecting the measurement.
     """
     done = subprocess.run(
         [sys.executable, str(Path(__file__).with_name(script)), *map(str, arguments)],
@@ -209,7 +206,7 @@ def rate(seconds_per_job: Sequence[float]) -> str:
 
 
 def table(rows: Sequence[Row]) -> str:
-    """All rows, aligned; floors and aims with the direction in which they bind."""
+    """Formats the rows as an aligned table."""
     lines = [("benchmark", "median", "min-max", "unit", "floor", "aim", "", "note")]
     for row in rows:
         sign = "<=" if row.better == "lower" else ">="
@@ -238,7 +235,7 @@ def table(rows: Sequence[Row]) -> str:
 
 
 def number(value: float) -> str:
-    """Three figures that matter: `0.123`, `2.15`, `512`."""
+    """Formats with at most three significant digits, or as a whole number from 100 on."""
     if value == 0:
         return "0"
     return f"{value:.0f}" if abs(value) >= 100 else f"{value:.3g}"

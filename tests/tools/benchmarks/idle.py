@@ -26,7 +26,7 @@ SETTLE_S = 0.5
 
 
 def child(window: float) -> dict[str, float]:
-    """CPU and switches a second over a window of so many seconds."""
+    """CPU time and context switches per second, over `window` seconds."""
     resource = importlib.import_module("resource")
     ran = threading.Event()
 
@@ -49,7 +49,6 @@ def child(window: float) -> dict[str, float]:
 
 
 def measure(settings: Settings) -> list[Row]:
-    """Two rows: CPU time and context switches."""
     if importlib.util.find_spec("resource") is None:
         print("no module resource on this system: idle skipped")
         return []

@@ -28,7 +28,7 @@ Send = Callable[[], None]
 
 
 class Arrival:
-    """When the other side was reached, and that it was."""
+    """The receiving thread stores its wake-up time in `at`, and then sets `done`."""
 
     def __init__(self) -> None:
         self.at = 0.0
@@ -51,7 +51,7 @@ def sample(send: Send, arrival: Arrival, count: int, dice: Random) -> list[float
 
 @contextmanager
 def idle_worker(arrival: Arrival) -> Iterator[Send]:
-    """A way to send a job to a worker of one thread, which waits for it."""
+    """Yields a function that sends a job to an idle worker with one thread."""
 
     def handler(job: Job) -> None:
         now = perf_counter()
@@ -66,7 +66,7 @@ def idle_worker(arrival: Arrival) -> Iterator[Send]:
 
 @contextmanager
 def bare_thread(arrival: Arrival) -> Iterator[Send]:
-    """A way to wake a thread that waits for a lock."""
+    """Yields a function that wakes a thread that waits for a lock."""
     baton = threading.Lock()
     baton.acquire()
     stopped = False
@@ -93,7 +93,6 @@ def void(_: object) -> None:
 
 
 def measure(settings: Settings) -> list[Row]:
-    """Four rows: median and 99th percentile, of the worker and of a bare thread."""
     count = settings.size(quick=300, full=1_000)
     dice = Random(7)
 

@@ -29,7 +29,7 @@ Push = Callable[[QueueManager, int, Random], object]
 
 
 def payload(index: int) -> dict[str, object]:
-    """The small payload; no two neighbours alike, all of one length."""
+    """A small payload of constant length, which differs between consecutive jobs."""
     return {"to": "ada@example.com", "n": 10_000 + index % 90_000}
 
 
@@ -44,7 +44,7 @@ AIMS = {"plain": 480}
 
 
 def rss() -> int | None:
-    """Bytes of this process that are in memory now; `None` where nothing says."""
+    """The resident memory of this process in bytes, or `None` if it is unavailable."""
     if STATM.exists():
         return int(STATM.read_text(encoding="ascii").split()[1]) * os.sysconf("SC_PAGE_SIZE")
     try:
@@ -55,7 +55,6 @@ def rss() -> int | None:
 
 
 def child(kind: str, jobs: int) -> dict[str, float]:
-    """Bytes a job, measured here and now."""
     push, dice = PUSHES[kind], Random(7)
     with QueueManager() as manager:
         for _ in range(WARM_UP):
@@ -73,7 +72,6 @@ def child(kind: str, jobs: int) -> dict[str, float]:
 
 
 def measure(settings: Settings) -> list[Row]:
-    """Four rows: plain, with a priority, with a delay, with an id of the caller's own."""
     if rss() is None:
         print("psutil not installed and no /proc: memory skipped")
         return []
@@ -81,11 +79,13 @@ def measure(settings: Settings) -> list[Row]:
 
     def one_round() -> dict[str, float]:
         script = Path(__file__).name
-        with ThreadPoolExecutor(os.cpu_count()) as pool:  # no clock runs: side by side is fine
+        # Nothing is timed, so the children can run in parallel.
+        with ThreadPoolExecutor(os.cpu_count()) as pool:
             answers = pool.map(lambda kind: in_child(script, kind, jobs)["bytes"], PUSHES)
             return dict(zip(PUSHES, answers, strict=True))
 
-    once = replace(settings, rounds=1) if settings.quick else settings  # it hardly varies
+    # Memory use hardly varies between rounds.
+    once = replace(settings, rounds=1) if settings.quick else settings
     found = each_round("memory", once, one_round)
     return [
         Row(

@@ -1,9 +1,7 @@
-"""What watching costs: the plain cycle with times measured, with one listener, with both; and
-`stats()` of many queues.
+"""The cost of monitoring: `measure_times`, a listener, both, and `stats()` of many queues.
 
-Unit: times the CPU time of the cycle of a manager that nobody watches, in pieces that take turns
-in one process. What a listener's thread does afterwards counts for the piece that caused it.
-Milliseconds for `stats()`.
+The CPU time of the plain cycle is relative to a manager without monitoring. The managers alternate
+in one process, and the time of a listener's thread is included. `stats()` is in milliseconds.
 """
 
 from __future__ import annotations
@@ -22,7 +20,7 @@ QUEUES = 1_000
 
 
 def watched(name: str) -> QueueManager:
-    """A manager, measured and heard as the name says."""
+    """A manager with the timing and the listener that `name` describes."""
     manager = QueueManager(config=ManagerConfig(measure_times="times" in name))
     if "listener" in name:
         types = None if "all" in name else "failed" if "failed" in name else "completed"
@@ -31,7 +29,7 @@ def watched(name: str) -> QueueManager:
 
 
 def piece(manager: QueueManager) -> float:
-    """CPU seconds for one job, until the listener has heard of all of them."""
+    """CPU seconds per job, including the delivery of its events."""
     start = process_time()
     plain(manager, PIECE)
     while any(box.backlog for box in manager.backend.state.events.mailboxes()):
@@ -53,7 +51,6 @@ FLOORS = {"times, listener to completed": 1.25, "times, listener to all": 1.25}
 
 
 def measure(settings: Settings) -> list[Row]:
-    """The ratios, and one row for `stats()`."""
     managers = {name: watched(name) for name in WATCHED}
     for manager in managers.values():
         plain(manager, 2_000)

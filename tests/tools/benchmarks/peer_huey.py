@@ -1,10 +1,9 @@
-"""The whole work against huey's memory mode: add N jobs, run them all.
+"""Compares with huey in memory: add N jobs and run them all.
 
-Unit: our rate in units of huey's. The whole work is done once with all jobs
-added before the consumer starts and once (live, in the full form) with the
-consumer already waiting. Both sides encode the small payload, hand it to a handler that only
-counts, and keep the results or not (a small dict). huey's clock stops at its last handler
-call, ours when the last ack is in.
+The unit is our rate relative to huey's. All jobs are added before the consumer starts, except in
+the "live" rows of the full form. Both sides encode the small payload, call a handler that only
+counts, and optionally store a small result. Timing stops at huey's last handler call, and at our
+last ack.
 """
 
 from __future__ import annotations
@@ -41,7 +40,6 @@ class Case:
 
     @property
     def name(self) -> str:
-        """The name of the row."""
         threads = "1 thread" if self.workers == 1 else f"{self.workers} threads"
         kept = "results" if self.results else "no results"
         return f"against huey, {threads}, {kept}" + (", live" if self.live else "")
@@ -65,7 +63,6 @@ class Countdown:
         self.count = count(1)
 
     def tick(self) -> None:
-        """One call more."""
         if next(self.count) == self.last:
             self.ended.set()
 
@@ -76,7 +73,8 @@ class Countdown:
 
 
 def run_phases(live: bool, add: Callable[[], None], start: Callable[[], object]) -> float:
-    """Add all jobs and start the consumer, in the case's order; when the clock began."""
+    """Adds the jobs and starts the consumer, which comes first if `live`. Returns when timing
+    began."""
     if live:
         start()
         began = perf_counter()
@@ -89,13 +87,13 @@ def run_phases(live: bool, add: Callable[[], None], start: Callable[[], object])
 
 
 def with_huey(case: Case, jobs: int) -> float:
-    """Seconds for one job of the whole work, done by huey."""
+    """Seconds per job that huey adds and runs in memory."""
     huey: Any = importlib.import_module("huey").MemoryHuey(results=case.results)
     return drained_by_huey(huey, case, jobs)
 
 
 def drained_by_huey(huey: Any, case: Case, jobs: int) -> float:
-    """The same, by that huey."""
+    """Seconds per job that the given huey instance adds and runs."""
     countdown = Countdown(jobs)
     answer = RESULT if case.results else None
 
@@ -125,13 +123,13 @@ def drained_by_huey(huey: Any, case: Case, jobs: int) -> float:
 
 
 def with_ours(case: Case, jobs: int) -> float:
-    """Seconds for one job of the whole work, done by bunqueue_py."""
+    """Seconds per job that bunqueue_py adds and runs in memory."""
     with QueueManager() as manager:
         return drained_by_ours(manager, case, jobs)
 
 
 def drained_by_ours(manager: QueueManager, case: Case, jobs: int) -> float:
-    """The same, by that manager, whose last change is on disk at the end, if it has one."""
+    """Seconds per job that `manager` adds and runs, including the final flush."""
     countdown = Countdown(jobs)
     answer = RESULT if case.results else None
 
@@ -166,7 +164,7 @@ def measure(settings: Settings) -> list[Row]:
         print("huey not installed: skipped")
         return []
     jobs = settings.size(quick=3_000, full=10_000)
-    # short rounds, and many: beside huey's sleeping consumer single ones lie far apart
+    # Use many short rounds, because huey's polling consumer makes single rounds vary widely.
     often = replace(settings, rounds=settings.rounds * settings.size(quick=3, full=2))
     things = [
         Thing(case.name, partial(with_ours, case, jobs), partial(with_huey, case, jobs))

@@ -1,12 +1,9 @@
-"""What a name costs a push: custom ids and deduplication keys, in units of a plain push.
+"""The cost of custom ids and deduplication keys, relative to a plain push.
 
-Every job is new, and so is its custom id or key; their texts are made outside
-the clock. The `Deduplication` of a job is made inside it, as its user makes it,
-on both sides: what is measured is what the push adds when it is given one. The
-lines *and its Deduplication* count its making too. The specs of batches are
-made outside the clock. Named and plain pushes go in pieces that take turns,
-each kind into a manager of its own that is new in each round, so that both
-have as many jobs.
+Every job has a new custom id or key. Creating these strings and the specs of batches is not timed.
+Both sides create a `Deduplication` while timed, so the ratio shows only the extra work of the push.
+The rows "and its Deduplication" also count the creation as extra work. The two sides alternate, and
+each gets a new manager in each round, so that both hold the same number of jobs.
 """
 
 from __future__ import annotations
@@ -30,11 +27,10 @@ TTL = 3_600
 FLOOR = 1.15
 
 Push = Callable[[QueueManager, list[str]], float]
-"""Pushes one job for each of those new names; seconds for one."""
+"""Pushes one job for each name, and returns the seconds per push."""
 
 
 def plain(manager: QueueManager, names: list[str]) -> float:
-    """No option; the names are let be."""
     push = manager.push
     start = perf_counter()
     for _ in names:
@@ -43,7 +39,6 @@ def plain(manager: QueueManager, names: list[str]) -> float:
 
 
 def custom_id(manager: QueueManager, names: list[str]) -> float:
-    """A custom id."""
     push = manager.push
     start = perf_counter()
     for name in names:
@@ -52,7 +47,7 @@ def custom_id(manager: QueueManager, names: list[str]) -> float:
 
 
 def plain_with_key(manager: QueueManager, names: list[str]) -> float:
-    """No option; what `key` makes is let be."""
+    """The baseline for `key`: creates the same `Deduplication`, but does not pass it."""
     push = manager.push
     start = perf_counter()
     for name in names:
@@ -62,7 +57,7 @@ def plain_with_key(manager: QueueManager, names: list[str]) -> float:
 
 
 def plain_with_ttl(manager: QueueManager, names: list[str]) -> float:
-    """No option; what `key_with_ttl` makes is let be."""
+    """The baseline for `key_with_ttl`."""
     push = manager.push
     start = perf_counter()
     for name in names:
@@ -72,7 +67,7 @@ def plain_with_ttl(manager: QueueManager, names: list[str]) -> float:
 
 
 def plain_with_hold(manager: QueueManager, names: list[str]) -> float:
-    """No option; what `held_key` makes is let be."""
+    """The baseline for `held_key`."""
     push = manager.push
     start = perf_counter()
     for name in names:
@@ -111,9 +106,9 @@ def held_key(manager: QueueManager, names: list[str]) -> float:
 def batch(
     options: Callable[[str], dict[str, Any]], manager: QueueManager, names: list[str]
 ) -> float:
-    """One batch of jobs with those options, the specs made outside the clock."""
+    """Seconds per job of one batch. Creating the specs is not timed."""
     specs = [JobSpec("default", PAYLOAD, **options(name)) for name in names]
-    gc.collect(0)  # what the specs add to the collector's count is not the batch's
+    gc.collect(0)  # Otherwise the specs could trigger a garbage collection during the timed push.
     start = perf_counter()
     manager.push_batch("q", specs)
     return (perf_counter() - start) / len(names)
@@ -127,7 +122,7 @@ ONE_BY_ONE: dict[str, tuple[Push, Push, float | None]] = {
     "push, key and its Deduplication": (key, plain, None),
     "push, key+ttl and its Deduplication": (key_with_ttl, plain, None),
 }
-"""What is measured, what against, and what it may cost."""
+"""For each row: the measured push, its baseline, and the highest allowed ratio."""
 
 BATCHES: dict[str, Callable[[str], dict[str, Any]]] = {
     "batch, custom id": lambda name: {"custom_id": name},
@@ -138,14 +133,14 @@ BATCHES: dict[str, Callable[[str], dict[str, Any]]] = {
 
 
 def one_round(found: Samples, named: Push, baseline: Push, piece: int, pieces: int) -> None:
-    """Measures pushes of the one kind between those of the other."""
+    """Measures `named` in short runs that alternate with `baseline`."""
     numbers = count()
 
     def some(push: Push, manager: QueueManager) -> float:
         return push(manager, [f"order-{next(numbers)}" for _ in range(piece)])
 
     with QueueManager() as measured, QueueManager() as other:
-        # the first ones make what a queue has once
+        # Warm up, because the first pushes create the queue and its indexes.
         some(named, measured)
         some(baseline, other)
         found.add_pieces(

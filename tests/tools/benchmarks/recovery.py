@@ -1,10 +1,8 @@
-"""How long a manager takes to be there again after its process was killed, and how much memory.
+"""The time and memory that a manager needs to recover after a kill.
 
-The file has pending jobs with the small payload and was never closed, so each
-opening checks it first; the process that measures is killed in its turn. Before
-that it reads all rows with a bare `SELECT`, which keeps none of them. The memory
-at the peak is compared with what is resident once the jobs are there, both
-beyond what was resident before.
+The file has pending jobs with the small payload. No process closes it, so each opening checks it
+first. The baseline is a bare `SELECT` that reads and discards all rows. Peak memory is relative to
+the resident memory after recovery. Both exclude what was resident before.
 """
 
 from __future__ import annotations
@@ -36,7 +34,8 @@ def fill(path: str, jobs: int) -> dict[str, float]:
 
 
 def recover(path: str, jobs: int) -> dict[str, float]:
-    """Seconds of a bare SELECT and of an opening; the memory's peak in units of what stays."""
+    """Measures the seconds of a bare SELECT and of an opening, and the ratio of peak to final
+    memory."""
     start = perf_counter()
     with closing(sqlite3.connect(path)) as connection:
         read = sum(1 for _ in connection.execute("SELECT * FROM jobs"))
@@ -66,7 +65,6 @@ def resident(what: str) -> int:
 
 
 def measure(settings: Settings) -> list[Row]:
-    """Three rows: seconds, times a SELECT, and the peak of the memory."""
     jobs = settings.size(quick=100_000, full=1_000_000)
     script = Path(__file__).name
     with tempfile.TemporaryDirectory() as folder:

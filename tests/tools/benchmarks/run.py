@@ -73,7 +73,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     for name in ["revision"] if options.against else options.only or BENCHMARKS:
         try:
             rows += importlib.import_module(BENCHMARKS.get(name, name)).measure(settings)
-        except Exception:  # one that breaks must not cost the figures of the others
+        except Exception:  # One broken benchmark must not discard the results of the others.
             traceback.print_exc()
             crashed.append(name)
         progress(f"{name}: done after {perf_counter() - began:.0f} s in all")
@@ -86,7 +86,6 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def parser() -> argparse.ArgumentParser:
-    """The command line."""
     made = argparse.ArgumentParser(description=(__doc__ or "").partition("\n")[0])
     made.add_argument("--quick", action="store_true", help="three short rounds")
     which = made.add_mutually_exclusive_group()
@@ -100,7 +99,6 @@ def parser() -> argparse.ArgumentParser:
 
 
 def positive(text: str) -> int:
-    """A whole number of at least one."""
     value = int(text)
     if value < 1:
         raise argparse.ArgumentTypeError(f"{text} is not at least 1")
@@ -108,7 +106,7 @@ def positive(text: str) -> int:
 
 
 def environment(settings: Settings) -> dict[str, Any]:
-    """What the figures depend on and a reader cannot guess."""
+    """The machine and the settings on which the results depend."""
     load = os.getloadavg()[0] if hasattr(os, "getloadavg") else float("nan")
     return {
         "python": platform.python_version(),
@@ -121,7 +119,7 @@ def environment(settings: Settings) -> dict[str, Any]:
 
 
 def write_json(path: Path, about: dict[str, Any], rows: Sequence[Row]) -> None:
-    """The table for machines, with the value of each round."""
+    """Writes the table as JSON, with the value of each round."""
     listed = [{**asdict(row), "median": row.median, "verdict": row.verdict} for row in rows]
     text = json.dumps({"environment": about, "rows": listed}, indent=1, ensure_ascii=False)
     path.write_text(text + "\n", encoding="utf-8")

@@ -1,5 +1,5 @@
-"""Ten thousand schedulers that are due in the same minute: how late the last fires, what an upsert
-costs beside few and many others, and what a simulated year of one a minute takes."""
+"""The cost of schedules: upserting 10,000 of them, firing them all in the same minute, and
+simulating a year of a schedule that runs every minute."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def fire(path: Path | None, when: dict[str, Any]) -> tuple[float, float]:
 
 
 def year(when: dict[str, Any]) -> float:
-    """Seconds that a simulated year takes, from ten days of it."""
+    """Seconds for a simulated year, extrapolated from `DAYS` days."""
     with Harness() as h:
         queue = h.queue("q")
         h.worker(queue, lambda job: None)
@@ -46,7 +46,6 @@ def year(when: dict[str, Any]) -> float:
 
 
 def measure(settings: Settings) -> list[Row]:
-    """Rows for a minute in which all are due, in memory and on a file, and for a year of one."""
     rows = []
     for when in ({"every": 60}, {"cron": "* * * * *", "tz": "Europe/Rome"}):
         kind = next(iter(when))

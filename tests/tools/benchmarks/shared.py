@@ -162,7 +162,6 @@ class Child:
         self._process.stdin.flush()
 
     def kill(self) -> None:
-        """Ends it at once."""
         self._process.kill()
         self._process.communicate()
 

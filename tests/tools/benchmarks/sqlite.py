@@ -1,9 +1,8 @@
-"""What a file costs: the same work on SQLite and in memory, against huey's SQLite, and the lag.
+"""The cost of a file: SQLite compared with memory and with huey's SQLite, and the write lag.
 
-All files stand in the folder for temporary files, so that every side has the same
-disk under it. The clock of a cycle ends when its last change is on disk. huey's
-SQLite runs at its default, which leaves it to SQLite when to sync; so does ours,
-which syncs every commit.
+All files are in the temporary folder, so that every side uses the same disk. A cycle is timed until
+its last change is on disk. Both libraries use their defaults: huey leaves syncing to SQLite, and
+bunqueue_py syncs every commit.
 """
 
 from __future__ import annotations
@@ -56,7 +55,7 @@ CYCLES: dict[str, tuple[Cycle, float, float | None]] = {
 
 @contextmanager
 def new_file() -> Iterator[str]:
-    """The path of a file that is not there yet, in a folder that goes away."""
+    """The path for a new file in a temporary folder."""
     with tempfile.TemporaryDirectory() as folder:
         yield str(Path(folder) / "jobs.db")
 
@@ -116,7 +115,7 @@ def by_ours(jobs: int) -> float:
 
 
 def against_huey(settings: Settings) -> list[Row]:
-    """One row: our rate in units of that of huey, which does fewer jobs, being slow."""
+    """Our rate relative to huey's. huey gets fewer jobs, because it is slower here."""
     try:
         importlib.import_module("huey")
     except ImportError:
@@ -135,7 +134,7 @@ def against_huey(settings: Settings) -> list[Row]:
 
 
 def lag_while_pushing() -> dict[str, float]:
-    """Four threads push until there are `LIVE_JOBS`; how old the oldest unwritten change was."""
+    """Samples the age of the oldest unwritten change while four threads push `LIVE_JOBS` jobs."""
     ages: list[float] = []
     with new_file() as path:
         storage = SqliteStorage(path, max_lag=MAX_LAG_MS / 1000)
@@ -165,7 +164,7 @@ def lag_while_pushing() -> dict[str, float]:
 
 
 def lag(settings: Settings) -> list[Row]:
-    """Two rows: how often the promise was broken, and how badly."""
+    """How often the lag exceeded `max_lag`, and by how much."""
     found = each_round("SQLite lag", settings, lag_while_pushing)
     samples, jobs = (f"{sum(found[key]) / len(found[key]):,.0f}" for key in ("samples", "rate"))
     return [
@@ -190,5 +189,4 @@ PARTS: list[Callable[[Settings], list[Row]]] = [
 
 
 def measure(settings: Settings) -> list[Row]:
-    """All rows about the file."""
     return [row for part in PARTS for row in part(settings)]

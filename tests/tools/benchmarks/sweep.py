@@ -33,7 +33,8 @@ class Ahead(SystemClock):
 
 
 class Bench:
-    """A manager with so many runs under way, and a way to have them all judged."""
+    """A manager with `active` running jobs, and a clock that can jump to the expiry of their
+    leases."""
 
     def __init__(self, active: int) -> None:
         self.clock = Ahead()
@@ -54,16 +55,15 @@ class Bench:
 
 
 Act = Callable[[Bench], Callable[[], bool]]
-"""Begins something, and returns what says whether it is over."""
+"""Starts a maintenance pass, and returns a function that tells whether it has finished."""
 
 
 def calm(bench: Bench) -> Callable[[], bool]:
-    """Nothing happens."""
     return lambda: False
 
 
 def forgive(bench: Bench) -> Callable[[], bool]:
-    """A late pass moves every lease."""
+    """A late pass extends every lease."""
     before = bench.runs("deadlines")
     bench.jump(bench.expires_ms + 10_000)
     return lambda: bench.runs("deadlines") > before
@@ -93,11 +93,12 @@ PASSES: dict[str, Act] = {
 
 
 def samples_of(act: Act, active: int) -> tuple[list[float], float]:
-    """Microseconds of each push and pull while that goes on beside, and for how many seconds."""
+    """Returns the microseconds of each push and pull during `act`, and the seconds that `act`
+    took."""
     bench = Bench(active)
     manager, found = bench.manager, []
     with manager:
-        time.sleep(0.2)  # what came with the many jobs has settled
+        time.sleep(0.2)  # Let the background work from the setup finish.
         over = act(bench)
         begun = perf_counter()
         while not over() and (len(found) < CALLS or act is not calm):

@@ -24,7 +24,7 @@ PROMISES = {1: (1.3, 0.9), 4: (1.7, 1.2), 64: (2.0, 1.5)}
 
 
 def no_op(job: Job) -> None:
-    """Nothing at all."""
+    """A handler that does nothing."""
 
 
 def fill(manager: QueueManager, jobs: int) -> None:
@@ -34,11 +34,11 @@ def fill(manager: QueueManager, jobs: int) -> None:
 
 
 def heard(event: JobEvent) -> None:
-    """What a listener at least costs."""
+    """The cheapest possible listener."""
 
 
 def opened(*, watched: bool) -> QueueManager:
-    """A manager that nobody watches, or one whose metrics and events somebody wants."""
+    """With `watched`, the manager measures times and has a listener."""
     manager = QueueManager(config=ManagerConfig(measure_times=watched))
     if watched:
         manager.events.subscribe(heard, types="completed")
@@ -73,13 +73,12 @@ def worker_drain(concurrency: int, jobs: int, *, watched: bool = False) -> float
 
 
 def assert_empty(queue: Queue) -> None:
-    """A drain that left something behind has measured nothing."""
+    """The measurement is valid only if every job has run."""
     counts = queue.counts()
     assert len(queue) + counts.active == 0, counts
 
 
 def measure(settings: Settings) -> list[Row]:
-    """Six rows: 1, 4 and 64 threads, unwatched and watched."""
     jobs = settings.size(quick=10_000, full=20_000)
     often = replace(settings, rounds=settings.rounds * settings.size(quick=1, full=3))
     rows = []
@@ -104,6 +103,5 @@ def measure(settings: Settings) -> list[Row]:
 
 
 def title(threads: int, *, watched: bool) -> str:
-    """The name of a row."""
     some = "1 thread" if threads == 1 else f"{threads} threads"
     return f"worker drain, {some}{', watched' if watched else ''}"

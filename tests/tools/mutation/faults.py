@@ -9,9 +9,11 @@ MEMORY = ("MemoryMachine 150 50",)
 
 
 class Mutation(NamedTuple):
-    """The one place in `file` (or in the files of that form) that matches `pattern` becomes
-    `replacement`, as in `re.sub`.
-    `killers` are tried in order: a machine with how many runs of how many steps, or a test."""
+    """Replaces the only match of `pattern` in `file`, which may be a glob, as `re.sub` does.
+
+    `killers` are tried in order. Each is a test, or a state machine with its numbers of runs and
+    steps.
+    """
 
     name: str
     file: str
@@ -397,7 +399,7 @@ MUTATIONS = (
         "engines/memory/shard/finished.py",
         r"settings\.retry_interval_ms << min\(dead_letter\.auto_retries, 48\)",
         "settings.retry_interval_ms << 0",
-        # a machine comes to a second automatic retry of one job now and then only
+        # The state machine rarely reaches a job's second automatic retry.
         (
             *MEMORY,
             "tests/contract/test_dead_letter_settings.py"

@@ -24,7 +24,7 @@ from tests.tools.mutation.faults import MUTATIONS, Mutation
 
 ROOT = Path(__file__).resolve().parents[3]
 ROUNDS = 5
-"""So often a machine runs, each time from another seed, before a mutation has survived it."""
+"""A mutation survives a state machine if it passes with this many different seeds."""
 
 
 class Verdict(NamedTuple):
@@ -35,8 +35,8 @@ class Verdict(NamedTuple):
 
 
 def mutated(package: Path, mutation: Mutation) -> tuple[Path, str]:
-    """The file of the package that gets the fault, and its text with that. Raises `LookupError`
-    where the fault's text is not there exactly once."""
+    """Returns the file to mutate and its mutated text. Raises `LookupError` unless the pattern
+    matches exactly once."""
     made: list[tuple[Path, str]] = []
     times = 0
     for path in package.glob(mutation.file):
@@ -76,7 +76,7 @@ def command_of(killer: str, share: int) -> list[str]:
 
 
 def run(folder: Path, killer: str, share: int = 1) -> tuple[bool, str]:
-    """Whether the killer is content, and the last line that it said, an assertion if possible."""
+    """Returns whether `killer` passed, and its last line of output, preferably an assertion."""
     environment = {**os.environ, "PYTHONPATH": str(folder), "BUNQUEUE_CHECK_LOCKS": "1"}
     # The copy has no history, without which the tests of older releases are skipped.
     environment["GIT_DIR"] = str(ROOT / ".git")
@@ -114,7 +114,7 @@ def verdict(folder: Path, mutation: Mutation) -> Verdict:
 
 
 def main(words: Sequence[str]) -> int:
-    """Runs them all; the number of survivors is the exit code's business."""
+    """Runs the mutations that match `words`, or all. The exit code is nonzero if any survives."""
     chosen = [m for m in MUTATIONS if not words or any(word in m.name for word in words)]
     for mutation in MUTATIONS:
         mutated(ROOT / "bunqueue_py", mutation)
