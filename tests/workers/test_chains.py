@@ -99,7 +99,7 @@ def test_the_dependent_of_the_last_job_of_a_batch_runs() -> None:
 
         def handler(job: Job) -> int:
             if job.data == 1:
-                # as the beat does when the batch takes its time: nothing is held any more
+                # Send the pending acks, as the heartbeat does during a slow batch.
                 (slot,) = worker._executor.slots  # type: ignore[union-attr]
                 worker._executor._acks.send(slot)  # type: ignore[union-attr]
             return int(job.data)

@@ -74,7 +74,7 @@ def test_a_misbehaving_handler_fails_only_its_own_job(kind: str) -> None:
                 assert len(caught.value.error) <= 8_192
                 assert 1 <= len(caught.value.stacktrace) <= 10
                 assert {job.result(timeout=TIMEOUT) for job in behind} == {"well"}
-            if kind != "processes":  # which run it
+            if kind != "processes":  # A worker process would run the coroutine.
                 with pytest.raises(JobFailedError, match="async def"):
                     queue.add("n", "coroutine").result(timeout=TIMEOUT)
             with pytest.raises(JobFailedError, match="no handler for jobs named 'odd'"):

@@ -39,7 +39,7 @@ def queue(manager: QueueManager) -> Queue:
 
 
 def let_pass(seconds: float) -> None:
-    """Real time has to pass here: it is what the test is about."""
+    """Sleeps, for the tests that need real time to pass."""
     threading.Event().wait(seconds)
 
 
@@ -48,7 +48,7 @@ def let_pass(seconds: float) -> None:
 
 @pytest.mark.slow
 def test_heartbeats_keep_the_lock_of_a_handler_that_runs_longer_than_the_lock(queue: Queue) -> None:
-    """Six times the lock, and the job runs once."""
+    """The handler runs for six lock durations."""
     runs: list[int] = []
 
     def handler(job: Job) -> str:
@@ -193,13 +193,13 @@ def test_a_handler_that_holds_the_gil_beyond_its_lock_duration_is_not_considered
     heartbeats could not run either."""
     began = time.perf_counter()
     sum(range(1_000_000))
-    # some five seconds: later than half of the stall check's period, by far
+    # Hold the GIL for about five seconds, far more than half of the stall check's interval.
     numbers = int(1_000_000 * 5 / (time.perf_counter() - began))
     runs: list[int] = []
 
     def handler(job: Job) -> int:
         runs.append(job.data)
-        sum(range(numbers))  # one call in C that never gives the interpreter up
+        sum(range(numbers))  # This single C call never releases the GIL.
         let_pass(0.05)
         return 1
 
@@ -213,8 +213,8 @@ def test_a_handler_that_holds_the_gil_beyond_its_lock_duration_is_not_considered
 @pytest.mark.slow
 @pytest.mark.parametrize("seconds", [0.5, 1.2])
 def test_blocking_the_interpreter_briefly_loses_no_short_lock(queue: Queue, seconds: float) -> None:
-    """The scheduler's thread and the beat's wake at once, and whichever is first: no run is lost.
-    Four holds, one after the other, with one heartbeat between at the most."""
+    """The scheduler thread and the heartbeat thread wake together, and either may run first. The
+    handler holds the GIL four times, with at most one heartbeat in between."""
     began = time.perf_counter()
     sum(range(1_000_000))
     numbers = int(1_000_000 * seconds / (time.perf_counter() - began))
@@ -223,7 +223,7 @@ def test_blocking_the_interpreter_briefly_loses_no_short_lock(queue: Queue, seco
     def handler(job: Job) -> None:
         runs.append(job.data)
         for _ in range(4):
-            sum(range(numbers))  # one call in C that never gives the interpreter up
+            sum(range(numbers))  # This single C call never releases the GIL.
             let_pass(0.02)
 
     job = queue.add("n", 0)
@@ -259,7 +259,7 @@ def test_prefetch_auto_starts_with_one_job(queue: Queue) -> None:
 
 
 def test_jobs_with_a_timeout_are_never_prefetched(queue: Queue) -> None:
-    """Their time runs from their start, so they must not be claimed before."""
+    """Otherwise the timeout would run while the job waits for its handler."""
     gate = Gate()
     for n in range(5):
         queue.add("n", n, timeout=60)
@@ -294,7 +294,7 @@ def test_prefetched_jobs_are_requeued_when_a_handler_is_slow_and_another_worker_
 def test_a_prefetched_job_is_not_started_before_its_handler_runs(
     manager: QueueManager, queue: Queue
 ) -> None:
-    """`active` and `started_at` are of the handler's start, not of the claim."""
+    """The event `active` and `started_at` refer to the handler's start, not to the claim."""
     gate = Gate()
     started: list[str] = []
     manager.events.subscribe(lambda event: started.append(event.job_id or ""), types="active")
@@ -383,7 +383,8 @@ def test_an_outcome_without_a_waiting_caller_is_reported_after_a_short_delay(
 def test_an_outcome_is_not_lost_when_its_thread_starts_a_long_job(
     queue: Queue, standing_clock: StandingClock
 ) -> None:
-    """Held outcomes are settled although their job's lock is shorter than the next handler."""
+    """A buffered outcome must be reported even if the next handler outlasts the finished job's
+    lock."""
     gate = Gate()
     runs: list[str] = []
 
@@ -490,7 +491,7 @@ def test_a_handler_may_close_its_own_worker(queue: Queue) -> None:
 
 
 def test_two_handlers_may_close_their_worker_at_once(queue: Queue) -> None:
-    """Each would wait for the other: the timeout ends it."""
+    """Each handler waits for the other until the timeout of `close`."""
     both = threading.Barrier(2)
     closed = threading.Semaphore(0)
 

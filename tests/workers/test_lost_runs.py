@@ -22,7 +22,7 @@ def test_jobs_record_the_name_of_their_worker_as_owner(manager: QueueManager) ->
         assert manager.release_owner("ada") == 1
         assert job.refresh().state == "waiting"
         gate.open.set()
-        assert gate.begun.acquire(timeout=TIMEOUT), "it runs again"
+        assert gate.begun.acquire(timeout=TIMEOUT), "the released job did not run again"
         assert job.result(timeout=TIMEOUT) == 7
     assert (job.refresh().attempts_made, job.stall_count) == (0, 0)
 
@@ -66,7 +66,9 @@ def test_a_closing_worker_sends_heartbeats_until_its_handler_has_returned(
     with Worker(queue, other):
         thread = threading.Thread(target=closing.close)
         thread.start()
-        assert not other.begun.acquire(timeout=1.0), "three locks long"
+        assert not other.begun.acquire(timeout=1.0), (
+            "the lock expired, and the other worker took the job"
+        )
         gate.open.set()
         thread.join(TIMEOUT)
         assert not thread.is_alive()

@@ -199,7 +199,7 @@ def test_close_kills_hanging_processes_and_requeues_jobs_without_using_an_attemp
     assert not busy.close(timeout=0.5)
     assert busy.unfinished == [job.id]
     assert (job.refresh().state, job.attempts_made) == ("waiting", 0)
-    # one that looks returns by itself, and its result counts
+    # A handler that notices the close returns early, and its result is stored.
     assert cancellable.result(timeout=TIMEOUT) == "returned"
     assert (tmp_path / "diary").read_text().split() == ["begun", "closing"]
 
@@ -273,8 +273,8 @@ def run_script(tmp_path: Path, end: str) -> subprocess.CompletedProcess[str]:
 def test_a_process_that_imports_the_module_of_the_manager_opens_no_second_manager(
     tmp_path: Path, end: str
 ) -> None:
-    """The module opens the file and starts the worker, in the child too; and nobody has to close
-    anything for the interpreter to end."""
+    """The child also imports the module that opens the file and starts the worker. The program must
+    exit even without an explicit close."""
     run = run_script(tmp_path, end)
     assert (run.returncode, run.stdout) == (0, "[0, 1, 4, 9]\n"), run.stderr
     assert run.stderr == ""

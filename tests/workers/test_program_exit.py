@@ -74,7 +74,7 @@ def script(tmp_path: Path, way: str, kind: str, storage: str) -> Path:
         options=options,
         storage=repr(str(tmp_path / "jobs.db")) if storage == "sqlite" else "",
         way=WAYS[way],
-        # nothing but the second signal ends it in time
+        # With a long timeout, only the second signal can end the program in time.
         patience=60 if way == "two signals" else 0.1,
     )
     path.write_text(textwrap.dedent(text))
@@ -98,7 +98,7 @@ def test_a_worker_closed_at_exit_releases_its_job(
         stderr=subprocess.PIPE,
         text=True,
     )
-    # and run() has put its signal handlers in place before that
+    # By the time the handler begins, run() has installed its signal handlers.
     until((tmp_path / "begun").exists, "the handler begins")
     if way in SIGNALLED:
         process.send_signal(signal.SIGTERM)
@@ -217,7 +217,7 @@ def test_a_program_exits_with_its_own_code_and_its_file_is_intact(
 
 @pytest.mark.slow
 def test_a_thread_that_outlives_the_main_thread_may_still_use_the_manager(tmp_path: Path) -> None:
-    """The interpreter waits for it, and only then closes what is open."""
+    """The interpreter waits for the thread before open managers are closed."""
     path = tmp_path / "script.py"
     path.write_text(
         textwrap.dedent("""

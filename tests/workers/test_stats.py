@@ -201,7 +201,7 @@ def test_stats_list_iterators_and_callbacks_as_listeners(
         for _ in range(29):
             queue.add("n")
         stats = manager.stats().listeners
-        # the callback has one in hand
+        # The callback is handling one event, which is not in its backlog.
         assert (stats.count, stats.backlog, stats.lost) == (2, 25 + 29, 5)
         problems = [text for text in manager.health().problems if "events behind" in text]
         assert any("iterator" in text and "25 events behind" in text for text in problems)
