@@ -139,11 +139,14 @@ class ResumableCalls:
             with file.transaction():
                 self._load_next(file)
                 missing = [self._enter(file, each) for each in self._inputs]
-            for number, spec, may_have_job in filter(None, missing):
-                if not (may_have_job and self._adopt(number, spec)):
-                    self.jobs.unadded.append((number, spec))
-            if self.jobs.should_add():
-                self.jobs.add()
+            self._start(filter(None, missing))
+
+    def _start(self, missing: Iterable[tuple[int, JobSpec, bool]]) -> None:
+        for number, spec, may_have_job in missing:
+            if not (may_have_job and self._adopt(number, spec)):
+                self.jobs.unadded.append((number, spec))
+        if self.jobs.should_add():
+            self.jobs.add()
 
     def _open(self) -> Checkpoint:
         task = self._task
