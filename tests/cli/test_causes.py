@@ -3,6 +3,7 @@
 import json
 import subprocess
 import sys
+from datetime import timedelta
 from functools import partial
 from unittest.mock import patch
 
@@ -106,10 +107,10 @@ def test_the_start_of_a_worker_survives_a_takeover(run, path, share):
     with owner() as first, QueueManager(path, share=share) as manager:
         worker = Worker("q", print, manager=manager).start()
         (before,) = manager.workers.list()
-        until(lambda: (manager.now - before.started_at).total_seconds() > 2, "an older worker")
+        until(lambda: manager.now > before.started_at + timedelta(seconds=1), "an older worker")
         killed_at = manager.now
         first.kill()
         with owner(), worker:
             until(manager.workers.list, "the takeover")
-            assert manager.workers.list()[0].started_at < killed_at
+            until(lambda: manager.workers.list()[0].started_at < killed_at, "the earlier start")
             assert run("workers")[1].splitlines()[0].endswith("last seen  started")

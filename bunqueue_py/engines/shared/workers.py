@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 import socket
 from collections.abc import Callable, Iterator
-from contextlib import suppress
 from dataclasses import dataclass, field
 
 from bunqueue_py.engines.base import EngineThreads
@@ -23,7 +22,6 @@ from bunqueue_py.engines.shared.protocol import (
     Request,
     WorkerReport,
 )
-from bunqueue_py.errors import StorageError
 
 FOLLOW_UP_MS = 50
 """How long a postponed report waits for a claim to carry it, before it is sent alone."""
@@ -47,6 +45,7 @@ class _AttachedWorker:
     #: A report lists all running jobs, so the next one is postponed until this time.
     next_report_ms: int = 0
     owes_report: bool = False
+    owes_start: bool = False
     #: The owner counts claimed jobs as active until the next report, so it needs even an equal one.
     has_claimed: bool = False
     watched_until_ms: int = 0
@@ -105,9 +104,11 @@ class Workers:
             self._calls.ask(link, request)
         for attached in list(self._attached.values()):
             self._calls.ask(link, attached.request(self._engine.clock.timeline_ms()))
-            age_ms = self._engine.clock.timeline_ms() - attached.worker._started_ms
-            with suppress(StorageError):  # An older owner does not have this operation.
-                self._calls.ask(link, Request(PeerWorkers.set_worker_age, attached.number, age_ms))
+            # An owner holds back other requests until the takeover ends, and the takeover waits
+            # for this introduction. So the heartbeat thread sends the start afterwards.
+            attached.owes_start = True
+            if self._engine.runs_threads:
+                self._engine.beat_at(self._engine.clock.timeline_ms())
 
     def attach(
         self,
@@ -123,6 +124,7 @@ class Workers:
             self._follow_up(attached)
             self._refresh(attached)
             self._report_hung(attached)
+            self._report_start(attached)
             return PassResult(renewed, due)
 
         task = MaintenanceTask(
@@ -220,6 +222,13 @@ class Workers:
         if hung != attached.reported_hung:
             attached.reported_hung = hung
             self._calls.best_effort(Request(PeerWorkers.set_hung_runs, attached.number, hung))
+
+    def _report_start(self, attached: _AttachedWorker) -> None:
+        if attached.owes_start:
+            attached.owes_start = False
+            clock = self._engine.clock
+            wall_ms = attached.worker._started_ms + clock.wall_ms() - clock.timeline_ms()
+            self._calls.best_effort(Request(PeerWorkers.set_worker_start, attached.number, wall_ms))
 
     def due_reports(self, queue: str | None = None) -> list[WorkerReport]:
         """Returns a report for each worker whose status has changed or that holds jobs. If a worker
