@@ -12,6 +12,7 @@ The stalls come from a profile function. They spare a thread that the test itsel
   statement releases its lock.
 """
 
+import gc
 import random
 import signal
 import sys
@@ -57,7 +58,9 @@ def stalling(seed):
     start_thread, set_handler = threading.Thread.start, signal.signal
 
     def stall(frame, event, argument):
-        if not stalls:
+        # Before Python 3.13, each event copies the frame's locals. Without further events that copy
+        # would keep objects alive, which a test notices if it has disabled the collector.
+        if not stalls and gc.isenabled():
             sys.setprofile(None)
         elif event == "call" and sys.gettrace() is None and dice.random() < 1 / CALLS_PER_STALL:
             with suppress(IndexError):  # Another thread may have taken the last stall.

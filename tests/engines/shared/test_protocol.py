@@ -59,10 +59,14 @@ def test_no_two_requests_have_the_same_name():
 
 
 @pytest.mark.parametrize("policy", ["repeatable", "resent", "once"])
-def test_an_older_owner_refuses_a_new_operation_and_keeps_the_connection(tmp_path, policy):
+def test_an_older_owner_refuses_a_new_operation_and_keeps_the_connection(
+    tmp_path, policy, monkeypatch
+):
     def rename(engine, job_id, name):
         """An operation of a later version."""
 
+    # On a busy machine, the pings after a slow call would open another connection.
+    monkeypatch.setattr("bunqueue_py.engines.shared.slow_owner.spawn", lambda *args: None)
     path = tmp_path / "jobs.db"
     with QueueManager(path, share=True), QueueManager(path, share="join") as connected:
         connected.push("q")
