@@ -154,7 +154,7 @@ def test_imports_in_spawned_test_processes_do_not_reach_the_real_storage(project
 def test_the_recording_plugin_with_pytest_django(project):
     folder = project(RECORDING)
     (folder / "conftest.py").write_text('pytest_plugins = ["bunqueue_py.testing.recording"]')
-    assert "8 passed" in python(folder, "-m", "pytest", "--ds=settings", "-Werror::RuntimeWarning")
+    assert "10 passed" in python(folder, "-m", "pytest", "--ds=settings", "-Werror::RuntimeWarning")
 
 
 @pytest.mark.parametrize("name", ["EagerRunner", "EagerRaisingRunner"])

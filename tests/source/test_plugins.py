@@ -76,7 +76,9 @@ def test_signal_handler(slept):
 
 
 def test_the_option_stalls_the_threads_that_a_test_does_not_control(run_tests):
-    assert "--stalls=7\n5 passed" in run_tests(STALLED, "--stalls=7", "-n1")
+    output = run_tests(STALLED, "--stalls=7", "-n1")
+    assert "--stalls=7\n" in output
+    assert "\n5 passed" in output
 
 
 def test_no_thread_stalls_without_the_option(run_tests):

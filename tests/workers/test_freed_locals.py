@@ -37,11 +37,12 @@ HANDLERS = {
 @pytest.fixture
 def queue():
     handlers.tables.clear()
+    gc.disable()  # The option --stalls must see this before the worker starts.
     logging.disable()  # pytest keeps the records, and with them the errors.
     with QueueManager() as manager:
         yield Queue("q", manager)
     logging.disable(logging.NOTSET)
-    gc.enable()  # The handlers have disabled the collector.
+    gc.enable()
 
 
 @pytest.mark.parametrize("kind", HANDLERS)
