@@ -16,7 +16,7 @@ from bunqueue_py.model.failure import CANCELLED_REASONS
 from bunqueue_py.model.failure_calls import ON_FAILURE_TAG
 from bunqueue_py.model.links import FAIL, MET, UNMET, WAIT, links_from, policy_of
 from bunqueue_py.model.options import checked_bool
-from bunqueue_py.model.rows import DATA
+from bunqueue_py.model.rows import DATA, step_state_of
 from bunqueue_py.model.state_words import ALL_STATES
 from bunqueue_py.model.steps import AT_MOST_ONCE, StepRow
 from bunqueue_py.types import JobCounts, JobState
@@ -189,7 +189,7 @@ class Flow:
         for job in todo:  # grows in the loop
             if job.id in needs or job.state is JobState.COMPLETED:
                 continue
-            has_steps = job._extras is not None and job._extras.step_state is not None
+            has_steps = step_state_of(job) is not None
             steps = self._manager._engine.read_steps(job.id) if has_steps else []
             if job.state is JobState.FAILED:
                 self._check_retry(job, steps, include_cancelled)
@@ -273,7 +273,7 @@ def _needed(job: Job, steps: list[StepRow]) -> list[str]:
     For a child of `steps.start`, the edge does not tell. The job is done with that child if it has
     stored the child's outcome as a step, and a retry will keep the step.
     """
-    state = None if job._extras is None else job._extras.step_state
+    state = step_state_of(job)
     kept = {(step.kind, step.name) for step in steps} - set(() if state is None else state.redo)
     needed = dict.fromkeys(_awaited(job))
     for step in steps:

@@ -8,7 +8,7 @@ from typing import Any
 
 from bunqueue_py._util.display import counted
 from bunqueue_py._util.json_tags import for_display
-from bunqueue_py.cli.app import App
+from bunqueue_py.cli.app import App, tasks_by_queue
 from bunqueue_py.cli.inputs import parse_json, read_text, similar_name, some_of
 from bunqueue_py.cli.jobs import job_fields
 from bunqueue_py.cli.location import find_location, known_queues
@@ -56,12 +56,12 @@ def add_jobs(args: Namespace) -> int:
 
 def _spec_of(args: Namespace, task: Task[..., Any] | None, data: Any, line: int) -> JobSpec:
     try:
-        declared = {} if task is None else task._options_for(data, check=args.group is None)
+        declared = {} if task is None else task._options_for(data, check=args.group is None)  # noqa: SLF001
     except Exception as error:  # A rule of the task may be a function that raises anything.
         place = f"line {line}: " if args.lines else ""
         raise ValidationError(f"{place}{describe(error)[0]}; nothing was added") from None
     options = merged_options(declared, _given_options(args))
-    if task is not None and task._on_failure is not None:
+    if task is not None and task._on_failure is not None:  # noqa: SLF001
         options = with_failure_tag(options)  # --tag has replaced the task's tags.
     return JobSpec(args.name, data, **options)
 
@@ -89,7 +89,7 @@ def _add(args: Namespace, manager: QueueManager, specs: dict[int, JobSpec]) -> l
     try:
         jobs = manager.push_batch(args.queue, list(specs.values()))
     except BunqueueError as error:
-        index, outcome = error._batch_index, "; nothing was added"
+        index, outcome = error._batch_index, "; nothing was added"  # noqa: SLF001
         if isinstance(error, BulkAddError):
             say("the jobs of the lines before the refused one were added")
             index, outcome = error.index, ""
@@ -119,9 +119,9 @@ def _print_results(args: Namespace, manager: QueueManager, jobs: list[Job]) -> N
 def _refuse_task_as_queue(args: Namespace, app: App | None, queues: list[str]) -> None:
     """Recognizes `add TASK JSON`, which would store a job that no worker ever takes."""
     is_data = args.name == "-" or args.name.lstrip().startswith("{")
-    if app is None or app.tasks is None or args.queue in queues or not is_data:
+    if args.queue in queues or not is_data:
         return
-    for queue, tasks in app.tasks._by_queue.items():
+    for queue, tasks in tasks_by_queue(app).items():
         if args.queue in tasks:
             line = command_line(args, "add", queue, args.queue, args.name)
             has_options = _given_options(args) or args.wait or args.lines
@@ -139,7 +139,7 @@ def _warn_of_typos(args: Namespace, queues: list[str]) -> None:
 def _find_task(args: Namespace, app: App | None) -> Task[..., Any] | None:
     """Returns the task that the arguments name. Returns `None` if the queue has no tasks, since a
     plain `Worker` may run its jobs."""
-    by_queue = {} if app is None or app.tasks is None else app.tasks._by_queue
+    by_queue = tasks_by_queue(app)
     if args.name in by_queue.get(args.queue, ()):
         return by_queue[args.queue][args.name]
     homes = [queue for queue, tasks in by_queue.items() if args.name in tasks]

@@ -34,7 +34,7 @@ class Announcement:
 
     def begin(self) -> None:
         """Prints the storage now, and the queues once all workers have started."""
-        storage = checked_storage(self._manager._source)
+        storage = checked_storage(self._manager._source)  # noqa: SLF001
         self._print(f"the jobs are {describe_storage(storage)}")
         if storage is None:
             self._print(

@@ -42,7 +42,7 @@ def select(args: Namespace, terms: SearchTerms) -> dict[str, str]:
     with find_location(args).open_for_reading() as manager:
         until_ms = datetime_to_ms(manager.now, "now") - age_ms if age_ms else None
         for queue in selected_queues(args, manager):
-            ids = manager._engine.select_ids(queue, _states(args), wanted, until_ms, MAX_MATCHES)
+            ids = manager._engine.select_ids(queue, _states(args), wanted, until_ms, MAX_MATCHES)  # noqa: SLF001
             selected |= dict.fromkeys(ids, queue)
             if ids or args.all is not None:
                 say(f"found {counted(len(ids), kind)} in {queue}")
@@ -63,10 +63,10 @@ def remove(args: Namespace, ids: Sequence[str]) -> tuple[int, int]:
         showing_progress("removed", len(ids), lambda: done),
     ):
         for batch in batches(ids):
-            removed = manager._engine.remove_jobs(args.all, batch, states)
+            removed = manager._engine.remove_jobs(args.all, batch, states)  # noqa: SLF001
             done += removed
             if removed < len(batch):
-                kept = manager._engine.get_many(batch)
+                kept = manager._engine.get_many(batch)  # noqa: SLF001
                 missing += len(batch) - removed - len(kept)
     return done, missing
 
@@ -79,14 +79,14 @@ def cancel(args: Namespace, queue_by_id: dict[str, str], reason: str) -> int:
     def cancel_batch(batch: Sequence[str]) -> int:
         nonlocal done
         cancelled = sum(
-            manager._engine.cancel_jobs(queue, list(ids), states, reason)
+            manager._engine.cancel_jobs(queue, list(ids), states, reason)  # noqa: SLF001
             for queue, ids in groupby(batch, queue_by_id.__getitem__)
         )
         done += cancelled
         return cancelled
 
     with find_location(args).open_for_writing() as manager:
-        unfinished = unfinished_in(manager._engine, set(queue_by_id.values()))
+        unfinished = unfinished_in(manager._engine, set(queue_by_id.values()))  # noqa: SLF001
         with showing_progress("cancelled", len(queue_by_id), lambda: done):
             return cancel_all(cancel_batch, reversed(queue_by_id), unfinished)
 

@@ -12,13 +12,13 @@ from bunqueue_py.client.flow_report import (
     MAX_NAMED,
     counts_of,
     dependents_of,
+    jobs_to_name,
     progress_text,
     retry_flow,
 )
 from bunqueue_py.job import Job
-from bunqueue_py.model.edges import edges_of
+from bunqueue_py.model.edges import edges_of, unmet_requirements
 from bunqueue_py.model.failure import CANCELLED_REASONS, one_line
-from bunqueue_py.model.links import FAIL, UNMET, links_from, policy_of, status_of
 
 
 class Relatives:
@@ -29,8 +29,8 @@ class Relatives:
         self._below = job.flow().jobs() if edges_of(job) else [job]
         self._counts = counts_of(manager, self._below) if edges_of(job) else None
         self._dependents = dependents_of(manager, job.id)
-        self._direct = manager._engine.get_many(self._dependents.direct[:MAX_NAMED])
-        self._last = manager._engine.get_many(self._dependents.last[:MAX_NAMED])
+        self._direct = jobs_to_name(manager, self._dependents.direct)
+        self._last = jobs_to_name(manager, self._dependents.last)
         self._is_replaced = _is_replaced(manager, job)
 
     def fields(self) -> dict[str, Any]:
@@ -74,18 +74,18 @@ class Relatives:
         """Whether a dead letter of the flow cannot be retried, because a job was deleted."""
         ids = {job.id for job in self._below}
         return any(
-            other not in ids and (status_of(code), policy_of(code)) == (UNMET, FAIL)
+            other not in ids
             for job in self._below
-            if job.state == "failed" and job._extras and job._extras.links
-            for other, code in links_from(job._extras.links).edges.items()
+            if job.state == "failed"
+            for other in unmet_requirements(job)
         )
 
 
 def retry(args: Namespace, job: Job) -> int:
-    manager = cast(BaseManager, job._manager)
+    manager = cast(BaseManager, job._manager)  # noqa: SLF001
     remedy = "To run cancelled jobs too, add --include-cancelled"
     retried = retry_flow(manager, job.id, args.include_cancelled, remedy)
-    for last in manager._engine.get_many(dependents_of(manager, job.id).last[:MAX_NAMED]):
+    for last in jobs_to_name(manager, dependents_of(manager, job.id).last):
         if last.state == "failed":
             command = _retry_command(args, last)
             say(f"jobs that need {job.id} stay failed; retry them with: {command}")

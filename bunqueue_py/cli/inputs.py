@@ -41,7 +41,7 @@ def look_up(manager: BaseManager, text: str) -> Job:
     job = None
     job_id = text.strip().lower()
     if re.fullmatch("[0-9a-f]{8,12}", job_id):
-        matches = manager._engine.ids_ending_with(job_id, 10)
+        matches = manager._engine.ids_ending_with(job_id, 10)  # noqa: SLF001
         if len(matches) > 1:
             raise JobNotFoundError(
                 f"several ids end in {job_id}; give one of them: {some_of(matches)}", job_id=text

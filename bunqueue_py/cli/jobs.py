@@ -25,7 +25,7 @@ from bunqueue_py._util.display import (
 from bunqueue_py._util.durations import to_ms
 from bunqueue_py._util.json_tags import for_display
 from bunqueue_py.cli import bulk, flows
-from bunqueue_py.cli.app import App, load_app
+from bunqueue_py.cli.app import App, load_app, tasks_by_queue
 from bunqueue_py.cli.inputs import look_up, parse_json, read_text, require_queues, some_of
 from bunqueue_py.cli.kept_options import KeptOptions
 from bunqueue_py.cli.location import find_location, known_queues
@@ -60,6 +60,7 @@ from bunqueue_py.errors import (
 from bunqueue_py.job import Job
 from bunqueue_py.model.failure import CANCELLED_REASONS, one_line
 from bunqueue_py.model.failure_calls import ON_FAILURE_TAG
+from bunqueue_py.model.rows import step_state_of
 from bunqueue_py.model.search import SearchTerms
 from bunqueue_py.model.steps import WAITS, Step
 from bunqueue_py.model.tracebacks import as_text, has_details
@@ -186,7 +187,7 @@ def _summary(job: Job, now: datetime) -> str:
         return f"completed {age} ago, in {attempt}"
     if job.state == "delayed":
         left = time_span((job.run_at - now).total_seconds())
-        step_state = job._extras and job._extras.step_state
+        step_state = step_state_of(job)
         if step_state and step_state.awaits:
             kind, name = step_state.awaits
             return f"{WAITS[kind]} {name!r}, {'at most ' * (kind == 'signal')}another {left}"
@@ -281,11 +282,11 @@ def _retry_all(args: Namespace) -> int:
 
 def _warn_of_single_calls(app: App | None, causes: Sequence[DlqCause]) -> None:
     """Counts the jobs of each task with `at_most_once`, whose function a retry calls again."""
-    by_queue = {} if app is None or app.tasks is None else app.tasks._by_queue
+    by_queue = tasks_by_queue(app)
     counts = Counter[str]()
     for cause in causes:
         task = by_queue.get(cause.queue, {}).get(cause.name)
-        if task is not None and task._at_most_once:
+        if task is not None and task._at_most_once:  # noqa: SLF001
             counts[cause.name] += cause.count
     for name, count in counts.items():
         say(
@@ -318,7 +319,7 @@ def _retry_each(args: Namespace, names: Sequence[str]) -> int:
     hung_in: Callable[[Any], list[HungJob]] = cache(hung_jobs)  # one request for all named jobs
 
     def retry(job: Job) -> bool:
-        hung = [each for each in hung_in(job._manager) if each.run.job_id == job.id]
+        hung = [each for each in hung_in(job._manager) if each.run.job_id == job.id]  # noqa: SLF001
         if hung and job.finished_at is not None and not _agrees_to_retry(args, hung[0]):
             return False
         is_retried = job.retry(fresh=args.fresh)

@@ -105,7 +105,7 @@ def _await_outcomes(state: State, is_over: threading.Event) -> None:
 def _load(path: str | None, arguments: Mapping[str, Any]) -> App:
     def find() -> object:
         target, _ = import_target(path, arguments["backend"])
-        return target._manager_source() if path is None else target
+        return target._manager_source() if path is None else target  # noqa: SLF001
 
     return inspect_app(path or "the Django backend", find)
 

@@ -7,7 +7,7 @@ from argparse import Namespace
 from typing import Any
 
 from bunqueue_py._util.durations import to_ms
-from bunqueue_py.cli.app import App
+from bunqueue_py.cli.app import App, tasks_by_queue
 from bunqueue_py.cli.output import command_line, say
 from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.errors import BunqueueError
@@ -28,14 +28,14 @@ class KeptOptions:
 
     def __init__(self, args: Namespace, app: App | None) -> None:
         self._args = args
-        self._tasks = {} if app is None or app.tasks is None else app.tasks._by_queue
+        self._tasks = tasks_by_queue(app)
         self._warned: set[tuple[str, str]] = set()
 
     def check(self, job: Job) -> None:
         task = self._tasks.get(job.queue, {}).get(job.name)
         if task is None or (job.queue, job.name) in self._warned:
             return
-        if differences := _differences(job._options, task):
+        if differences := _differences(job._options, task):  # noqa: SLF001
             self._warned.add((job.queue, job.name))
             say(f"warning: job {job.id} of {job.name!r} keeps {' and '.join(differences)}")
             say(f"to enqueue such a job anew instead of retrying it: {self._way_to_enqueue(job)}")
@@ -75,14 +75,14 @@ def _small_integer(digits: str) -> int | None:
 
 
 def _differences(kept: Options, task: Task[..., Any]) -> list[str]:
-    declared = task._options
+    declared = task._options  # noqa: SLF001
     timeout = declared.get("timeout")
     timeout_ms = None if timeout is None else to_ms(timeout, "timeout")
     pairs = {
         "timeout": (_seconds(kept.timeout_ms), _seconds(timeout_ms)),
         "attempts": (kept.attempts, declared.get("attempts") or Options().attempts),
     }
-    if task._at_most_once:
+    if task._at_most_once:  # noqa: SLF001
         del pairs["attempts"]  # The workers allow one call, whatever the job's options are.
     return [
         f"{name}={old} (its task now has {new})" for name, (old, new) in pairs.items() if old != new

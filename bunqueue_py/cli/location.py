@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 from argparse import Namespace
-from copy import copy
 from dataclasses import replace
 from importlib import import_module
 from typing import NoReturn
@@ -19,7 +18,7 @@ from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.client.readonly import ReadonlyManager
 from bunqueue_py.config import ManagerConfig
 from bunqueue_py.errors import SerializationError, StorageError, ValidationError
-from bunqueue_py.storage.postgres import PostgresStorage
+from bunqueue_py.storage.postgres import PostgresStorage, copy_without_upgrades, read_only_copy
 from bunqueue_py.storage.sqlite.database import read_meta
 from bunqueue_py.storage.sqlite.journal import has_unapplied_records
 from bunqueue_py.storage.sqlite.ownership import read_owner
@@ -73,7 +72,7 @@ def find_location(args: Namespace) -> Location:
     storage = find_storage(args, app)
     if isinstance(storage, PostgresStorage):
         return DatabaseLocation(storage, args, app)
-    return FileLocation(storage._path, args, app)
+    return FileLocation(storage._path, args, app)  # noqa: SLF001
 
 
 def find_storage(args: Namespace, app: App | None) -> SqliteStorage | PostgresStorage:
@@ -81,8 +80,8 @@ def find_storage(args: Namespace, app: App | None) -> SqliteStorage | PostgresSt
     if app is not None and args.at is None:
         storage = app.storage
         if isinstance(storage, PostgresStorage):
-            database = database_at(storage._address, storage.schema, storage._listen_address)
-            database._credentials = storage._credentials
+            database = database_at(storage._address, storage.schema, storage._listen_address)  # noqa: SLF001
+            database._credentials = storage._credentials  # noqa: SLF001
             return database
         return file_of(app)
     where = os.environ.get(DATA_PATH) if args.at is None else args.at
@@ -112,10 +111,14 @@ def file_of(app: App) -> SqliteStorage:
 def describe_storage(storage: SqliteStorage | PostgresStorage | None) -> str:
     """Says where the jobs are, without a password."""
     if isinstance(storage, PostgresStorage):
-        from bunqueue_py.engines.postgres.connection import Address
+        return f"in schema {storage.schema!r} of {_address_without_password(storage)}"
+    return "in memory" if storage is None else f"in the file {storage._path}"  # noqa: SLF001
 
-        return f"in schema {storage.schema!r} of {Address(storage._address)}"
-    return "in memory" if storage is None else f"in the file {storage._path}"
+
+def _address_without_password(storage: PostgresStorage) -> str:
+    from bunqueue_py.engines.postgres.connection import Address
+
+    return str(Address(storage._address))  # noqa: SLF001
 
 
 def database_at(
@@ -133,13 +136,12 @@ def database_at(
 
 def require_schema(storage: PostgresStorage) -> str:
     """Raises `StorageError` if the schema is missing. Returns the name of its serializer."""
-    from bunqueue_py.engines.postgres.connection import Address
     from bunqueue_py.engines.postgres.schema import stored_serializer
 
     name = stored_serializer(storage)
     if name is None:
         raise StorageError(
-            f"{Address(storage._address)} has no queues in schema "
+            f"{_address_without_password(storage)} has no queues in schema "
             f"{storage.schema!r}: start the application once, or name its schema with "
             "?schema=... in the address"
         )
@@ -164,16 +166,12 @@ class DatabaseLocation:
     def open_for_reading(self) -> QueueManager:
         """Writes nothing: it needs only the right to read, and does not migrate the schema under
         the workers of an older release."""
-        storage = copy(self._storage)
-        storage._reads_only = True
-        return QueueManager(storage, config=self._config)
+        return QueueManager(read_only_copy(self._storage), config=self._config)
 
     def open_for_listening(self) -> QueueManager:
         """Uses the schema as it is. The manager has to write, because the server records events
         only for a listener that has registered itself."""
-        storage = copy(self._storage)
-        storage._upgrades = False
-        return QueueManager(storage, config=self._config)
+        return QueueManager(copy_without_upgrades(self._storage), config=self._config)
 
     connect_if_open = open_for_reading
     connect_if_possible = open_for_writing
@@ -238,7 +236,7 @@ class FileLocation:
     def open_for_writing(self) -> QueueManager:
         """Connects to the owner, or becomes the owner, so that a service can still start."""
         storage = SqliteStorage(self.path, lock_timeout=1, answer_timeout=ANSWER_TIMEOUT)
-        storage._is_for_command = True
+        storage._is_for_command = True  # noqa: SLF001
         return QueueManager(storage, config=self._config, share=True)
 
 

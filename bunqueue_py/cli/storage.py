@@ -47,7 +47,7 @@ def restore_backup(args: Namespace) -> int:
             "restore replaces a file, and these queues are in PostgreSQL: use pg_restore or psql"
         )
     backup = os.path.realpath(absolute(args.backup, "BACKUP"))
-    path = usable_path(storage._path)
+    path = usable_path(storage._path)  # noqa: SLF001
 
     def agrees(verified: Report) -> bool:
         jobs = counted(verified.jobs.total if verified.jobs else 0, "job")
@@ -58,7 +58,7 @@ def restore_backup(args: Namespace) -> int:
         say(f"{path} does not exist, so the restore creates a new file")
         return args.yes or confirm(f"Create {path} from this backup?")
 
-    paths = UnflushedPaths(path, storage._settings.unflushed_dir)
+    paths = UnflushedPaths(path, storage._settings.unflushed_dir)  # noqa: SLF001
     restored = restore(backup, paths, SystemClock(), agrees)
     if restored is None:
         return EXIT_NEGATIVE
@@ -102,7 +102,7 @@ def upgrade_storage(args: Namespace) -> int:
 
 def move_queues(args: Namespace) -> int:
     if args.file is None and (app := load_app(args)) is not None:
-        args.file = file_of(app)._path
+        args.file = file_of(app)._path  # noqa: SLF001
     elif args.file is None or args.app:
         raise ValidationError("move takes either FILE or --app, and then the ADDRESS")
     if args.at or args.serializer:

@@ -48,8 +48,8 @@ def build_arguments(task: Task[..., Any], text: str) -> dict[str, Any]:
         raise ValidationError(f"give the arguments of {task.name!r} by name, as a JSON object")
     prefix = ""
     try:
-        arguments = task._parameters.by_name((), data or {})
-        hints, other_hint = _hints_to_build(task._fn)
+        arguments = task._parameters.by_name((), data or {})  # noqa: SLF001
+        hints, other_hint = _hints_to_build(task._fn)  # noqa: SLF001
         exact = json.loads(text, parse_float=Decimal)
         for name, value in (data or {}).items():
             if (hint := hints.get(name, other_hint)) is not None:

@@ -34,7 +34,7 @@ def warn_of_wrong_types(
     task: Task[..., Any], arguments_by_line: dict[int, dict[str, Any]], *, names_lines: bool
 ) -> None:
     """Warns once for each parameter."""
-    unreported = _hints_of(task._fn)
+    unreported = _hints_of(task._fn)  # noqa: SLF001
     for number, arguments in arguments_by_line.items():
         for name, value in arguments.items():
             if name in unreported and not _fits(unreported[name], value):

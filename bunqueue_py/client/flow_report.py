@@ -40,6 +40,11 @@ def dependents_of(manager: BaseManager, job_id: str) -> Dependents:
     return Dependents(sorted(above.get(job_id, ())), sorted(last))
 
 
+def jobs_to_name(manager: BaseManager, ids: list[str]) -> list[Job]:
+    """Reads only as many of the jobs as a list of related jobs names."""
+    return manager._engine.get_many(ids[:MAX_NAMED])
+
+
 def unfinished_in(engine: Queries, queues: Collection[str]) -> Unfinished:
     """Reads what `cancel_all` must know about the jobs of those queues."""
     dependencies = {

@@ -24,6 +24,7 @@ from bunqueue_py.client.default_manager import LazyManager
 from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.client.queue import Queue
 from bunqueue_py.client.redirection import Application
+from bunqueue_py.django.configured import is_at_most_once, job_options
 from bunqueue_py.django.misconfiguration import (
     check_alias,
     check_old_key,
@@ -64,14 +65,11 @@ from bunqueue_py.model.options import (
 from bunqueue_py.model.rows import CURRENT_JOB
 from bunqueue_py.steps.single_call import call_once
 from bunqueue_py.tasks import TaskWorkers
-from bunqueue_py.tasks.at_most_once import with_implied_options
 from bunqueue_py.workers.executors.stacks import awaited_for_thread
 from bunqueue_py.workers.worker import Worker
 
 _OPTIONS = "path share config manager job tasks worker on_commit schedules warn_in_tests".split()
 
-# Django knows no retries, so a task that was written for it may not be safe to repeat.
-_JOB_DEFAULTS = {"attempts": 1, "stack_trace_limit": 100}
 # A job that a killed process had prefetched would lose its only attempt.
 _WORKER_DEFAULTS = {"prefetch": 1}
 
@@ -146,19 +144,6 @@ class Backend(BaseTaskBackend):
             key, LazyManager(path, self.options.get("config"), self.options.get("share", True))
         )
 
-    def _job_options(self, path: str | None) -> dict[str, Any]:
-        defaults = {**_JOB_DEFAULTS, **self.options.get("job", {})}
-        own = self.options.get("tasks", {}).get(path, {})
-        if self._is_at_most_once(path):
-            own = with_implied_options(own)
-        options = merged_options(defaults, own)
-        options.pop("at_most_once", None)
-        return options
-
-    def _is_at_most_once(self, path: str | None) -> bool:
-        options = {**self.options.get("job", {}), **self.options.get("tasks", {}).get(path, {})}
-        return checked_bool(options.get("at_most_once", False), "at_most_once")
-
     def enqueue(self, task: Task, args: Sequence[Any], kwargs: dict[str, Any]) -> TaskResult:
         """Enqueues a job that calls the task with these arguments. Raises `InvalidTask`,
         `TypeError` or `ValueError` for arguments that JSON cannot hold, and otherwise like
@@ -174,7 +159,7 @@ class Backend(BaseTaskBackend):
                 run_at = timezone.make_aware(run_at, timezone.get_default_timezone())
             task_options["run_at"] = run_at
             data["run_after"] = run_at.isoformat()
-        options = merged_options(self._job_options(path), task_options)
+        options = merged_options(job_options(self, path), task_options)
         warn_if_testing(self)
         manager = self.manager
 
@@ -186,13 +171,13 @@ class Backend(BaseTaskBackend):
             return result
 
         uncommitted = _connections_in_atomic() if self.options.get("on_commit") else None
-        if not uncommitted or manager._transaction():
+        if not uncommitted or manager._transaction():  # noqa: SLF001
             return add()
         # After the commit, it would be too late for these errors to roll anything back.
         checked_queue_name(task.queue_name)
         check_defaults(options)
         manager.backend.encode_data(data)
-        options[RESERVED_ID] = manager._reserve_id()
+        options[RESERVED_ID] = manager._reserve_id()  # noqa: SLF001
         held = held_result(task, options[RESERVED_ID], data, self.alias)
 
         def add_held() -> None:
@@ -256,10 +241,10 @@ class Backend(BaseTaskBackend):
             checked_bool(self.options.get("on_commit", False), "OPTIONS['on_commit']")
             for queue in self.queues:
                 checked_queue_name(queue)
-            check_defaults(self._job_options(None))
+            check_defaults(job_options(self, None))
             for path in self.options.get("tasks", {}):
                 import_task(path)
-                check_defaults(self._job_options(path))
+                check_defaults(job_options(self, path))
         except (ImproperlyConfigured, InvalidTask, TypeError, ValidationError) as error:
             problems.append(str(error))
         problems += read_schedules(self)[1]
@@ -329,7 +314,7 @@ class _Runner:
     def __init__(self, backend: Backend, queue: str, options: dict[str, Any]) -> None:
         self._alias = backend.alias
         self._sender = type(backend)
-        self._is_at_most_once = backend._is_at_most_once
+        self._is_at_most_once = partial(is_at_most_once, backend)
         self.worker = Worker(Queue(queue, backend.manager), self._run, **options)
         # not in the handler, which cannot know whether its outcome will count
         self.worker.on("completed", self._send_finished)

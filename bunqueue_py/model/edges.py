@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from bunqueue_py.errors import ResultExpiredError
-from bunqueue_py.model.links import MET, UNLINKED, links_from, status_of
+from bunqueue_py.model.links import FAIL, MET, UNLINKED, UNMET, links_from, policy_of, status_of
 from bunqueue_py.model.rows import JobSnapshot
 
 
@@ -25,3 +25,11 @@ def edges_of(job: JobSnapshot) -> list[tuple[str, int]]:
         return []
     edges = links_from(job._extras.links).edges.items()
     return [(other, status_of(code)) for other, code in edges if status_of(code) != UNLINKED]
+
+
+def unmet_requirements(job: JobSnapshot) -> list[str]:
+    """The ids of the dependencies that have not completed, and whose failure fails the job."""
+    if job._extras is None or job._extras.links is None:
+        return []
+    edges = links_from(job._extras.links).edges.items()
+    return [other for other, code in edges if (status_of(code), policy_of(code)) == (UNMET, FAIL)]

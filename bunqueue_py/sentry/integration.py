@@ -48,7 +48,7 @@ class BunqueueIntegration(Integration):
 def _program_scope() -> Scope | None:
     """Returns `None` if the current client of Sentry lacks the integration."""
     integration = sentry_sdk.get_client().get_integration(BunqueueIntegration)
-    return None if integration is None else integration._program_scope
+    return None if integration is None else integration._program_scope  # noqa: SLF001
 
 
 def _scopes_of(job: Job) -> RunScopes | None:

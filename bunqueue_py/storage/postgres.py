@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from copy import copy
 from typing import Any
 
 from bunqueue_py._util.durations import to_ms
@@ -136,3 +137,15 @@ class AliasStorage(PostgresStorage):
 
     def __repr__(self) -> str:
         return f"PostgresStorage.from_django({self._alias!r}, schema={self.schema!r})"
+
+
+def read_only_copy(storage: PostgresStorage) -> PostgresStorage:
+    storage = copy(storage)
+    storage._reads_only = True
+    return storage
+
+
+def copy_without_upgrades(storage: PostgresStorage) -> PostgresStorage:
+    storage = copy(storage)
+    storage._upgrades = False
+    return storage

@@ -63,7 +63,7 @@ def _purge_dead_letters(manager: BaseManager, query: Query, hider: Hider) -> int
 
 def _change_selected(manager: BaseManager, query: Query, hider: Hider) -> int:
     action = ON_SELECTED[query["do"]]
-    return action.run(manager, manager._engine.get_many(query["ids"].split()), action.states)
+    return action.run(manager, manager._engine.get_many(query["ids"].split()), action.states)  # noqa: SLF001
 
 
 def _change_matching(manager: BaseManager, query: Query, hider: Hider) -> int:
@@ -132,7 +132,9 @@ ACTIONS = {
     "cancel": Action(_ID, lambda m, q, _: m.cancel(q["id"], "in the dashboard"), "Cancelled {}."),
     "retry-flow": Action(_ID, _retry_flow, "Retried {}."),
     "cancel-flow": Action(
-        _ID, lambda m, q, _: m._flow(q["id"]).cancel("in the dashboard"), "Cancelled {}."
+        _ID,
+        lambda m, q, _: m._flow(q["id"]).cancel("in the dashboard"),  # noqa: SLF001
+        "Cancelled {}.",
     ),
     "signal": Action(_ID, lambda m, q, _: _send_signal(m, q), "The signal was sent."),
     "remove": Action(_ID, lambda m, q, _: m.remove(q["id"]), "Removed {}."),

@@ -71,7 +71,7 @@ def _waiting_jobs(queue: QueueOverview) -> str:
 def _file_not_open(manager: BaseManager, queues: Sequence[QueueOverview]) -> Iterator[Alert]:
     if not isinstance(manager, ReadonlyManager):
         return
-    if read_owner(f"{manager._engine.reader.path}.lock").may_live:
+    if read_owner(f"{manager._engine.reader.path}.lock").may_live:  # noqa: SLF001
         return
     waiting = counted(sum(queue.ready for queue in queues), "waiting job")
     yield Alert(
@@ -126,7 +126,7 @@ def _retrying(
 ) -> Iterator[Alert]:
     if not any(queue.counts.delayed for queue in queues):
         return
-    jobs, _, looked_at, total = manager._engine.find_delayed(
+    jobs, _, looked_at, total = manager._engine.find_delayed(  # noqa: SLF001
         None, True, ALL_JOBS, 0, MAX_RETRYING, MAX_RETRYING
     )
     by_task: dict[tuple[str, str], list[Job]] = defaultdict(list)

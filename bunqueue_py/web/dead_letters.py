@@ -17,9 +17,10 @@ from bunqueue_py.errors import DuplicateJobError, JobNotFoundError, JobStateErro
 from bunqueue_py.job import Job
 from bunqueue_py.model.failure import CANCELLED_REASONS
 from bunqueue_py.model.links import dependencies_first
+from bunqueue_py.model.rows import record_without_data
 from bunqueue_py.model.search import SearchTerms, count_causes
 from bunqueue_py.types import DlqCause
-from bunqueue_py.web.hiding import Hider, RedactedJob, record_of
+from bunqueue_py.web.hiding import Hider, RedactedJob
 
 
 def change_each(jobs: Iterable[Job], change: Callable[[Job], object]) -> int:
@@ -47,7 +48,7 @@ class DeadLetters:
     def causes(self, queue: str | None) -> list[DlqCause]:
         if not self.checks_each_job:
             return self._manager.dlq_causes(queue, older_than=self._until, **self._terms)
-        records = map(record_of, self._visible(queue))
+        records = map(record_without_data, self._visible(queue))
         return [
             DlqCause(
                 name=group.name,

@@ -12,10 +12,11 @@ from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.client.later_jobs import find_later
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.job import Job, SearchResult
+from bunqueue_py.model.rows import record_without_data
 from bunqueue_py.model.search import SearchTerms, is_selected, job_filter
 from bunqueue_py.model.state_words import ALL_STATES, STATES_BY_WORD
 from bunqueue_py.types import JobState
-from bunqueue_py.web.hiding import Hider, RedactedJob, record_of
+from bunqueue_py.web.hiding import Hider, RedactedJob
 from bunqueue_py.web.render import state_name
 
 FILTERS = ("queue", "state", "name", "tag", "group", "cause", "error", "text")
@@ -73,7 +74,7 @@ class JobList:
                 continue
             if self.tab == "retrying" and not _was_retrying(job, until):
                 continue
-            if not is_selected(record_of(job), wanted._replace(text=None)):
+            if not is_selected(record_without_data(job), wanted._replace(text=None)):
                 continue
             if RedactedJob(job, self._hider).matches(self.terms):
                 yield job
@@ -82,7 +83,7 @@ class JobList:
         if self.tab == "retrying":
             yield from self.find(0, MAX_PAGE, MAX_PAGE).jobs
             return
-        engine = self._manager._engine
+        engine = self._manager._engine  # noqa: SLF001
         wanted = job_filter(self.terms)
         until_ms = datetime_to_ms(until, "until")
         for queue in self._manager.queues():
