@@ -1,0 +1,33 @@
+"""Finds out whether a signal handler or a finalizer has interrupted a call that holds a lock.
+
+Python runs both on the interrupted thread. If they waited for that lock, as `close()` would, the
+thread would wait for itself forever.
+"""
+
+from __future__ import annotations
+
+import sys
+
+_LOCKING_PACKAGES = tuple(
+    f"bunqueue_py.engines.{name}" for name in ("memory", "postgres", "runtime")
+)
+"""Code in these packages and their subpackages may hold a lock that `close()` needs."""
+
+
+def interrupts_locked_call(handler_package: str | None) -> bool:
+    """Whether a call that may hold a lock is further up this thread's stack. If so, a signal
+    handler or a finalizer has interrupted that call. A call that runs a job's handler on its own
+    stack holds no lock; see `QueueManager._handler_package`.
+
+    This reads the stack, because a flag would have to be set and cleared in every call, and a
+    signal can arrive between taking a lock and setting the flag.
+    """
+    frame = sys._getframe(2)
+    while frame is not None:
+        package = frame.f_globals.get("__package__")
+        if isinstance(package, str) and package.startswith(_LOCKING_PACKAGES):
+            return True
+        if package == handler_package and package is not None:  # a script has no package
+            return False
+        frame = frame.f_back  # type: ignore[assignment]
+    return False
