@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import sys
 import threading
-from collections.abc import Callable
 
 CHILD_NAME = "bunqueue-child"
 """The names of the processes of workers begin with this."""
@@ -15,30 +14,6 @@ is_inspecting = threading.Event()
 
 child_is_ready = threading.Event()
 """Set in a worker's process when it has imported its handlers."""
-
-
-class DeferredOpening:
-    """Opens a manager that a worker process has created during its imports, when a handler first
-    uses the manager. Until then it is inert, so that the imports add no jobs and start no workers.
-    """
-
-    def __init__(self, open_manager: Callable[[], None]) -> None:
-        self._open_manager = open_manager
-        self._is_opening = self._is_open = False
-        # The lock is reentrant, because a manager uses itself while it opens.
-        self._lock = threading.RLock()
-
-    def open_if_ready(self) -> bool:
-        """Returns whether the manager is open. After an error, the next call tries again."""
-        with self._lock:
-            if child_is_ready.is_set() and not (self._is_opening or self._is_open):
-                self._is_opening = True
-                try:
-                    self._open_manager()
-                finally:
-                    self._is_opening = False
-                self._is_open = True
-            return self._is_open
 
 
 def in_child_of_worker() -> bool:
