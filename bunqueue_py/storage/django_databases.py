@@ -116,8 +116,10 @@ class DjangoDatabase:
         return self._is_released or self._connection.settings_dict["NAME"] != self._name
 
     def release_to_test_runner(self, close_manager: Callable[[], object]) -> None:
-        """Arranges for the call before Django clones or drops this test database. PostgreSQL
-        refuses both while a manager is connected."""
+        """If this is a test database, arranges for the call before Django clones or drops it.
+        PostgreSQL refuses both while a manager is connected."""
+        if not self.is_for_tests:
+            return
         self._close_manager = close_manager
         import_module("django.db.backends.signals").connection_created.connect(self._on_connection)
 
