@@ -163,9 +163,8 @@ class Rules:
 
 def _window_time_ms(clock: Clock, digest: str) -> int:
     """The time since the start of a key's first window."""
-    now = clock.timeline_ms()
-    first_calls: dict[str, int] | None = getattr(clock, "_first_calls", None)
-    if first_calls is not None:  # The clock is the `VirtualClock` of a test suite.
-        return now - first_calls.setdefault(digest, now)
     # The digest shifts the windows, so that they do not end together for all keys.
-    return now + int(digest[:12], 16)
+    start_ms = -int(digest[:12], 16)
+    if hasattr(clock, "window_start_ms"):  # The clock of a Harness may choose another start.
+        start_ms = clock.window_start_ms(digest, start_ms)
+    return clock.timeline_ms() - start_ms

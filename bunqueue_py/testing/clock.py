@@ -34,8 +34,6 @@ class VirtualClock:
         self.timeline_ms: Callable[[], int] = partial(times.__getitem__, 0)
         self.wall_ms: Callable[[], int] = partial(times.__getitem__, 1)
         self.elapsed_ns: Callable[[], int] = lambda: times[0] * 1_000_000
-        #: if set, the windows of `max_wait` start at each key's first call, whose time is kept here
-        self._first_calls: dict[str, int] | None = None
 
     @property
     def now(self) -> datetime:

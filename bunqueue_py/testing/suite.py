@@ -117,7 +117,7 @@ class _LazyHarness(Harness):
         self._simulation.is_of_suite = True
         if not is_date_set_by_test():
             # Otherwise the real time would decide whether `max_wait` splits a test's calls.
-            self._clock._first_calls = {}
+            self._clock.start_windows_at_first_calls()
 
 
 class _Scope:
