@@ -891,7 +891,22 @@ def test_two_concurrent_batches_leave_the_garbage_collector_enabled(
     try:
         with QueueManager() as manager, monkeypatch.context() as patch:
             patch.setattr(gc, "isenabled", stopped_by_a_batch_that_ends_now)
-            manager.push_batch("q", [("job", 1)])
+            manager.push_batch("q", [("job", 1)] * 200)
         assert gc.isenabled()
     finally:
         gc.enable()
+
+
+@pytest.mark.parametrize(("jobs", "collects"), [(1, True), (199, True), (200, False)])
+def test_only_a_large_batch_pauses_the_garbage_collector(jobs, collects):
+    class CollectorState:
+        name = "state of the collector"
+        loads = staticmethod(bytes.decode)
+
+        def dumps(self, value):
+            return str(gc.isenabled()).encode()
+
+    with QueueManager(config=ManagerConfig(serializer=CollectorState())) as manager:
+        added = manager.push_batch("q", [("job", 1)] * jobs)
+        assert {job.data for job in added} == {str(collects)}
+    assert gc.isenabled()

@@ -281,8 +281,14 @@ def test_an_exception_while_surplus_jobs_are_deleted_does_not_disable_keep_compl
 
 def test_the_generator_of_a_batch_runs_with_the_garbage_collector_on() -> None:
     with QueueManager(background=False) as manager:
-        jobs = Queue("q", manager).add_bulk(("job", gc.isenabled()) for _ in range(2))
-        assert [job.data for job in jobs] == [True, True]
+        jobs = Queue("q", manager).add_bulk(("job", gc.isenabled()) for _ in range(200))
+        assert [job.data for job in jobs] == [True] * 200
+
+
+@pytest.mark.slow
+def test_an_interrupt_in_a_large_batch_leaves_the_garbage_collector_on(monkeypatch):
+    monkeypatch.setattr("bunqueue_py.engines.memory.ops.push.LARGE_BATCH", 1)
+    sweep("push_a_batch", KeyboardInterrupt)
 
 
 # -- blocked threads -------------------------------------------------------------------------
@@ -648,11 +654,11 @@ def test_signals_in_the_main_thread_lose_and_duplicate_no_job(
 @pytest.mark.slow
 @IGNORED
 @pytest.mark.posix
-def test_a_signal_in_a_blocked_pull_passes_its_wake_up_to_the_next(
+def test_a_signal_in_a_blocked_pull_loses_neither_its_job_nor_a_later_wake_up(
     monkeypatch: pytest.MonkeyPatch, slow_rounds: Callable[[int, int], int], quiet: None
 ) -> None:
     """Ctrl-C interrupts the main thread's pull just as a job arrives. The job must be delivered or
-    stay available, and the next waiter must still be woken."""
+    stay available, and a later waiter must still be woken."""
     monkeypatch.setenv("BUNQUEUE_CHECK_LOCKS", "0")
     dice = random.Random()
     armed = False
