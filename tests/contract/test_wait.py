@@ -54,9 +54,18 @@ class HeldClock(VirtualClock):
         super().__init__()
         self.go = threading.Event()
         self.go.set()
+        self._last_read = threading.local()
+        read_timeline = self.timeline_ms
+
+        def timeline_ms():
+            self._last_read.ms = read_timeline()
+            return self._last_read.ms
+
+        self.timeline_ms = timeline_ms
 
     def wait(self, lock: Any, timeout_ms: int | None) -> bool:
-        until_ms = float("inf") if timeout_ms is None else self.timeline_ms() + timeout_ms
+        # The test may have advanced the clock since this thread has computed its timeout.
+        until_ms = float("inf") if timeout_ms is None else self._last_read.ms + timeout_ms
         while not lock.acquire(timeout=0.001):
             if self.timeline_ms() >= until_ms:
                 return False

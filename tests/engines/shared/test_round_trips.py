@@ -54,7 +54,13 @@ def count_requests(queue):
 
     def count(name, send):
         counts[name] += 1
-        return send()
+        try:
+            return send()
+        except OwnerSilent as error:
+            # An event loop sends nothing while all connections are in use. A thread sends it later.
+            if error.connection is None:
+                counts[name] -= 1
+            raise
 
     intercept(queue, count)
     return counts
