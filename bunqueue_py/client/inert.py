@@ -77,21 +77,29 @@ def join_on_demand(manager: QueueManager) -> None:
     the file. Connecting waits for an owner, so merely creating a `Queue` must not connect."""
     from bunqueue_py.engines.operations import Operations
 
-    inert = manager._current_engine
-    reopen = partial(manager._open_storage, manager._source, manager._config, None, True, "join")
+    inert_engine = manager._current_engine
+    reopen = partial(
+        manager._open_storage,
+        manager._source,
+        manager._config,
+        clock=None,
+        background=True,
+        share="join",
+    )
     opening = DeferredOpening(reopen)
 
     def join_and_call(name: str, refuse: Any, /, *args: Any, **kwargs: Any) -> Any:
         if child_is_ready.is_set() and manager._closed is None:
             manager._deferred = opening
-        engine = manager._engine
-        method = refuse if engine is inert else getattr(engine, name)
+        engine = manager._engine  # This property runs the deferred opening.
+        method = refuse if engine is inert_engine else getattr(engine, name)
         return method(*args, **kwargs)
 
+    # These calls need the file too, although they are not operations.
     others = ("backup", "check_open", "health", "listen", "transaction", "verify")
     for name in (*Operations.__abstractmethods__, *others):
-        setattr(inert, name, partial(join_and_call, name, getattr(inert, name)))
-    inert.may_block = True  # Otherwise an async call would connect on the event loop.
+        setattr(inert_engine, name, partial(join_and_call, name, getattr(inert_engine, name)))
+    inert_engine.may_block = True  # Otherwise an async call would connect on the event loop.
     manager._in_memory = None
     manager._joins_on_demand = True
 
@@ -100,7 +108,7 @@ def join_if_pending(manager: QueueManager) -> None:
     """Makes the connection that `join_on_demand` has put off, if handlers may use the manager."""
     is_pending = manager._engine.is_inert and manager._joins_on_demand
     if is_pending and child_is_ready.is_set() and manager._closed is None:
-        manager._engine.check_open()
+        manager._engine.check_open()  # `join_on_demand` has made this method connect.
 
 
 def stays_inert(manager: QueueManager) -> bool:
@@ -108,7 +116,7 @@ def stays_inert(manager: QueueManager) -> bool:
     return child_is_ready.is_set() and not manager._joins_on_demand and manager.backend.is_inert
 
 
-def is_placeholder_for_file(manager: QueueManager) -> bool:
-    # A manager on PostgreSQL is either open, or has its own deferred opening.
-    is_placeholder = manager._current_engine.is_inert and manager._deferred is None
-    return is_placeholder and manager._source is not None and in_child_of_worker()
+def can_join_on_demand(manager: QueueManager) -> bool:
+    """Whether this is a worker process's inert manager of a file, and nothing else will open it."""
+    has_no_opening = manager._current_engine.is_inert and manager._deferred is None
+    return has_no_opening and manager._source is not None and in_child_of_worker()
