@@ -77,7 +77,8 @@ def test_a_run_that_is_skipped_on_purpose_is_not_overdue(run, path):
 def test_health_tells_a_closed_file_from_an_unreachable_owner(run, path):
     with QueueManager(path, share=True) as first, QueueManager(path, share="join"):
         assert run("health")[:2] == (0, "healthy\n")
-        first.close()  # this process lives on, and the lock file stays for the connected one
+        # The owner's process keeps running, and the lock file stays for the connected manager.
+        first.close()
     before = files(path)
     code, out, _ = run("health", "--json")
     assert (code, json.loads(out)["ok"], files(path)) == (1, False, before)

@@ -64,7 +64,7 @@ def version_of(path):
 
 
 def stored(path):
-    """Without the log's index, which every reader may create."""
+    """The files and their contents, except for the `-shm` file, which any reader may create."""
     return {name: data for name, data in files(path).items() if not name.endswith("-shm")}
 
 

@@ -46,7 +46,7 @@ def live(manager: QueueManager, queue: Queue) -> None:
 def test_a_listener_that_raises_affects_no_job_and_no_other_listener(
     error: BaseException, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """On every event type; the error surfaces once for each kind."""
+    """The listener raises at every event, but its error is logged only once."""
     received: list[JobEvent] = []
 
     def broken(event: JobEvent) -> None:
@@ -153,7 +153,7 @@ def test_a_close_does_not_wait_for_a_listener_that_never_returns_and_warns(
 
 @pytest.mark.slow
 def test_very_frequent_progress_reports_cause_few_events_and_keep_the_last_value() -> None:
-    """With no listener and with one that is slow."""
+    """Runs first without a listener, and then with a slow listener."""
     received: list[JobEvent] = []
     release = threading.Event()
     for listener in (None, received):

@@ -250,7 +250,6 @@ def test_a_group_limit_without_a_group_is_refused(manager: QueueManager, door: D
 def test_a_misspelt_option_raises_a_type_error_that_lists_the_known_options(
     manager: QueueManager, option: str, door: Door
 ) -> None:
-    """Every option name misspelt."""
     manager.push("mail")
     before = books(manager)
     for misspelt in (option + "s", option.upper(), option[1:]):
@@ -353,7 +352,6 @@ def test_int_enum_members_are_accepted_everywhere_and_stored_in_a_file(tmp_path:
 def test_a_refused_push_does_not_create_a_queue(
     manager: QueueManager, options: dict[str, Any], door: Door
 ) -> None:
-    """An operation that raised changed nothing."""
     with pytest.raises((ValidationError, TypeError)):
         door(manager, "fresh", options)
     assert manager.queues() == []
@@ -574,7 +572,6 @@ def test_a_job_spec_can_be_reused_after_adding_it(manager: QueueManager) -> None
 
 @pytest.mark.parametrize("name", [*BAD_NAMES, None])
 def test_an_invalid_job_name_is_refused_by_every_call(manager: QueueManager, name: Any) -> None:
-    """Text that is no text, in a name."""
     manager.push("mail")
     before = books(manager)
     queue = Queue("mail", manager)
@@ -690,7 +687,6 @@ def test_the_duplicate_of_a_running_job_does_not_carry_its_token(manager: QueueM
 def test_reusing_the_custom_id_of_a_finished_job_replaces_it_with_a_fresh_job(
     manager: QueueManager, how: str, remove: bool | KeepJobs
 ) -> None:
-    """Fresh timestamps, attempts, progress, result."""
     clock = manager.backend.clock
     old = manager.push(
         "mail", custom_id="x", remove_on_complete=remove, remove_on_fail=remove, tags=["old"]
@@ -723,7 +719,6 @@ def test_a_custom_id_belongs_to_its_queue(manager: QueueManager) -> None:
 
 
 def test_a_custom_id_twice_in_one_batch_is_one_job(manager: QueueManager) -> None:
-    """The same rules in a batch, in order."""
     live = manager.push("mail", custom_id="live")
     jobs = manager.push_batch(
         "mail",
@@ -847,7 +842,7 @@ def test_a_custom_back_off_without_a_function_is_refused(fn: Any) -> None:
         Backoff.custom(fn)
 
 
-# -- numbers that verbs take ---------------------------------------------------------------------
+# -- numeric arguments of operations -------------------------------------------------------------
 
 
 def held(manager: QueueManager) -> Job:
@@ -980,7 +975,6 @@ def test_anything_but_a_job_or_id_is_refused_by_every_call(manager: QueueManager
 
 
 def test_a_misplaced_keyword_of_a_constructor_is_a_type_error_naming_it() -> None:
-    """Limiters, timeouts, retention given in the wrong place."""
     with pytest.raises(TypeError, match="keep_completed"):
         QueueManager(keep_completed=5)
     with (

@@ -74,7 +74,8 @@ def engine(request, monkeypatch, no_leaked_threads):
         opened = use_postgres(monkeypatch, address, schemas)
     yield request.param
     for manager in opened:
-        if hasattr(manager, "_at_exit"):  # or its constructor has raised
+        # A manager whose constructor has raised lacks this attribute.
+        if hasattr(manager, "_at_exit"):
             manager.close(0)
 
 

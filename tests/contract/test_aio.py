@@ -110,7 +110,8 @@ def test_a_cancelled_pull_leaves_its_job_to_the_next_pull(manager: QueueManager)
 def test_a_pull_cancelled_while_its_job_is_written_releases_the_job(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The child of a step is on disk before it is handed out, which a coroutine waits for."""
+    """A pull returns the child of a step only after the child is on disk. The test cancels the pull
+    during that wait."""
     path = tmp_path / "jobs.db"
 
     async def main(manager: QueueManager) -> Any:

@@ -82,7 +82,7 @@ def test_a_duplicate_in_the_batch_does_not_count_against_the_limit(queue: Queue)
 
 
 def test_an_invalid_job_refuses_the_whole_batch_even_behind_a_full_group(queue: Queue) -> None:
-    """Only errors that depend on the state of the queue keep the jobs before."""
+    """The earlier jobs of a batch are added only if the error depends on the queue's state."""
     with pytest.raises(ValidationError, match=r"^jobs\[4\]: priority"):
         queue.add_bulk([*full_at(2), JobSpec("j", priority=1.5)])  # type: ignore[arg-type]
     assert queue.counts().total == 0

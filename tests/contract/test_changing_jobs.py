@@ -67,7 +67,6 @@ def pulled(manager: QueueManager) -> Job:
 def test_a_promoted_job_runs_after_the_ready_jobs_and_before_later_ones(
     clock: VirtualClock, manager: QueueManager, queue: Queue
 ) -> None:
-    """The place of a promoted job; its run_at is the moment of the promotion."""
     late = queue.add("late", delay=3600)
     queue.add("first")
     clock.advance(seconds=1)
@@ -373,7 +372,6 @@ def test_a_bad_priority_is_refused(queue: Queue, priority: Any) -> None:
 def test_a_changed_delay_counts_from_now_and_is_not_added_to_the_old_one(
     clock: VirtualClock, manager: QueueManager, queue: Queue
 ) -> None:
-    """Change the delay of a delayed job twice, let it run, replay it."""
     job = queue.add("mine", delay=120, backoff=Backoff.fixed(10, jitter=0), attempts=12)
     for _ in range(2):
         clock.advance(seconds=30)

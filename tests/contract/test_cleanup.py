@@ -96,7 +96,8 @@ def test_the_allowed_share_of_stale_deadlines_is_configurable(
 def test_completed_jobs_of_many_queues_are_deleted_oldest_first(
     clock: VirtualClock,
 ) -> None:
-    """It makes the order of these queues anew, a few at a time, while others complete jobs."""
+    """The clean-up sorts the queues again in chunks, while more jobs complete between the
+    chunks."""
     config = ManagerConfig(shards=1, keep_completed=600)
     names = [f"q{i}" for i in range(150)]
     done: list[Job] = []
@@ -120,7 +121,7 @@ def test_completed_jobs_of_many_queues_are_deleted_oldest_first(
         for _ in range(3):
             clock.advance(seconds=10)
             manager.run_pending()
-        assert len(done) > 150 + 5, "it came, and in several bites"
+        assert len(done) > 150 + 5, "the clean-up must have run in several chunks"
         between_bites_of_the_clean_up(manager, lambda: None)
         for i in range(700):
             complete(f"new{i % 7}")
@@ -279,7 +280,7 @@ def test_a_queue_that_is_empty_for_an_hour_without_settings_is_deleted(
 
 
 def leave(manager: QueueManager, clock: VirtualClock, name: str, way: str) -> None:
-    """A job, or what else held that queue, leaves it in that way."""
+    """Uses the queue, and then leaves it unused in the given way."""
     queue = Queue(name, manager)
     if way == "completed":
         queue.add("n", remove_on_complete=True)
@@ -404,7 +405,7 @@ def test_a_queue_with_a_job_a_setting_or_history_is_kept(
 ) -> None:
     hold(queue, what)
     for _ in range(20):
-        Queue("other", manager).add("n").remove()  # so that the clean-up comes
+        Queue("other", manager).add("n").remove()  # A removal schedules a clean-up.
         pass_time(manager, clock, 3600)
     assert "q" in manager.queues()
 
@@ -476,7 +477,7 @@ def test_an_interrupted_clean_up_starts_again(
     assert (line.failures, line.failures_in_a_row) == (1, 0)
 
 
-# -- arming ----------------------------------------------------------------------------------------
+# -- scheduling the clean-up -----------------------------------------------------------------------
 
 
 @pytest.mark.not_on("postgres", reason="it looks into the memory engine")

@@ -84,7 +84,8 @@ def ended_by(queue: Queue, job: Job, ran: str | None, answer: Any) -> str:
 @pytest.mark.slow
 @pytest.mark.parametrize("rounds", [pytest.param(150), pytest.param(1000, marks=LONG)])
 def test_a_job_is_never_both_removed_and_acked_in_a_race(queue: Queue, rounds: int) -> None:
-    """Refused while active; removed before (and never run) or after (as a completed job)."""
+    """The removal is refused while the job is active. It succeeds before the job starts, and after
+    the job has completed."""
     ends: Counter[str] = Counter()
     for _ in range(rounds):
         job = queue.add("job")
@@ -144,7 +145,7 @@ def test_a_job_promoted_by_many_threads_is_promoted_once(queue: Queue) -> None:
 
 @pytest.mark.parametrize("wake", ["promote", "promote_all", "change_delay"])
 def test_a_promoted_job_wakes_a_waiting_thread(queue: Queue, wake: str) -> None:
-    """Promote and change of delay wake as many as there are jobs."""
+    """Three jobs become ready, so all three waiting threads must wake up."""
     manager: Any = queue.manager
     got: list[Job | None] = []
     threads = [
@@ -168,7 +169,7 @@ def test_a_promoted_job_wakes_a_waiting_thread(queue: Queue, wake: str) -> None:
 
 @pytest.mark.parametrize("jobs", [pytest.param(300), pytest.param(3000, marks=LONG)])
 def test_random_concurrent_calls_lose_and_duplicate_no_job(queue: Queue, jobs: int) -> None:
-    """Everything at once, and a walk that must not see a job twice."""
+    """An iteration that runs at the same time must not yield a job twice."""
     manager: Any = queue.manager
     added = queue.add_bulk([("job", n) for n in range(jobs)])
     ids = [job.id for job in added]

@@ -204,7 +204,7 @@ def test_beyond_max_entries_the_oldest_are_deleted_and_still_known_as_failed(que
     assert names(queue) == ["2", "3", "4"]
     with pytest.raises(JobFailedError, match="boom"):
         jobs[0].result(timeout=0)
-    assert not queue.add("again", custom_id="0").duplicate, "no id outlives its job"
+    assert not queue.add("again", custom_id="0").duplicate, "the custom id must be free again"
 
 
 def test_lowering_max_entries_deletes_the_oldest_at_once(queue: Queue) -> None:

@@ -301,7 +301,7 @@ def test_next_due_is_the_earliest_deadline_or_none_without_deadlines(
     assert manager.run_pending() == 0
 
 
-# -- moments of the wall clock ---------------------------------------------------------------------
+# -- timestamps of the wall clock ------------------------------------------------------------------
 
 
 def test_run_at_is_rounded_up_to_a_millisecond_and_never_early(
@@ -420,7 +420,7 @@ def test_a_job_made_due_by_a_wall_clock_jump_can_be_released_and_removed(
 def test_delays_and_timeouts_do_not_depend_on_a_wall_clock_set_back(
     manager: QueueManager, clock: VirtualClock, back: timedelta
 ) -> None:
-    """A delay, a back-off, a lock, a timeout and a ttl."""
+    """Covers a delay, a back-off, a lock, a timeout and a ttl."""
     manager.push_batch("pulled", [JobSpec("n", n, backoff=90) for n in range(2)])
     leased, retried = pulled(manager, "pulled"), pulled(manager, "pulled")
     manager.push("timed", timeout=20, backoff=90)

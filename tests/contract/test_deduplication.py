@@ -766,7 +766,7 @@ def test_replace_frees_the_custom_id_of_the_replaced_job(queue: Queue) -> None:
     assert queue.counts().total == 1
 
 
-# -- with its neighbours -------------------------------------------------------------------------
+# -- with other features -------------------------------------------------------------------------
 
 
 def test_jobs_with_keys_keep_their_order_among_the_others(

@@ -48,7 +48,7 @@ def live_jobs(queue: Queue, key: str) -> list[str]:
 @pytest.mark.parametrize("hold", ["live", "ttl"])
 @pytest.mark.parametrize("mode", ["skip", "extend", "replace"])
 def test_sixteen_threads_that_push_one_key_leave_one_job(mode: Any, hold: Any) -> None:
-    """Never zero jobs; and never two that wait."""
+    """After every push, exactly one job with the key must be pending."""
     key = Deduplication("k", 3600, mode, hold)
     with QueueManager(config=ManagerConfig(shards=1)) as manager:
         queue = Queue("q", manager)
@@ -112,8 +112,8 @@ def test_a_push_is_not_lost_while_the_job_that_owns_its_key_runs(mode: Any) -> N
 
 
 def test_a_refused_batch_never_turns_another_push_into_a_duplicate() -> None:
-    """One thread's batch with the key is refused, another adds the key
-    at the same moment and must get in."""
+    """One thread's batch with the key is refused. Another thread adds a job with that key at the
+    same time, and must succeed."""
     with QueueManager() as manager:
         queue = Queue("q", manager)
         bad = [JobSpec("a", deduplication=Deduplication("k")), JobSpec("b", priority=True)]

@@ -72,7 +72,6 @@ def kill(queue: Queue, error: str = "boom") -> Job:
 def test_a_job_waits_until_its_dependencies_in_all_queues_have_completed(
     manager: QueueManager, queue: Queue, other: Queue
 ) -> None:
-    """Kept, in another queue, and still to run."""
     first, second = queue.add("first"), other.add("second")
     job = queue.add("job", depends_on=[first, second.id, first])
     assert (job.state, job.depends_on) == ("waiting-children", (first.id, second.id))
@@ -90,7 +89,6 @@ def test_a_job_waits_until_its_dependencies_in_all_queues_have_completed(
 def test_a_job_whose_dependencies_have_completed_is_ready_at_once(
     queue: Queue, other: Queue
 ) -> None:
-    """Completed and kept, completed and removed."""
     kept, gone = queue.add("kept"), queue.add("gone", remove_on_complete=True)
     run(queue, "kept"), run(queue, "gone")
     job = other.add("job", depends_on=[kept, gone])
@@ -105,7 +103,6 @@ def test_a_job_whose_dependencies_have_completed_is_ready_at_once(
 def test_a_dependency_that_cannot_complete_is_handled_when_the_dependent_is_added(
     manager: QueueManager, queue: Queue, other: Queue, ending: str, policy: Any
 ) -> None:
-    """Each has one outcome, at once, and nothing hangs."""
     named = "no such job"
     if ending != "unknown":
         job = queue.add("x", attempts=1, remove_on_fail=ending == "failed and removed")
@@ -175,7 +172,7 @@ def test_a_blocked_job_can_be_read_changed_and_removed(queue: Queue) -> None:
     for call in (job.promote, job.retry, lambda: job.change_delay(5)):
         with pytest.raises(JobStateError):
             call()
-    assert queue.drain() == 1  # what is blocked is not pending
+    assert queue.drain() == 1  # A blocked job does not count as pending.
     assert job.refresh().failed_reason == "dependency_failed"  # The drain deleted `first`.
     again = queue.add("again", depends_on=[queue.add("second")])
     assert again.remove()
@@ -274,8 +271,8 @@ ENDS: dict[str, tuple[dict[str, Any], Callable[..., Any]]] = {
 def test_every_kind_of_failure_of_a_dependency_has_the_same_effect(
     manager: QueueManager, queue: Queue, other: Queue, clock: VirtualClock, ending: str, policy: Any
 ) -> None:
-    """By error, lost lock, stalls, timeout, ttl, discard, cancel, removal. Of one that cannot
-    be decoded: `test_a_child_damaged_in_the_file_fails_its_parent`."""
+    """`test_a_child_damaged_in_the_file_fails_its_parent` covers a dependency that cannot be
+    decoded."""
     options, end = ENDS[ending]
     first = queue.add("first", **options)
     job = other.add("job", depends_on=[first], on_dependency_failure=policy)
@@ -419,7 +416,6 @@ def test_retrying_a_completed_dependency_does_not_delay_its_dependents(
 
 
 def test_jobs_of_one_batch_depend_on_each_other_by_their_specs(queue: Queue) -> None:
-    """Itself being added in the same batch."""
     a = JobSpec("a")
     b = JobSpec("b", depends_on=[a])
     c = JobSpec("c", depends_on=[b, a], priority=9)
@@ -449,7 +445,6 @@ def test_a_spec_that_is_a_duplicate_means_the_existing_job(queue: Queue) -> None
 
 @pytest.mark.parametrize("length", [1, 2, 3, 100])
 def test_a_cycle_in_a_batch_is_refused_and_shown(queue: Queue, length: int) -> None:
-    """Itself, each other, a hundred."""
     specs = [JobSpec(f"s{n}") for n in range(length)]
     for n, spec in enumerate(specs):
         spec.options["depends_on"] = [specs[(n + 1) % length]]
@@ -494,7 +489,7 @@ def test_a_duplicate_is_found_even_if_its_dependencies_are_unknown(queue: Queue)
 def test_deduplication_never_replaces_a_dependency_or_a_blocked_job(
     queue: Queue, other: Queue
 ) -> None:
-    """Its dependents would never run."""
+    """The dependents of a replaced job would never run."""
     swap = Deduplication("k", mode="replace")
     owner = queue.add("owner", deduplication=swap)
     waits = other.add("waits", depends_on=[owner], deduplication=swap)
@@ -519,13 +514,12 @@ def test_on_dependency_failure_can_be_a_default_of_the_queue(manager: QueueManag
     assert state(job) == "waiting"
 
 
-# -- proofs and results ----------------------------------------------------------------------------
+# -- tombstones and results ------------------------------------------------------------------------
 
 
 def test_a_deleted_dependency_stays_completed_and_its_result_readable(
     manager: QueueManager, queue: Queue, other: Queue, clock: VirtualClock
 ) -> None:
-    """Removed on completion, by age, by hand, cleaned, obliterated."""
     ways: list[dict[str, Any]] = [
         {"remove_on_complete": True},
         {"remove_on_complete": KeepJobs(age=60)},
@@ -590,7 +584,7 @@ def test_a_dependent_added_after_a_result_was_evicted_raises_result_expired_erro
             job.children_values()
 
 
-# -- events and duties -----------------------------------------------------------------------------
+# -- events and maintenance ------------------------------------------------------------------------
 
 
 def test_events_show_that_a_job_waits_for_dependencies_and_becomes_ready(

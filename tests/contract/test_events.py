@@ -360,7 +360,7 @@ def test_the_sequence_has_no_gap_for_events_without_a_listener(
     manager.ack(held(manager))
     manager.run_pending()
     gaps = [b.sequence - a.sequence for a, b in pairwise(some[3:])]
-    assert gaps == [2, 1], "pushed lies between, which has a listener now"
+    assert gaps == [2, 1], "the `pushed` event has a listener now, so it takes a number"
     assert [event.sequence for event in received] == [5, 6, 7, 8]
     stop()
 

@@ -228,7 +228,7 @@ def test_release_owner_frees_group_slots_and_keeps_the_order_of_jobs(
     assert sorted(job.id for job in again) == sorted(job.id for job in held)
 
 
-# -- control verbs on grouped jobs ---------------------------------------------------------------
+# -- operations that control grouped jobs --------------------------------------------------------
 
 
 def test_a_promoted_grouped_job_waits_for_the_limit_of_its_group(
@@ -319,7 +319,7 @@ def test_iter_jobs_and_counts_per_priority_include_grouped_jobs(
 def test_iter_jobs_yields_no_grouped_job_twice_while_groups_are_added_and_deleted(
     manager: QueueManager, queue: Queue
 ) -> None:
-    """A group that is empty is forgotten, and one of the same name that comes later is another."""
+    """An empty group is deleted, so a later job with the same group name creates a new group."""
     for n in range(2_100):
         queue.add("n", n, group=f"g{n % 150:03}")
     later = [queue.add("later", group=f"g{n:03}", delay=60) for n in range(150)]

@@ -110,7 +110,6 @@ def test_children_that_end_at_the_same_time_start_their_parent_once() -> None:
 def test_a_job_added_while_its_dependency_completes_runs_in_many_rounds(
     slow_rounds: Callable[[int, int], int],
 ) -> None:
-    """1,000 times."""
     race_of_adding(slow_rounds(200, 1_000))
 
 
@@ -119,7 +118,6 @@ def test_a_job_added_while_its_dependency_completes_runs_in_many_rounds(
 def test_children_that_end_at_the_same_time_start_their_parent_once_in_many_rounds(
     slow_rounds: Callable[[int, int], int],
 ) -> None:
-    """2,000 flows of 2 to 16 children."""
     race_of_ending(slow_rounds(200, 2_000))
 
 
@@ -200,6 +198,6 @@ def play_flows(rng: random.Random) -> None:
 def test_workers_finish_random_flows(
     slow_rounds: Callable[[int, int], int],
 ) -> None:
-    # a result that was just being unpinned had seemed to be evicted
+    # One race to find is a result that seems to be evicted while it is being unpinned.
     for seed in range(slow_rounds(6, 1_000)):
         play_flows(random.Random(seed))

@@ -120,7 +120,6 @@ def test_a_tree_runs_from_its_leaves_and_each_parent_has_the_results_of_its_chil
 def test_a_parent_without_children_is_ready_at_once(
     manager: QueueManager, flows: FlowProducer, nested: bool
 ) -> None:
-    """At the top, and further down."""
     node = FlowNode("q", "bare", children=[])
     tree = flows.add(FlowNode("q", "top", children=[node]) if nested else node)
     assert run(manager, "q").name == "bare"
@@ -357,7 +356,6 @@ BAD: dict[str, tuple[Any, type[Exception], str]] = {
 def test_an_invalid_flow_is_refused_completely(
     manager: QueueManager, flows: FlowProducer, what: str
 ) -> None:
-    """Nothing of it is left in any queue."""
     manager.push("q", custom_id="taken")
     before = books(manager)
     make, kind, text = BAD[what]
@@ -503,7 +501,7 @@ def test_a_ready_job_waits_for_a_child_that_is_added(
 def test_a_running_child_adds_a_sibling_just_before_it_ends(
     manager: QueueManager, flows: FlowProducer
 ) -> None:
-    """The parent waits for it too."""
+    """The parent must also wait for the new sibling."""
     tree = flows.add(FlowNode("top", "top", children=[FlowNode("q", "first")]))
     held = manager.pull("q")
     assert held is not None
@@ -552,7 +550,6 @@ def test_only_the_current_run_can_add_children(manager: QueueManager, clock: Vir
 def test_a_child_that_would_wait_for_its_own_parent_is_refused_and_the_cycle_shown(
     manager: QueueManager, flows: FlowProducer
 ) -> None:
-    """Over two queues, by a later change."""
     a = manager.push("a", name="a")
     b = manager.push("b", name="b", depends_on=[a])
     c = manager.push("c", name="c", depends_on=[b])
@@ -577,7 +574,6 @@ def test_children_added_one_by_one_cannot_nest_deeper_than_100_levels(
 
 
 def test_a_handler_can_add_children_wait_for_them_and_use_their_results() -> None:
-    """The step job."""
     with Harness() as h:
         steps = h.queue("steps")
 
@@ -693,7 +689,7 @@ def test_a_worker_runs_a_job_that_waits_for_children_several_times() -> None:
             assert manager.push("steps", name="s").result(timeout=20) == [4]
 
 
-# -- letting go of children ------------------------------------------------------------------------
+# -- removing children and dependencies ------------------------------------------------------------
 
 
 def test_a_dependency_can_be_removed_from_a_job(manager: QueueManager, flows: FlowProducer) -> None:
@@ -762,7 +758,7 @@ def test_removing_a_parent_keeps_its_children(manager: QueueManager, flows: Flow
     assert manager.stats().memory["depended_on_jobs"] == 0
 
 
-# -- looking ---------------------------------------------------------------------------------------
+# -- queries ---------------------------------------------------------------------------------------
 
 
 def test_a_flow_is_read_and_drawn_with_its_states(
@@ -966,7 +962,7 @@ def test_dependencies_that_failed_before_a_retry_are_known_after_a_crash(
 
 @pytest.mark.parametrize("policy", ["fail_parent", "ignore_dependency"])
 def test_a_child_damaged_in_the_file_fails_its_parent(tmp_path: Path, policy: Any) -> None:
-    """A child that cannot be decoded ends as any that fails."""
+    """A child that cannot be decoded has the same effect on its parent as any failed child."""
     path, clock = tmp_path / "jobs.db", VirtualClock()
     with QueueManager(path, clock=clock, background=False) as manager:
         child = FlowNode("a", "child", on_failure=policy)

@@ -1,4 +1,4 @@
-"""Groups: taking turns, pauses, limits, counts, and that unused groups take no memory."""
+"""Groups: round-robin, pauses, limits, counts, and that unused groups take no memory."""
 
 from __future__ import annotations
 
@@ -110,7 +110,7 @@ def test_an_expired_job_in_a_single_group_pull_does_not_change_the_round_robin_o
     assert take(manager) == ["a1", "b2"]
 
 
-# -- whose jobs ------------------------------------------------------------------------------
+# -- selecting groups ------------------------------------------------------------------------
 
 
 def test_a_pull_can_be_limited_to_ungrouped_jobs_or_one_group(
@@ -287,7 +287,7 @@ def test_a_late_ack_removes_the_job_from_its_group(
     assert list(queue.groups) == []
 
 
-# -- looking and removing --------------------------------------------------------------------
+# -- queries and removal ---------------------------------------------------------------------
 
 
 def test_a_group_counts_its_waiting_and_running_jobs(manager: QueueManager, queue: Queue) -> None:
@@ -424,7 +424,7 @@ def test_group_limit_does_not_refuse_the_first_job_of_a_new_queue(manager: Queue
     assert manager.push("fresh", group="a", group_limit=1).group == "a"
 
 
-# -- nothing left behind, nothing paid for ---------------------------------------------------
+# -- memory and cost -------------------------------------------------------------------------
 
 
 def records(queue: Queue) -> Any:
@@ -519,7 +519,7 @@ def calls_of(verb: Callable[[], object]) -> int:
 def test_999_blocked_groups_do_not_slow_down_the_one_unblocked_group(
     manager: QueueManager, queue: Queue, slow_rounds: Callable[[int, int], int]
 ) -> None:
-    """A pull, an ack and a push look at the open group alone."""
+    """A pull, an ack and a push must not visit the blocked groups."""
     queued = slow_rounds(25_000, 100_000)
     lonely = Queue("lonely", manager)
     lonely.add_bulk([JobSpec("j", i, group="g0") for i in range(200)])

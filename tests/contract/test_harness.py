@@ -338,8 +338,8 @@ def cost_of_jobs(seconds_apart: float) -> int:
 @pytest.mark.slow
 @pytest.mark.not_on("postgres", reason="it looks into the memory engine")
 def test_advancing_over_idle_time_costs_nothing() -> None:
-    """No stop for each minute, for a lock that has ended, or for a beat with nothing to do: one
-    more for each job would cost a quarter of it."""
+    """The harness must not stop at each minute, at the lock of a finished run, or at a needless
+    heartbeat. One more stop for each job would raise the cost by a quarter."""
     cost_of_jobs(1)  # Warm up, because the interpreter specializes code on its first runs.
     assert cost_of_jobs(86_400) <= 1.2 * cost_of_jobs(1)
 
@@ -706,7 +706,7 @@ def test_a_handler_may_wait_for_a_queue_to_be_empty_and_for_a_job() -> None:
 
 
 def test_a_handler_that_waits_for_its_own_slot_gets_an_error() -> None:
-    """In production it would wait for ever."""
+    """With a real worker, the handler would wait for a job that cannot start."""
     with Harness() as h:
         q = h.queue("q")
 
@@ -923,8 +923,8 @@ def test_immediate_mode_runs_jobs_added_by_a_handler_after_that_handler(concurre
 
 
 def test_immediate_mode_encodes_stores_and_decodes_payloads(make: Make) -> None:
-    """Nothing is handed over as a live object, and what cannot be
-    kept is refused at the door, in immediate mode as in any other."""
+    """As in the other modes, the handler gets a copy of the data, and `add` refuses data that
+    cannot be encoded."""
     with make(immediate=True) as h:
         q = h.queue("q")
         data = {"items": [1, 2], "at": START, "pair": (1, 2)}

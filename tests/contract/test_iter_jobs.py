@@ -221,7 +221,7 @@ NEEDS_TOKEN = pytest.mark.not_on("postgres", reason="it reads a token from the m
 def test_a_job_that_changes_its_state_after_it_was_yielded_is_not_yielded_again(
     manager: QueueManager, queue: Queue, change: str
 ) -> None:
-    """And jobs that do not move are yielded once, regardless of the others."""
+    """Jobs that keep their state must also be yielded exactly once."""
     states, act = CHANGES[change]
     finish(queue, SMALL_PAGE // 2)
     fill(queue, SMALL_PAGE // 2)
@@ -277,7 +277,8 @@ def test_a_delayed_job_that_becomes_ready_is_yielded_once(
 def test_jobs_that_expired_together_are_yielded_once(
     clock: VirtualClock, manager: QueueManager, queue: Queue
 ) -> None:
-    """More than a page of them, so that only their admission tells where the next one begins."""
+    """The jobs have the same timestamp and fill more than a page, so only their admission numbers
+    tell where the next page begins."""
     jobs = queue.add_bulk([JobSpec("job", n, ttl=1) for n in range(PAGE + 10)])
     clock.advance(seconds=1)
     manager.run_pending()
@@ -346,8 +347,8 @@ PACKAGE = bunqueue_py.__path__[0]
 
 
 def steps(call: Callable[[], Any]) -> int:
-    """How many lines of the package, and of what it builds on, the call runs; each round of a
-    generator is one at least. A copy is only one line, so check `peak_bytes` too."""
+    """Counts the lines that the call runs in the package and in sortedcontainers. Each iteration of
+    a generator counts as at least one line. A copy is only one line, so check `peak_bytes` too."""
     count = 0
 
     def line(frame: FrameType, event: str, arg: Any) -> Any:
@@ -426,7 +427,7 @@ def test_the_cost_of_a_read_does_not_grow_with_the_queue(clock: VirtualClock, ki
         assert not dear, "\n".join(dear)
 
 
-# whether the i-th of n jobs is due and not yet moved
+# Each function says whether the i-th of n jobs is due, although it is still in the delayed index.
 AMID: dict[str, Callable[[int, int], bool]] = {
     "all are due": lambda i, n: True,
     "the first half is due": lambda i, n: i < n // 2,
@@ -446,8 +447,8 @@ AMID: dict[str, Callable[[int, int], bool]] = {
 def test_a_page_of_delayed_jobs_excludes_those_that_are_due(
     clock: VirtualClock, manager: QueueManager, amid: str, newest_first: bool
 ) -> None:
-    """Without a pull they have not been moved. What lies between two delayed jobs takes a number of
-    steps that grows with its logarithm."""
+    """Due jobs stay in the delayed index until a pull. Skipping n of them must take O(log n)
+    steps."""
     taken = {}
     for n in (250, 4000):
         queue = Queue(f"q{n}", manager)

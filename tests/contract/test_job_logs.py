@@ -77,7 +77,6 @@ def test_an_unknown_level_is_refused(manager: QueueManager, level: object) -> No
 def test_a_long_line_is_cut_and_invalid_text_escaped_or_refused(
     manager: QueueManager,
 ) -> None:
-    """A lone surrogate in a log line."""
     job = held(manager)
     job.log("x" * 50_000)
     job.log("\ud83d\0\n")

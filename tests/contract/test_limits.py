@@ -107,7 +107,8 @@ def test_every_end_of_a_run_frees_its_slot_once(
 def test_a_late_ack_does_not_let_a_group_exceed_its_concurrency(
     queue: Queue, clock: VirtualClock
 ) -> None:
-    """A's lease expires, B starts, A comes back; at most one is ever claimed."""
+    """The first job's lease expires, and a second job starts. The first job's late ack must not let
+    a third job start."""
     manager = queue.manager
     queue.groups["a"].set_concurrency(1)
     fill(queue, 6, "a")
@@ -134,7 +135,6 @@ def test_a_late_ack_does_not_let_a_group_exceed_its_concurrency(
 
 
 def test_limits_of_groups_are_independent_of_each_other(queue: Queue) -> None:
-    """Per key."""
     for group in "abc":
         fill(queue, 3, group)
     queue.groups["a"].set_concurrency(1)
@@ -170,7 +170,6 @@ def test_obliterating_a_queue_frees_all_slots(queue: Queue) -> None:
 def test_no_time_window_has_more_starts_than_the_rate_limit(
     queue: Queue, clock: VirtualClock, part: Part, group: str | None
 ) -> None:
-    """10 in a second, 200 jobs; a window slid over the starts."""
     part(queue).set_rate_limit(10, per=1)
     fill(queue, 200, group)
     starts: list[int] = []
@@ -187,7 +186,6 @@ def test_no_time_window_has_more_starts_than_the_rate_limit(
 def test_jobs_over_the_limit_are_neither_dropped_nor_reordered(
     queue: Queue, clock: VirtualClock, part: Part, group: str | None
 ) -> None:
-    """2 per second, 100 numbered jobs, paused half way."""
     part(queue).set_rate_limit(2, per=1)
     fill(queue, 100, group)
     seen: list[int] = []
@@ -350,7 +348,8 @@ def test_jobs_start_when_both_cool_down_and_rate_limit_allow_it(
 
 
 class PassingClock(VirtualClock):
-    """A millisecond passes at each reading, and a wait takes its time."""
+    """Each reading advances this clock by a millisecond. A wait that times out advances it by the
+    timeout."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -399,7 +398,7 @@ def test_a_waiting_coroutine_wakes_up_when_the_limit_allows_it(
 
     def timeline_ms() -> int:
         nonlocal readings
-        # a millisecond passes at each reading here, but at none of the manager's own threads
+        # Only a reading by the test's thread advances the clock, by a millisecond.
         readings += threading.get_ident() == caller
         return read() + readings
 
@@ -608,7 +607,6 @@ def test_the_smallest_and_largest_limits_are_accepted(
 def test_a_misplaced_limit_is_a_type_error(
     manager: QueueManager, queue: Queue, misplaced: Callable[[QueueManager, Queue], object]
 ) -> None:
-    """Never silently ignored."""
     with pytest.raises(TypeError):
         misplaced(manager, queue)
 

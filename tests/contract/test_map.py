@@ -144,7 +144,8 @@ def test_bad_arguments_are_refused_at_the_call(divide):
 
 
 def test_as_completed_yields_jobs_in_the_order_of_their_ends(manager, queue, monkeypatch):
-    monkeypatch.setattr(completion, "RECHECK_MS", 10 * TIMEOUT * 1000)  # so events must do it
+    # With such a long interval between checks, only events can end the wait.
+    monkeypatch.setattr(completion, "RECHECK_MS", 10 * TIMEOUT * 1000)
     jobs = [queue.add(name, attempts=2, backoff=0) for name in "abc"]
     ended = as_completed(jobs, timeout=TIMEOUT)
     a, b = manager.pull("q"), manager.pull("q")

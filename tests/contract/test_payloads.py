@@ -105,7 +105,6 @@ def test_each_reader_gets_its_own_copy_of_the_result(
 
 
 def test_each_listener_gets_its_own_copy_of_the_result(manager: QueueManager) -> None:
-    """A listener mutates the event."""
     seen = []
 
     def spoil(event: Any) -> None:
@@ -248,7 +247,6 @@ FIT_AS_RESULT = {"NaN", "bare NaN", "infinity", "minus infinity", "a key that is
 def test_data_that_cannot_be_encoded_are_refused_with_the_path_and_change_nothing(
     manager: QueueManager, what: str
 ) -> None:
-    """Lone surrogates and numbers that are no numbers, at the door and never later."""
     data, path = UNFIT[what]
     queue = Queue("mail", manager)
     before = books(manager)
@@ -272,7 +270,7 @@ def test_data_that_cannot_be_encoded_are_refused_with_the_path_and_change_nothin
 def test_an_unencodable_result_fails_the_job_permanently_and_the_error_has_its_path(
     manager: QueueManager, what: str
 ) -> None:
-    """The work is done and is not done again."""
+    """The handler has done its work, which a retry would repeat."""
     result, path = UNFIT[what]
     one, two, three = (pulled(manager, attempts=5) for _ in range(3))
     outcome = manager.ack(one, result)
@@ -340,7 +338,6 @@ def test_data_with_a_cycle_are_accepted_if_the_serializer_supports_them() -> Non
 
 
 def test_a_lone_surrogate_in_a_message_or_error_is_escaped(manager: QueueManager) -> None:
-    """Progress, error text, and both again as an exception."""
     job = pulled(manager, backoff=0)
     job.update_progress(5, "half " + SURROGATE)
     assert manager.get_job(job.id).progress_message == "half \\ud83d"
@@ -372,7 +369,6 @@ class Counting:
 
 
 def test_a_payload_is_encoded_only_once() -> None:
-    """200 retries and 1,000 progress updates do not touch it."""
     serializer = Counting()
     with opened(serializer=serializer) as manager:
         manager.push("mail", "x" * 100_000, attempts=1000, backoff=0)
@@ -531,7 +527,7 @@ def test_an_interrupt_while_a_result_is_encoded_leaves_the_job_active(
 
 @pytest.mark.parametrize("fault", FAULTS, ids=lambda fault: type(fault).__name__)
 def test_data_that_cannot_be_decoded_raise_only_where_they_are_read(fault: BaseException) -> None:
-    """In memory; on a file: tests/storage/test_file_faults.py."""
+    """`tests/storage/test_file_faults.py` covers data that are damaged in a file."""
     serializer = Raising()
     with opened(serializer=serializer) as manager:
         queue = Queue("mail", manager)

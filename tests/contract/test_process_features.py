@@ -222,7 +222,8 @@ def test_process_workers_work_without_pidfd_open(
 def test_a_dead_process_is_noticed_even_if_its_child_is_alive(queue: Queue, tmp_path: Path) -> None:
     path = tmp_path / "pid"
     handler = handlers.die_and_leave_a_child
-    # the next heartbeat, which would notice too, comes after the test has given up
+    # A heartbeat would also notice the death. The long lock delays the next heartbeat until after
+    # the test's timeout.
     with Worker(queue, handler, executor="process", lock_duration=10 * TIMEOUT):
         job = queue.add("n", str(path), attempts=2)
         try:

@@ -167,8 +167,8 @@ def test_the_summed_counters_never_fall_when_queues_are_deleted() -> None:
             h.queue(f"q{n}").add("n")
         seen.append(others(h.manager))
     assert min(seen[0]) >= 20
-    assert seen[1] == seen[0], "nothing has been added, and nothing is forgotten"
-    assert seen[2] == [seen[0][0] + 60, seen[0][1]], "forty of the new ones have a label"
+    assert seen[1] == seen[0], "the sums changed although no job was added"
+    assert seen[2] == [seen[0][0] + 60, seen[0][1]], "only 40 new queues get their own label"
 
 
 def test_the_collector_has_the_same_values_as_the_text() -> None:

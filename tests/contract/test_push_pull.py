@@ -382,7 +382,7 @@ def test_a_job_released_with_a_delay_waits_and_uses_no_attempt(
     assert pulled(manager).attempt == 1
 
 
-# -- 512 due jobs a pull -------------------------------------------------------------------------
+# -- a pull moves at most 512 due jobs -----------------------------------------------------------
 
 
 def test_many_jobs_due_at_once_are_pulled_in_order(
@@ -560,7 +560,7 @@ def test_a_job_with_a_reused_custom_id_starts_with_fresh_fields(
     assert manager.get_result(fresh) == "new result"
 
 
-# -- queues apart --------------------------------------------------------------------------------
+# -- separate queues -----------------------------------------------------------------------------
 
 
 def test_queues_are_independent(manager: QueueManager) -> None:

@@ -53,7 +53,6 @@ def test_clean_deletes_the_oldest_jobs_past_the_age_up_to_the_limit(
     older_than: Any,
     limit: int,
 ) -> None:
-    """For each state, grace and limit, ten old and ten young."""
     others = {other: enter(queue, other, 2) for other in STATES if other != state}
     old = enter(queue, state, 10)
     clock.advance(seconds=10)
@@ -115,7 +114,6 @@ def test_clean_deletes_thousands_of_jobs_in_several_steps_with_one_event(
 def test_clean_leaves_a_tombstone_for_a_completed_job_but_not_for_a_waiting_job(
     manager: QueueManager, queue: Queue
 ) -> None:
-    """Every completed job that is cleaned leaves a proof."""
     (done,) = enter(queue, "completed", 1)
     (waiting,) = enter(queue, "waiting", 1)
     queue.clean(0, state="completed")
@@ -136,7 +134,6 @@ def test_the_custom_id_of_a_cleaned_job_is_free(queue: Queue) -> None:
     "state", ["active", "paused", "unknown", "waiting-children", "", "WAITING", None, 1, ["failed"]]
 )
 def test_a_state_that_cannot_be_cleaned_is_refused(queue: Queue, state: Any) -> None:
-    """Active is protected."""
     with pytest.raises(ValidationError, match="state must be among waiting, prioritized, delayed"):
         queue.clean(0, state=state)
 

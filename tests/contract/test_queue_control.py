@@ -535,7 +535,7 @@ def test_deadlines_of_an_obliterated_job_have_no_effect(
     queue.obliterate(force=True)
     clock.advance(minutes=5)
     manager.run_pending()
-    assert caplog.records == [], "no maintenance task has failed over it"
+    assert caplog.records == [], "a maintenance task failed"
     assert queue.counts() == JobCounts()
 
 
@@ -547,11 +547,11 @@ def test_obliterate_without_active_jobs_needs_no_force(queue: Queue, manager: Qu
     assert queue.counts() == JobCounts()
 
 
-# -- every verb in every state -------------------------------------------------------------------
+# -- every operation in every state --------------------------------------------------------------
 
 
 def in_state(queue: Queue, state: str) -> tuple[Job, str | None]:
-    """A job that got into that state, and the last token issued for it (if one was)."""
+    """A job in that state, and its most recent token, if it has one."""
     manager = queue.manager
     options: dict[str, Any] = {"backoff": 60}
     if state in ("prioritized", "released prioritized"):
@@ -783,7 +783,6 @@ def test_waiting_for_a_removed_job_raises(queue: Queue, manager: QueueManager) -
 def test_a_retried_job_starts_afresh_behind_the_waiting_ones(
     queue: Queue, manager: QueueManager, clock: VirtualClock
 ) -> None:
-    """Full fresh attempts, the history kept."""
     job = queue.add("a", {"n": 1}, attempts=2, backoff=0, priority=0)
     for _ in range(2):
         held = manager.pull(queue)

@@ -98,7 +98,7 @@ def test_attempts_out_of_bounds_are_refused(manager: QueueManager, attempts: Any
 def test_a_back_off_with_one_attempt_is_accepted_and_never_used(
     manager: QueueManager, clock: VirtualClock
 ) -> None:
-    """Documented on `JobOptions`"""
+    """The docstring of `JobOptions` promises this behaviour."""
     asked: list[int] = []
 
     def rule(attempt: int, error: object) -> float:
@@ -476,7 +476,7 @@ def test_the_stack_trace_limit_keeps_the_last_lines(
     if kept is not None:
         assert len(lines) == kept
     else:
-        assert 26 <= len(lines) <= 1000, "every frame and the error itself"
+        assert 26 <= len(lines) <= 1000, "the trace must have every frame and the error"
     assert lines[-1:] == ["ValueError: the bottom"][:limit]
     with pytest.raises(JobFailedError) as caught:
         job.result(timeout=0)
@@ -765,7 +765,7 @@ def test_many_locks_that_expire_together_are_all_handled(
     assert manager.counts("q").active == 100
 
 
-# -- why a job failed for good ---------------------------------------------------------------------
+# -- why a job failed permanently ------------------------------------------------------------------
 
 
 def test_the_reason_of_a_final_failure_is_the_same_everywhere(

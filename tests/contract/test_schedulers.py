@@ -76,7 +76,6 @@ def got(queue: Queue, schedule_id: str = "s") -> Scheduler:
 
 
 def test_an_interval_scheduler_runs_exactly_once_per_period(queue: Queue) -> None:
-    """Never before its slot, never twice."""
     queue.schedulers.upsert("s", every=10, job=JobSpec("tick", {"n": 1}, priority=7))
     step(queue, seconds=9.999)
     assert len(queue) == 0
@@ -165,7 +164,7 @@ def test_the_immediately_option_runs_at_once_and_then_a_period_later(queue: Queu
 def test_an_immediate_run_replaces_an_imminent_regular_run(
     queue: Queue, ahead: float, then: int
 ) -> None:
-    """Half a second before its slot, there is one run for that slot."""
+    """The regular run is dropped if it is less than half a period away."""
     step(queue, seconds=60 - ahead)
     queue.schedulers.upsert("s", cron="* * * * *", immediately=True)
     step(queue)
@@ -201,7 +200,7 @@ def test_a_preview_shows_the_actual_next_runs(queue: Queue) -> None:
 def test_prevent_overlap_skips_and_counts_runs_while_a_job_is_unfinished(
     queue: Queue, events: list[JobEvent]
 ) -> None:
-    """Every second, a handler of 3.5 s."""
+    """The scheduler is due every second, and each job runs for 3.5 s."""
     manager: Any = queue.manager
     queue.schedulers.upsert("s", every=1)
     held: list[tuple[float, Job]] = []
@@ -467,7 +466,7 @@ def test_a_wall_clock_ten_years_ahead_causes_at_most_one_run(
     step(queue, seconds=1)
     assert finish(queue) == int(catch_up)
     missed = [e for e in events if e.type == "cron_missed"]
-    assert [e.count for e in missed] == [100], "more are not counted"
+    assert [e.count for e in missed] == [100], "the count of missed runs must stop at 100"
     assert got(queue).next_run_at > at(days=3653)  # type: ignore[operator]
     step(queue, minutes=5)
     assert runs(queue) == 1 + catch_up
@@ -487,7 +486,7 @@ def test_one_warning_names_the_schedulers_that_have_missed_runs(
 
 
 def test_an_interval_scheduler_ignores_the_wall_clock(manager: QueueManager, queue: Queue) -> None:
-    """The timeline never jumps."""
+    """Intervals follow the monotonic timeline, which a change of the wall clock does not move."""
     clock: Any = manager.backend.clock
     queue.schedulers.upsert("s", every=10)
     for jump in (-12 * 3600, -2, 86_400 * 3653, 5):
@@ -500,7 +499,8 @@ def test_an_interval_scheduler_ignores_the_wall_clock(manager: QueueManager, que
 
 @pytest.mark.differs_on("postgres", "Clock", reason="the server has one clock")
 def test_a_wall_clock_set_back_does_not_repeat_runs(manager: QueueManager, queue: Queue) -> None:
-    """A pause no longer than the step and one period."""
+    """The scheduler pauses until the wall clock reaches the next time at which it has not run
+    yet."""
     clock: Any = manager.backend.clock
     queue.schedulers.upsert("s", cron="*/10 * * * * *")
     step(queue, seconds=10)
@@ -706,8 +706,8 @@ def test_a_closed_manager_refuses_every_call_about_schedulers() -> None:
 def test_a_simulated_year_with_a_run_each_minute_misses_and_repeats_none(
     when: dict[str, Any], slow_rounds: Callable[[int, int], int]
 ) -> None:
-    """Two days of it in the short form. `tests/tools/benchmarks/run.py --only schedules` says how
-    long a year takes."""
+    """The short form simulates two days. `tests/tools/benchmarks/run.py --only schedules` estimates
+    how long a year takes."""
     days = slow_rounds(2, 365)
     with Harness() as h:
         queue = h.queue("q")

@@ -1,6 +1,6 @@
-"""What commands and dashboards ask: the overview, searches, causes, flows, and steering of
-schedulers. Reading is tested in memory, through a view, after a restart, and from a joined process.
-"""
+"""The calls of commands and dashboards: the overview, searches, causes, flows, and managing
+schedulers. Queries are tested in memory, through a read-only view, after a restart, and from a
+connected process."""
 
 from datetime import timedelta
 
@@ -24,7 +24,8 @@ class GatewayTimeout(Exception):
 
 
 class World:
-    """A manager to change, and `read()` for the one to ask afterwards."""
+    """A test makes its changes through `manager`, and then queries the manager that `read()`
+    returns."""
 
     def __init__(self, how, path):
         self.how, self.path, self.clock = how, path, VirtualClock()

@@ -97,7 +97,7 @@ def test_a_setting_out_of_bounds_is_refused_by_name_and_nothing_changes(
 def test_a_silent_job_without_a_lock_is_suspected_and_lost_five_seconds_later(
     manager: QueueManager, queue: Queue, clock: VirtualClock, events: list[JobEvent]
 ) -> None:
-    """A lost run charges an attempt and a stall, and says so once."""
+    """A lost run counts as an attempt and as a stall, and sends one `stalled` event."""
     job = unlocked(manager, queue)
     assert manager.next_due() == clock.now + timedelta(seconds=30)
     go(manager, clock, seconds=34, milliseconds=999)
@@ -305,7 +305,6 @@ def test_every_kind_of_lost_run_counts_towards_max_stalls(
     bound: int,
     lose: Callable[[QueueManager, VirtualClock], None],
 ) -> None:
-    """Its custom id is free again."""
     queue.stalls.configure(max_stalls=bound)
     job = queue.add("n", attempts=1000, custom_id="x")
     for n in range(1, bound):
@@ -338,7 +337,6 @@ def test_without_max_stalls_only_attempts_count(
 def test_the_late_failure_of_a_lost_run_changes_nothing(
     manager: QueueManager, queue: Queue, clock: VirtualClock
 ) -> None:
-    """Without a lock too."""
     old = unlocked(manager, queue)
     go(manager, clock, seconds=35)
     assert manager.heartbeat(old) is False
@@ -364,7 +362,7 @@ def test_a_late_ack_before_the_next_run_completes_the_job(
 def test_a_late_ack_with_a_result_that_cannot_be_stored_fails_the_job(
     manager: QueueManager, queue: Queue, clock: VirtualClock
 ) -> None:
-    """Or work that is done would be done again."""
+    """The handler has done its work, which another run would repeat."""
     old = unlocked(manager, queue)
     go(manager, clock, seconds=35)
     assert manager.ack(old, object()).reason == "unserializable"
@@ -388,7 +386,6 @@ def test_late_acks_do_not_change_the_number_of_active_jobs(
 def test_a_lost_run_is_detected_by_lock_expiry_not_by_its_timeout(
     manager: QueueManager, queue: Queue, clock: VirtualClock
 ) -> None:
-    """A limit of an hour, a lock of a second."""
     queue.add("n", timeout=3600)
     job = pulled(manager, lock_duration=1)
     go(manager, clock, seconds=1)
@@ -414,7 +411,7 @@ class Stumbling(VirtualClock):
 
 @pytest.mark.not_on("postgres", reason="it interrupts a change in memory")
 def test_a_failing_heartbeat_does_not_affect_other_heartbeats_in_its_batch() -> None:
-    """One of ten goes wrong; all go on, and the one is renewed at the next beat."""
+    """One of ten heartbeats raises. No job is lost, and the next batch renews all ten locks."""
     clock = Stumbling()
     with QueueManager(clock=clock, background=False) as manager:
         for n in range(10):
@@ -444,7 +441,7 @@ def test_a_late_pass_extends_locks_and_ends_no_run(
 ) -> None:
     queue.add("n")
     job = pulled(manager)
-    clock.advance(seconds=40)  # due at 30: neither heartbeats nor passes were possible
+    clock.advance(seconds=40)  # This simulates a freeze, during which the lock expires at 30 s.
     late = LatePasses()
     report = late_tick(manager, late, 10)
     assert report == PassResult(1, clock.timeline_ms()), "the next pass follows at once"
@@ -529,7 +526,7 @@ def test_a_late_pass_extends_timeouts(
 def test_a_late_pass_extends_neither_ttl_nor_retention(
     manager: QueueManager, queue: Queue, clock: VirtualClock
 ) -> None:
-    """They have no heartbeats that could have extended them."""
+    """A freeze delays heartbeats, but neither a ttl nor retention depends on heartbeats."""
     queue.dlq.configure(max_age=50)
     waiting = queue.add("n", ttl=10, delay=5)
     clock.advance(seconds=40)
@@ -626,7 +623,7 @@ def test_the_background_thread_knows_how_late_its_pass_is(clock: VirtualClock) -
     assert seen == [0, 9000]
     clock.advance(seconds=10)
     loop.run_pass()
-    assert seen == [0, 9000, 0], "a call by hand is never late"
+    assert seen == [0, 9000, 0], "a direct call of run_pass must not count as late"
 
 
 @pytest.mark.differs_on("postgres", "Frozen processes", reason="other processes carry on")
@@ -681,7 +678,7 @@ def test_a_timer_that_is_due_when_it_is_set_does_not_make_a_pass_late(clock: Vir
         assert job.refresh().failed_reason == "ttl_expired"
 
 
-# -- a freeze that is short, but long beside a lock ------------------------------------------------
+# -- a short freeze with a short lock --------------------------------------------------------------
 
 
 @pytest.mark.differs_on("postgres", "Frozen processes", reason="other processes carry on")
@@ -705,8 +702,8 @@ def test_a_pass_that_is_late_by_half_a_heartbeat_interval_extends_locks(
     late: float,
     spared: bool,
 ) -> None:
-    """Who looked that late could not send a heartbeat either. A lock of L seconds is
-    renewed every L/3."""
+    """The freeze that delayed the pass has also delayed the heartbeat. A lock of L seconds is
+    renewed every L/3 seconds."""
     queue.add("n")
     job = pulled(manager, lock_duration=lock)
     clock.advance(seconds=lock + late)
@@ -891,7 +888,7 @@ def test_an_invalid_owner_is_refused(manager: QueueManager, owner: Any) -> None:
 
 @pytest.mark.parametrize("waits", ["wait_for", "wait_until_empty"])
 def test_waiting_for_an_outcome_does_not_extend_locks(waits: str) -> None:
-    """A wait asks how late the pass of heartbeats is. Without a worker there is none."""
+    """Without a worker no heartbeat is due, so a wait must not make the heartbeats seem late."""
     clock = VirtualClock()
     with QueueManager(clock=clock, background=False) as manager:
         job = manager.push("q", backoff=Backoff.fixed(0))

@@ -182,7 +182,9 @@ def test_counting_needs_no_timer_in_memory_or_when_turned_off(
     for storage, config in ((None, ManagerConfig()), (tmp_path / "jobs.db", none)):
         with QueueManager(storage, config=config, clock=clock, background=False) as manager:
             run(manager)
-            assert next_wake(manager) == clock.timeline_ms() + 30_000, "for the lock alone"
+            assert next_wake(manager) == clock.timeline_ms() + 30_000, (
+                "only the lock may set a timer"
+            )
 
 
 def test_counts_that_are_too_old_are_deleted_when_the_file_is_opened(
@@ -312,7 +314,8 @@ def test_stats_of_many_queues_hold_no_lock_for_long() -> None:
             manager.push(f"q{n}")
         holds = watch_lock(manager, "q0")
         assert manager.stats().counts.waiting == 300
-        # others wait no longer than a part of them takes
+        # The lock is released between chunks of queues, so other callers wait for one chunk at
+        # most.
         assert max(holds) <= 0.3 * sum(holds)
 
 

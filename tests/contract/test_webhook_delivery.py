@@ -178,8 +178,9 @@ def test_the_test_method_sends_one_request_and_returns_the_outcome(
 def test_a_host_that_later_resolves_to_an_internal_address_is_not_contacted(
     server: HookServer,
 ) -> None:
-    """Rebinding. The address that is checked is the one that is connected to."""
-    # the server stands before the public address: a guard that failed would lead to it
+    """To prevent DNS rebinding, the sender must connect to the same address that it has checked."""
+    # The test server's address comes before the public one, so a broken check would connect to the
+    # test server.
     answers = [["1.1.1.1"], ["127.0.0.1"], ["127.0.0.1", "1.1.1.1"], ["::ffff:127.0.0.1"]]
     asked = []
 
@@ -290,7 +291,7 @@ def test_tls_is_checked_against_the_known_certificates(
         pytest.skip("makes its certificate with openssl, which is not here")
     make = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 2"
     names = ["-subj", "/CN=hook.example", "-addext", "subjectAltName=DNS:hook.example"]
-    config = tmp_path / "openssl.cnf"  # on Windows it often has none of its own
+    config = tmp_path / "openssl.cnf"  # On Windows, openssl often has no default configuration.
     config.write_text("[req]\ndistinguished_name = names\n[names]\n")
     files = ["-config", str(config), "-out", str(cert), "-keyout", str(key)]
     subprocess.run([openssl, *make.split(), *names, *files], check=True, capture_output=True)

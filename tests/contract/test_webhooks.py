@@ -31,7 +31,7 @@ look_up = socket.getaddrinfo
 
 @pytest.fixture(autouse=True)
 def no_network(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    """Should a guard let an address through, nothing is connected to and the test fails."""
+    """Replaces network connections, and fails the test if it tries to open one."""
     connected: list[Any] = []
     really_connect = socket.socket.connect
 

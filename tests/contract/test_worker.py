@@ -274,7 +274,6 @@ def test_handlers_are_chosen_by_the_jobs_name(queue: Queue) -> None:
 
 
 def test_a_job_without_a_handler_for_its_name_fails_and_can_be_retried_later(queue: Queue) -> None:
-    """Others proceed, and replay works once the handler is back."""
     old, new = queue.add("old", 1, attempts=5), queue.add("new", 2)
     with Worker(queue, {"new": lambda job: job.data}):
         assert new.result(timeout=TIMEOUT) == 2
@@ -317,7 +316,6 @@ BASE_ERRORS = [
 def test_every_exception_of_a_handler_fails_only_its_job(
     queue: Queue, error: BaseException
 ) -> None:
-    """Each is recorded with its type, and 20 normal jobs behind are served."""
 
     def handler(job: Job) -> int:
         if job.name == "bad":
@@ -335,7 +333,7 @@ def test_every_exception_of_a_handler_fails_only_its_job(
 
 
 def test_the_stored_text_of_a_large_exception_group_is_bounded(queue: Queue) -> None:
-    """Before Python 3.11 it is a ValueError that carries as many."""
+    """Before Python 3.11, a ValueError with the same arguments replaces the group."""
     kind = getattr(builtins, "ExceptionGroup", ValueError)
 
     def handler(job: Job) -> None:
@@ -513,8 +511,7 @@ class MoodySerializer:
 def test_errors_after_a_handler_returned_end_no_thread_of_the_worker(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    """Result encoding, listeners and payload decoding all misbehave; the two threads
-    serve every job."""
+    """Encoding a result raises, and so do the listeners. The worker must still run every job."""
     caplog.set_level(logging.CRITICAL)
     config = ManagerConfig(serializer=MoodySerializer())
     with QueueManager(config=config) as manager:
@@ -668,7 +665,7 @@ def test_a_listener_that_blocks_affects_neither_jobs_nor_subscribers(
 def test_a_close_with_a_timeout_does_not_wait_for_a_listener_that_hangs(
     queue: Queue, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Neither the caller nor the worker's own threads."""
+    """The listener must block neither the caller of `close` nor the worker's threads."""
     # On a busy machine, even an idle thread can need more than the short timeout to end.
     monkeypatch.setattr(
         "bunqueue_py.workers.executors.threads.join_thread",
@@ -697,7 +694,6 @@ def test_a_close_with_a_timeout_does_not_wait_for_a_listener_that_hangs(
 
 
 def test_a_listener_may_add_jobs_unsubscribe_and_close_the_worker(queue: Queue) -> None:
-    """No deadlock."""
     done = threading.Event()
     worker = Worker(queue, lambda job: job.data)
 
@@ -721,7 +717,8 @@ def test_a_listener_may_add_jobs_unsubscribe_and_close_the_worker(queue: Queue) 
 def test_a_subscriber_of_every_event_may_raise_block_add_and_unsubscribe(
     queue: Queue, manager: QueueManager, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """On the manager's side each has its own thread, and the jobs finish."""
+    """Each subscriber of a manager has its own thread, so it cannot block jobs or other
+    subscribers."""
     release = threading.Event()
     received: list[str] = []
 
@@ -741,7 +738,8 @@ def test_a_subscriber_of_every_event_may_raise_block_add_and_unsubscribe(
         with Worker(queue, lambda job: job.data):
             jobs = queue.add_bulk([("n", n) for n in range(20)])
             assert [job.result(timeout=TIMEOUT) for job in jobs] == list(range(20))
-            # one more is added again if it has completed before the subscriber hears the next event
+            # `adding` may add its job more than once, because the custom id is free again when the
+            # job has completed.
             until(lambda: received.count("completed") >= 21, "the healthy subscriber hears all")
             until(lambda: "subscriber" in caplog.text, "the error is logged")
     finally:
@@ -809,7 +807,7 @@ def test_an_invalid_handler_is_refused(queue: Queue, handler: Any) -> None:
 
 
 class Handlers:
-    """Handlers in every form, which take what they are given or something else."""
+    """Methods with valid and invalid signatures for a handler."""
 
     def takes_two(self, job: Job, other: Any) -> None: ...
 
@@ -848,8 +846,8 @@ def passes_another(fn: Callable[..., Any]) -> Callable[[Job], Any]:
 
 
 class Wrapped:
-    """Looks like the function that it wraps and calls it with one argument more, as the decorators
-    of `wrapt` make them. What that yields becomes a list."""
+    """A proxy like those of `wrapt`: it has the attributes of the wrapped function, and calls the
+    function with one more argument. It turns a returned generator into a list."""
 
     def __init__(self, fn: Callable[..., Any]) -> None:
         self.fn = fn
@@ -903,7 +901,7 @@ def refused(manager: QueueManager, handler: Any, match: str, **options: Any) -> 
     "handler",
     [
         Handlers.takes_none,
-        Handlers.takes_one,  # of no instance
+        Handlers.takes_one,  # The unbound method needs two arguments.
         Handlers().takes_two,
         Handlers.needs_a_keyword,
         CalledWithTwo(),

@@ -28,7 +28,8 @@ def received(manager: QueueManager) -> list[JobEvent]:
 
 
 def watch(manager: QueueManager, clock: VirtualClock, seconds: int) -> None:
-    """Lets time pass while deadlines come due: then workers are looked at."""
+    """Advances the clock with a deadline in every second, so that maintenance passes keep running
+    and check the workers."""
     for _ in range(seconds):
         manager.push("other", ttl=1, remove_on_fail=True)
         clock.advance(seconds=1)

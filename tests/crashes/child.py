@@ -1,5 +1,5 @@
-"""The process that is killed. Its threads use a manager on a file and write into a journal what
-they are about to do, and what came back. Run as `python -m tests.crashes.child <JSON>`."""
+"""The process that is killed. Its threads use a manager on a file, and record each call in a
+journal, before the call and after it. Run as `python -m tests.crashes.child <JSON>`."""
 
 from __future__ import annotations
 
@@ -292,7 +292,7 @@ class Actor:
             )
 
     def release_owner(self, queue: str) -> None:
-        """A worker dies: its jobs, which are all running ones of its queue, are released."""
+        """Releases all running jobs of the queue, as the death of their worker would."""
 
         def call() -> tuple[Any, None]:
             mine = self.ledger.numbers(queue, ACTIVE)
@@ -314,7 +314,7 @@ class Actor:
         k, hooks = next(self.hook_numbers), queue[:-1] + "hooks"
 
         def call() -> tuple[Any, None]:
-            # it hears a queue that there is not, so nothing is ever sent
+            # The webhook is for a queue that does not exist, so no request is ever sent.
             url = f"http://nobody.example/{hooks}/{k}"
             self.hooks[k] = self.manager.webhooks.add(url, ["job.stalled"], queue="nobody")
             return None, None
@@ -424,7 +424,7 @@ def _options(job: dict[str, Any], *, durable: bool) -> dict[str, Any]:
 def main(plan: dict[str, Any]) -> None:
     journal = Journal(plan["journal"])
     inject(journal, Killer(journal, plan, plan["seed"]))
-    # so that counts are kept more than once in a round
+    # The short interval lets the manager store its counts several times in a round.
     counters.TICK_MS = 20
     config = ManagerConfig(shards=4, allow_private_webhooks=True)
     manager = QueueManager(plan["path"], config=config)

@@ -107,8 +107,8 @@ class Actor:
         found = self.manager.get_job(self.some())
         if found is None or found.data["root"]:
             return
-        # a retried job has lost its first result, and a parent that failed with that has
-        # nothing to read any more: correct, but it would look like a loss
+        # A retry deletes a job's first result, so a parent that has already failed can no longer
+        # read that result. This is correct, but the checks would report it as a loss.
         if all(entry.state != "retried" for entry in found.timeline):
             found.remove()
 

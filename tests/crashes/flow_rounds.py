@@ -80,7 +80,7 @@ def play_big_flow(path: Path, seed: int, found: Found) -> None:
 
 
 def whole_or_not_at_all(path: Path, generation: int, journal: Journal, found: Found) -> None:
-    """A flow that was being added is there or not; one whose call has returned is there."""
+    """A flow must be complete or absent. If its add has returned, the flow must be complete."""
     there: Counter[tuple[int, int]] = Counter()
     sizes: dict[tuple[int, int], int] = {}
     roots: set[tuple[int, int]] = set()
@@ -163,4 +163,4 @@ def finish_all(manager: QueueManager) -> None:
             continue
         for other in links.waited_for():
             seen = state.index[other]
-            assert seen.state in (BLOCKED, FAILED), "it would wait forever"
+            assert seen.state in (BLOCKED, FAILED), "a blocked job would wait forever"

@@ -159,7 +159,8 @@ class Deployment:
     def play(self, ending: str) -> None:
         """One round. Some rounds do not wait for the recovery, so that the next one ends a process
         during a start or a takeover."""
-        # All dice are thrown first, so that what happens in a round does not change later rounds.
+        # All random choices are made first, so that what happens in a round does not change later
+        # rounds.
         with_keepers = self._dice.random() < 0.4
         is_hasty = self._dice.random() < 0.3
         time_before = self._dice.uniform(0.05, 0.3)
@@ -222,7 +223,7 @@ class Deployment:
         return max(keepers, key=lambda keeper: keeper.pid == self._owner())
 
     def _choose_web_process(self) -> psutil.Process:
-        """One that owns the file or has a keeper, if there is such a process."""
+        """Prefers a web process that owns the file or has a keeper."""
         processes: list[psutil.Process] = []
 
         def look() -> bool:
@@ -250,10 +251,10 @@ class Deployment:
             return owner_of(self.folder / "jobs.db")
         return None
 
-    # -- looking at it -----------------------------------------------------------------------
+    # -- observing the deployment ------------------------------------------------------------
 
     def lines(self, what: str) -> set[str]:
-        """The values of such lines in all books."""
+        """The rest of each line that begins with `what`, from the files of all processes."""
         found = set()
         for book in self.books.iterdir():
             for line in book.read_text(encoding="utf-8").splitlines():

@@ -245,7 +245,7 @@ def _enter(books: Books, job: StoredJob, log: list[str]) -> None:
 
 
 def books_of(manager: QueueManager, path: Path) -> Books:
-    """The same of a manager in memory, which it will write to the file."""
+    """Checks that the manager's memory and its file agree, and returns the jobs in the file."""
     check(manager)
     check_storage(manager, str(path))
     with closing(sqlite3.connect(f"file:{path}?mode=ro", uri=True)) as connection:

@@ -123,7 +123,8 @@ def end_some(
         jobs.schedulers.upsert("tick", every=86_400 * 300)
         schedule = jobs.schedulers.get("tick")
         assert schedule is not None
-        if schedule.last_job_id is not None:  # it comes in when it is on disk
+        # A scheduled job may become visible only after it is on disk.
+        if schedule.last_job_id is not None:
             until(lambda: manager.get_job(schedule.last_job_id), "the last run is there")
         jobs.wait_until_empty(TIMEOUT)
         parked = {job.id: job.data for job in Queue("parked", manager).iter_jobs()}
@@ -150,7 +151,7 @@ def owner_of(path: Path) -> int:
 
 
 def end(child: subprocess.Popen[str], how: str, books: Path, ended: set[int]) -> None:
-    """Ends the process so, or stops it for a moment."""
+    """Kills the process, asks it to close, or suspends it briefly, as `how` says."""
     if how == "freeze":
         with frozen(child):
             time.sleep(0.3)

@@ -25,7 +25,7 @@ database with two accounts, and is set only if the queues are in that database."
 
 CONFIG = ManagerConfig(keep_completed=None, keep_results=1_000_000)
 ROLES = ("thread", "coroutine", "process", "sender")
-#: more attempts than kills can use up
+#: A job gets more attempts than the kills can use up.
 STURDY = {"attempts": 1000, "backoff": 0.01}
 #: Seconds. No lock expires and no wait times out, however busy the machine is.
 NEVER = 86_400
@@ -184,7 +184,8 @@ async def parent_async(job):
 
 
 def child(job):
-    # before its first step, which would put a child on disk that was not there yet
+    # Record the start before the first step. The step saves the job, which would hide a child that
+    # started before it was on disk.
     note("started", *job.data, job.id)
     value = steps.run("work", call, "work")
     returned("work", value)

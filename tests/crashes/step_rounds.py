@@ -137,7 +137,9 @@ def run_rounds(engine, rounds, seed):
             owner = None if server else processes.owner()
             roles = ROLES if n % 10 == 5 else [owner if owner and n % 3 == 0 else next(victims)]
             processes.kill(roles)
-            processes.order("pause")  # or the next process would start slowly on a busy machine
+            # Pause the adds, because the next process would otherwise start slowly on a busy
+            # machine.
+            processes.order("pause")
             totals.update(f"kills: {role}" for role in roles)
             totals["kills"] += len(roles)
             if owner in roles:
@@ -147,7 +149,8 @@ def run_rounds(engine, rounds, seed):
                 server.stop()
                 server.start()
             elif not server and roles != ROLES:
-                # a new process that took over would wait only a second for the reports
+                # A new process must not become the owner, because it would wait only a second for
+                # the others to report their runs.
                 processes.wait(processes.owner, "a surviving process owns the file")
         jobs = finish(processes)
         if server:

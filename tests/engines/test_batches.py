@@ -227,7 +227,7 @@ def test_of_several_claimed_jobs_only_the_first_starts_at_once(
     added = manager.push_batch("q", [JobSpec("n"), JobSpec("n"), JobSpec("n", timeout=5)])
     backend = manager.backend
     jobs = backend.claim("q", 10, 30_000, "me", backend.wait_handle())
-    assert jobs == added[:2], "the time until the third starts would count for its timeout"
+    assert jobs == added[:2], "a job with a timeout must not be prefetched"
     clock.advance(seconds=3)
     assert backend.begin(jobs[1].id, jobs[1].token)
     started = [job.refresh().started_at for job in jobs]

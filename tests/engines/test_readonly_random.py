@@ -29,8 +29,8 @@ OPTIONS = st.fixed_dictionaries(
 
 
 class Play:
-    """A manager and one of its queues. No two things happen in one millisecond: within one, the
-    file knows no order but that of admission."""
+    """A manager and one of its queues. Each step gets its own millisecond, because within a
+    millisecond the file orders jobs only by admission."""
 
     def __init__(self, manager: QueueManager, clock: VirtualClock, path: Path) -> None:
         self.manager = manager
@@ -40,7 +40,7 @@ class Play:
         self.begin()
 
     def begin(self) -> str:
-        """The name of a new queue, with which it goes on."""
+        """Switches to a new queue, and returns its name."""
         self.queue = f"queue-{next(self.numbers)}"
         self.held: list[Job] = []
         return self.queue

@@ -231,7 +231,7 @@ def test_every_attribute_and_call_is_in_the_manual() -> None:
         parts += [queue.stalls, queue.deduplication, manager.aio, manager.events, manager.workers]
         for part in parts:
             public |= attributes(type(part))
-        # calls that begin so are those of `Queue`, its parts and `Job`
+        # The manager's methods with these prefixes serve `Queue`, its parts and `Job`.
         theirs = (
             "add_flows backend dlq deduplication group job known limit minute pause_ sched stalls"
         )
@@ -272,7 +272,7 @@ def test_every_job_option_is_listed_with_its_default() -> None:
         plain = queue.add("job")
         for name, row in rows.items():
             if name == "run_at":
-                continue  # it has none but the present moment
+                continue  # Its default is the current time, not a fixed value.
             job = queue.add("job", **{name: value_of(row["default"])})
             assert settings(job) == settings(plain), name
             assert {**job.to_dict(), "id": plain.id} == plain.to_dict(), name
@@ -289,7 +289,7 @@ def test_documented_job_option_bounds_match_the_error_messages() -> None:
 
 
 def parameters(call: Callable[..., Any]) -> dict[str, Any]:
-    """The arguments that have a default, with that."""
+    """The default of each public parameter that has one."""
     found = signature(call).parameters.values()
     return {
         one.name: one.default
@@ -349,7 +349,7 @@ def test_documented_manager_bounds_match_the_error_messages() -> None:
             others = {"worker_stale_after": 1} if name == "worker_removed_after" else {}
             others |= {"worker_removed_after": 604_800} if name == "worker_stale_after" else {}
             if name == "worker_removed_after" and good == low:
-                continue  # it must be more than the other one
+                continue  # The value must exceed `worker_stale_after`.
             ManagerConfig(**{name: int(good) if whole else good, **others})
         for bad in (low - 0.1 if low % 1 else low - 1, high + 1):
             with pytest.raises(ValidationError, match=name):

@@ -105,7 +105,8 @@ def test_type_checkers_refuse_exactly_the_wrong_calls(checker):
     said = subprocess.run(
         [sys.executable, "-m", *checker, file],
         cwd=ROOT,
-        env={**os.environ, "PYRIGHT_PYTHON_IGNORE_WARNINGS": "1"},  # it would look for a newer one
+        # Without this variable, pyright would check for a newer version of itself.
+        env={**os.environ, "PYRIGHT_PYTHON_IGNORE_WARNINGS": "1"},
         capture_output=True,
         text=True,
     )

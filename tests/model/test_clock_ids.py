@@ -66,7 +66,6 @@ def test_the_timeline_begins_at_the_wall_clock_and_follows_elapsed_time(
 def test_a_jump_of_the_wall_clock_does_not_move_the_timeline(
     monkeypatch: pytest.MonkeyPatch, has_boottime: bool, jump_ms: int
 ) -> None:
-    """Clocks set back, and forward."""
     machine = Machine(monkeypatch, has_boottime=has_boottime)
     clock = SystemClock()
     machine.wall += jump_ms * MS

@@ -52,7 +52,7 @@ def expected(row: tuple[str, ...]) -> list[datetime]:
 
 @pytest.mark.parametrize("row", ROWS, ids=[" ".join(row[:3]) for row in ROWS])
 def test_the_next_five_runs_are_those_of_the_table(row: tuple[str, ...]) -> None:
-    """Gaps and overlaps, with a rule."""
+    """The table includes local times that a clock change skips or repeats."""
     found = moments(row[0], row[1], start_of(row), 5)
     assert found == expected(row)
     zone = ZoneInfo(row[1])
@@ -179,7 +179,7 @@ def test_an_unknown_zone_is_refused_and_named(tz: str) -> None:
 
 
 def refused(**options: Any) -> str:
-    """The error of an invalid schedule, which a repeating job has, too."""
+    """Returns the error for an invalid schedule, and asserts that `Repeat` gives the same error."""
     with Harness() as h:
         queue = h.queue("q")
         with pytest.raises((CronError, ValidationError)) as caught:

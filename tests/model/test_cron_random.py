@@ -75,7 +75,7 @@ def places(draw: st.DrawFn) -> tuple[str, datetime]:
 def test_next_runs_are_ascending_and_match_the_expression(
     expression: str, place: tuple[str, datetime]
 ) -> None:
-    """Random expressions, all zones, moments about the changes of their clocks."""
+    """Uses random expressions and time zones, and starts near a zone's clock changes."""
     look(expression, *place)
 
 
@@ -83,7 +83,6 @@ def test_next_runs_are_ascending_and_match_the_expression(
 def test_next_runs_are_ascending_and_match_for_many_more_examples(
     slow_rounds: Callable[[int, int], int],
 ) -> None:
-    """The same, with more patience."""
     settings(max_examples=slow_rounds(100, 5_000))(given(expressions, places())(_look_at))()
 
 

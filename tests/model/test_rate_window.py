@@ -104,7 +104,8 @@ def test_no_time_window_exceeds_the_limit_when_settings_change(acts: list[tuple]
 def test_pulls_respect_every_time_window_and_start_as_soon_as_possible(
     most: int, per: int, pattern: list[tuple[int, int]], grouped: bool
 ) -> None:
-    """Through the front door, jobs always waiting, pulls one by one and in batches."""
+    """Uses the public interface, with single pulls and batches. The queue always has enough
+    jobs."""
     clock = VirtualClock()
     with QueueManager(clock=clock, background=False) as manager:
         group = "g" if grouped else None

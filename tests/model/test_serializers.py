@@ -275,7 +275,6 @@ def test_the_names_of_serializers_never_change() -> None:
 
 @pytest.mark.parametrize("number", [float("nan"), float("inf"), float("-inf")])
 def test_nan_and_infinity_are_refused_with_their_path(number: float) -> None:
-    """NaN and the infinities are refused when stored, never later."""
     assert refusal(number).path == "$"
     fault = refusal({"items": [0, 1, 2, {"when": number}]})
     assert fault.path == "$.items[3].when"
@@ -340,7 +339,6 @@ def test_a_non_string_key_is_refused(value: object, path: str) -> None:
 def test_an_unsupported_type_is_refused_by_name_with_a_hint(
     value: object, named: str, way_out: str
 ) -> None:
-    """A result that cannot be stored is named, at the door."""
     for whole, path in (
         (value, "$"),
         ({"x": [value]}, "$.x[0]"),
@@ -359,7 +357,7 @@ def test_error_paths_lead_through_dataclasses_and_sets(serializer: JsonSerialize
 
 @pytest.mark.slow
 def test_a_cycle_is_refused_as_a_cycle(serializer: JsonSerializer) -> None:
-    """A value that contains itself is refused by name, not by the depth it would have."""
+    """The error must name the cycle instead of reporting that the value is nested too deeply."""
     looped: list[Any] = [1]
     looped.append(looped)
     fault = refusal(looped, serializer)
@@ -432,7 +430,8 @@ def test_an_integer_too_long_for_text_is_refused_with_its_path() -> None:
 
 
 class Moment(datetime):
-    """Like a moment of pandas, which counts nanoseconds, or of freezegun."""
+    """A subclass of `datetime`, like that of freezegun, or `pandas.Timestamp` with its
+    nanoseconds."""
 
     nanosecond = 0
 

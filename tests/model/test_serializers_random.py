@@ -152,7 +152,6 @@ def spoiled(draw: st.DrawFn) -> tuple[Any, str]:
 
 @given(spoiled())
 def test_unsupported_values_are_refused_with_their_path(case: tuple[Any, str]) -> None:
-    """Decided when it is stored, and the place is named."""
     value, path = case
     with pytest.raises(SerializationError) as caught:
         serializer.dumps(value)

@@ -211,7 +211,7 @@ def test_locks_are_unchecked_unless_the_environment_variable_is_1(
     lock = make_lock("shard 0", SHARD)
     expected = InterruptSafeLock if sys.version_info[:2] == (3, 14) else type(threading.Lock())
     assert type(lock) is expected
-    with make_lock("results", LEAF), lock:  # against the table, which is not checked
+    with make_lock("results", LEAF), lock:  # Checked locks would refuse this order.
         assert lock.locked()
 
 

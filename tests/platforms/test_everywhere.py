@@ -173,7 +173,8 @@ def test_an_endless_await_on_the_harness_raises() -> None:
     async def await_both(queue: Queue) -> None:
         await asyncio.gather(queue.add("late", delay=5), queue.add("now"))
 
-    # not `asyncio.wait_for`: with a timer, the await could end
+    # A thread limits the time. `asyncio.wait_for` would set a timer, so the harness would no longer
+    # consider the await endless.
     loop = asyncio.new_event_loop()
     watchdog = threading.Timer(PATIENCE, loop.call_soon_threadsafe, [loop.stop])
     with Harness() as h, ExitStack() as stack:

@@ -54,7 +54,7 @@ LARGE = ("everything.sqlite", "values_json.sqlite", "values_pickle.sqlite")
 PAGES_WITH_TESTS = [
     page for page in find_stored("docs/*.py") if "\ndef test_" in page.read_text("utf-8")
 ]
-CAN_FORK = hasattr(os, "fork")  # or each program needs a new interpreter
+CAN_FORK = hasattr(os, "fork")  # Without fork, each program needs a new interpreter.
 RUN = """
 import os, runpy, sys
 import bunqueue_py, bunqueue_py.testing  # once for all programs
@@ -96,7 +96,8 @@ def test_a_large_file_from_a_release_opens_with_all_its_jobs(
     folder: Path, name: str, tmp_path: Path
 ) -> None:
     """The short form of the test above, which is slow for these files."""
-    program = program_of(HERE / "0.1")  # The later programs use this one for these files.
+    # The programs of later releases use the program of 0.1 for these files.
+    program = program_of(HERE / "0.1")
     manager, _ = program.open_manager(copied(folder, name, tmp_path), program.LATER)
     with manager:
         assert manager.verify().problems == ()
@@ -117,7 +118,7 @@ def test_the_last_calls_of_a_killed_release_are_only_in_its_journal(
 
 
 def test_a_file_of_schema_version_1_is_copied_and_migrated(tmp_path: Path) -> None:
-    # which had the same tables, and no jobs that wait for others
+    # Version 1 had the same tables as this file, but no dependencies between jobs.
     folder, name = HERE / "0.1", "values_json.sqlite"
     path = copied(folder, name, tmp_path)
     with closing(sqlite3.connect(path)) as connection:
@@ -197,8 +198,8 @@ def test_the_suite_in_the_docs_of_a_release_passes(suite: Path, tmp_path: Path) 
 
 def run(*arguments: str, cwd: Path | None = None) -> None:
     environment = {key: value for key, value in os.environ.items() if "PYTEST" not in key}
-    environment["PYTEST_DISABLE_PLUGIN_AUTOLOAD"] = "1"  # which takes half of the time
-    environment["PYTHONIOENCODING"] = "utf-8"  # a pipe has another on Windows
+    environment["PYTEST_DISABLE_PLUGIN_AUTOLOAD"] = "1"  # Loading plugins takes half of the time.
+    environment["PYTHONIOENCODING"] = "utf-8"  # On Windows, pipes have another default encoding.
     done = subprocess.run(
         [sys.executable, *arguments],
         cwd=cwd,

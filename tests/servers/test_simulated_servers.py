@@ -39,7 +39,8 @@ def run(script: str, folder: Path, *arguments: str) -> str:
 def test_a_worker_runs_jobs_under_gevent_and_eventlet(
     tmp_path: Path,
 ) -> None:
-    """Their locks are written in Python, and `__exit__` takes exactly three arguments."""
+    """The locks of both libraries are written in Python, and their `__exit__` takes exactly three
+    arguments."""
     said = run(
         """
         import threading
@@ -120,8 +121,8 @@ def test_a_child_forked_by_a_handler_exits_and_the_worker_continues(
 @pytest.mark.slow
 @pytest.mark.filterwarnings("ignore::DeprecationWarning")
 def test_each_forked_child_of_a_preloading_server_can_start_its_own_worker(tmp_path: Path) -> None:
-    """Gunicorn --preload. What was started at import is there in the parent only; what the
-    hook after the fork starts works."""
+    """Simulates `gunicorn --preload`. A worker that was started at import runs only in the parent,
+    so each child starts its own after the fork."""
     with QueueManager() as inherited, Worker("q", lambda job: None, manager=inherited) as worker:
         results = []
         for n in range(3):
@@ -182,8 +183,8 @@ def test_forks_while_threads_push_leave_no_child_hanging_on_a_lock() -> None:
 
 @pytest.mark.slow
 def test_a_reloader_that_imports_the_program_twice_runs_a_job_once(tmp_path: Path) -> None:
-    """The watcher imports it too, and opens nothing; what serves opens the file when it is
-    first used, and so does the one that takes its place."""
+    """The watching process imports the program but opens no file. Each serving process opens the
+    file at its first use."""
     script = """
     import os, subprocess, sys
     from functools import cache
@@ -262,9 +263,11 @@ else:
 @pytest.mark.slow
 @pytest.mark.parametrize("mark", ["WERKZEUG_RUN_MAIN", "RUN_MAIN"])
 def test_a_reloader_that_restarts_the_program_loses_no_job(tmp_path: Path, mark: str) -> None:
-    """Flask's and Django's. The watcher runs the program with a mark in its environment; the
-    app serves on a thread there, the main thread exits with 3 when a file has changed, and the
-    watcher starts it again. The job that ran meanwhile goes back, uncharged, and runs once more."""
+    """Simulates the reloaders of Flask and Django.
+
+    A watcher starts the program with the environment variable `mark`. The app serves on a thread.
+    When a file changes, the main thread exits with code 3, and the watcher restarts the program.
+    The interrupted job runs again, and its first run does not count as an attempt."""
     run(RELOADED, tmp_path, mark)
     assert (tmp_path / "ran").read_text() == "mail 1,mail 1,"
     with QueueManager(tmp_path / "jobs.db") as manager:
@@ -449,8 +452,8 @@ CHILD = """
 def test_changes_by_a_child_process_reach_the_file_but_send_events_only_in_the_child(
     tmp_path: Path, how: str
 ) -> None:
-    """Listeners are of one process each; what the file tells is complete, whichever process
-    did the work. The file has one owner at a time, and says so to the other."""
+    """Listeners get only the events of their own process, but the file has the changes of both.
+    While one process owns the file, the other gets an error."""
     said = run(CHILD, tmp_path, how).splitlines()
     # a fork has a copy of what the parent had received by then
     first, copy = ("forked", 6) if how == "fork" else ("no manager came along", 0)

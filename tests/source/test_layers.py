@@ -121,7 +121,7 @@ class Source:
         return [*imports, *(node for node in attributes if first_name(node) in bound)]
 
     def imports(self) -> Iterator[Import]:
-        """All of them, those inside functions and under `if TYPE_CHECKING:` too."""
+        """Yields all imports, including those inside functions and under `if TYPE_CHECKING:`."""
         for node in self.nodes:
             if isinstance(node, ast.Import):
                 for alias in node.names:

@@ -128,7 +128,7 @@ class Base(RuleBasedStateMachine):
             finally:
                 self.manager.close()
 
-    # -- what rules are made of --------------------------------------------------------------
+    # -- helpers for rules -------------------------------------------------------------------
 
     def tick(self, milliseconds: int = 1) -> None:
         self.last = ""

@@ -70,7 +70,7 @@ QUEUE = st.sampled_from(QUEUES)
 GROUP = st.sampled_from(GROUPS)
 GROUP_CHOICE = st.sampled_from([ANY, ANY, ANY, ANY, None, "a", "b"])
 PICK = st.integers(0, 40)
-"""A choice among the existing ones."""
+"""An index with which a rule picks an existing item, such as a job."""
 
 HOW = st.sampled_from(["stale", "stale", "stale", "missing", "foreign"])
 """The kind of invalid token that a call passes."""

@@ -74,7 +74,7 @@ class FlowMachine(RuleBasedStateMachine):
         found = [j for j in self.model.jobs.values() if not states or j.state in states]
         return found[pick % len(found)] if found else None
 
-    # -- coming in ---------------------------------------------------------------------------
+    # -- adding jobs -------------------------------------------------------------------------
 
     @rule(
         queue=st.sampled_from(QUEUES),
@@ -197,7 +197,7 @@ class FlowMachine(RuleBasedStateMachine):
             else:
                 self.model.fail(job, "unrecoverable")
 
-    # -- from outside ------------------------------------------------------------------------
+    # -- calls that control jobs -------------------------------------------------------------
 
     @rule(pick=PICK)
     def retry(self, pick: int) -> None:
@@ -262,7 +262,8 @@ class FlowMachine(RuleBasedStateMachine):
         self.manager.flush()
         self.harness.crash_and_restart()
         self.held.clear()
-        # of deleted jobs a process knows the newest, and a file those that a dependent needs
+        # Memory remembers the most recently deleted jobs, but the file only those that a dependent
+        # needs.
         waits = [job for job in self.model.jobs.values() if job.state != COMPLETED]
         # no job can wait for a failed and deleted one
         needed = {

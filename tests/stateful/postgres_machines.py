@@ -53,7 +53,7 @@ class PostgresModel(Model):
             super().configure_dlq(queue, settings)
 
     def trim_letters(self, queue: ModelQueue) -> None:
-        """Left to `end_call`."""
+        """Does nothing, because `end_call` deletes the excess dead letters."""
 
     def end_call(self) -> None:
         for queue in self.queues.values():
@@ -132,22 +132,24 @@ class PostgresMachine(OnPostgres, MemoryMachine):
         self.model.mind_groups()
 
     def learn_expired(self, queue: str) -> None:
-        """In the order in which the claim came to them, since retention keeps the last ones."""
+        """Fails expired jobs in the same order as the claim did, since retention keeps the last
+        ones."""
         for job in map(self.model.find, self.failed):
             if job is not None and job.is_expired(self.model.now):
                 self.model.finalize(job, "ttl_expired")
         self.model.end_call()
 
     def _ack_batch(self, items: list[tuple[str, str | None, Any]]) -> None:
-        """Finished jobs come first, so that the model too sees them before retention does."""
+        """Acks finished jobs first, so that the model sees them before retention deletes them, as
+        PostgreSQL does."""
         finished = {job.id for job in self.model.jobs if job.state in ("completed", "failed")}
         super()._ack_batch(sorted(items, key=lambda item: item[0] not in finished))
 
     @needs(2, "pending")
     @rule(queue=QUEUE, seconds=st.sampled_from([3, 46]), n=st.sampled_from([1, 2, 4, 6]))
     def pull_late(self, queue: str, seconds: int, n: int) -> None:
-        """The claim is the first to find that jobs are due or expired. Otherwise the listing of the
-        comparison, or a pass, nearly always comes before it."""
+        """Lets a claim be the first to find due or expired jobs. In other rules, a listing or a
+        maintenance pass nearly always finds them first."""
         self.tick(seconds * 1000)
         self.pull_batch(queue, n, 30, None, ANY)
 
@@ -155,7 +157,7 @@ class PostgresMachine(OnPostgres, MemoryMachine):
     @rule()
     @seldom
     def clean_up(self) -> None:
-        """All of it, without the deadlines that `run_pending` would meet first."""
+        """Runs only the clean-up. `run_pending` would apply the due deadlines first."""
         self.tick()
         STATISTICS["clean-up"] += 1
         postgres_engine(self.manager).maintenance._clean_up()

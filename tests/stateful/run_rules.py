@@ -161,7 +161,7 @@ class RunRules(Base):
             else:
                 self._fail(job.id, job.token, end == "give up")
 
-    # -- verbs that ask for a token: each is also called with a wrong one -------------------------
+    # -- operations that take a token: each is also called with a wrong one -----------------------
 
     def _ack(self, job_id: str, token: str | None, result: Any) -> None:
         self.both(

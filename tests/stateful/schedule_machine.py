@@ -304,7 +304,7 @@ class ScheduleMachine(RuleBasedStateMachine):
         else:
             assert self.manager.fail(job, "no", unrecoverable=True).applied
 
-    # -- time, and ends ----------------------------------------------------------------------
+    # -- time and restarts -------------------------------------------------------------------
 
     @rule(ms=STEP)
     def advance(self, ms: int) -> None:

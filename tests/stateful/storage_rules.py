@@ -18,8 +18,8 @@ from tests.support.storage_check import check_storage
 
 
 class StorageRules(Base):
-    """Without threads every verb commits before it returns, but for those that only set something:
-    what is lost with a process that had more to write is the matter of tests/crashes."""
+    """Without threads, every operation commits before it returns, except those that only change a
+    setting. `tests/crashes` covers processes that die with unwritten changes."""
 
     on_disk = True
     ended_before: Counter[tuple[str, str]]

@@ -31,7 +31,7 @@ from tests.support.faulty_disk import Disk, on_disk
 from tests.support.internals import memory_engine
 from tests.support.journal import copy_as_killed
 
-PENDING, COMPLETED, FAILED = 0, 3, 4  # in the file
+PENDING, COMPLETED, FAILED = 0, 3, 4  # The file stores the states as these numbers.
 HOUR = 3600
 SLOW = {"flush_interval": HOUR, "max_lag": HOUR}
 """Nothing is written without a caller that waits for it."""

@@ -48,7 +48,7 @@ def stepped(path: Path, clock: VirtualClock) -> QueueManager:
 
 @pytest.mark.posix
 def test_a_job_whose_process_is_killed_runs_once_more_and_has_one_stall(tmp_path: Path) -> None:
-    # a killed process, and one that lives on and loses the lease alone
+    # The first run is lost in a kill. The later runs lose their leases while the process lives.
     path, job_ids = tmp_path / "jobs.db", []
 
     def begin() -> None:
@@ -71,7 +71,7 @@ def test_a_job_whose_process_is_killed_runs_once_more_and_has_one_stall(tmp_path
             assert manager.pull("q") is None
             clock.advance(seconds=31)
             manager.run_pending()
-        # the first one had no listener yet
+        # The first stall happened during recovery, before the listener subscribed.
         assert [event.job_id for event in received] == [job_ids[0]] * 2
         assert job_ids[0] == job_ids[1]
         assert manager.get_state(job_ids[0]) == "failed"
@@ -117,7 +117,8 @@ def test_a_full_file_stores_each_batch_completely_or_not_at_all_and_loses_no_run
 
 @pytest.mark.parametrize("moved", [0, 1, 500])
 def test_no_job_is_lost_while_due_jobs_become_ready(tmp_path: Path, disk: Disk, moved: int) -> None:
-    # the hand-over is memory alone, so neither a failing disk nor a kill can halve it
+    # Due jobs become ready in memory only, so neither a failing disk nor a kill can leave that
+    # change half written.
     clock = VirtualClock()
     manager = stepped(tmp_path / "a.db", clock)
     due = [
@@ -200,7 +201,7 @@ def test_jobs_of_a_killed_process_are_finished_by_one_worker_in_the_next_process
 def test_after_a_kill_during_a_sweep_the_next_process_runs_every_job(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    # the maintenance tasks hold memory only, and begin anew with the process
+    # Maintenance tasks keep their progress only in memory, so the next process starts them again.
     clock = VirtualClock()
     manager = stepped(tmp_path / "a.db", clock)
     manager.push_batch("q", [JobSpec("n", i, backoff=Backoff.fixed(0)) for i in range(20)])
@@ -233,7 +234,7 @@ def test_after_a_kill_during_a_sweep_the_next_process_runs_every_job(
 def test_an_error_after_a_push_was_accepted_is_not_raised_by_the_push(
     tmp_path: Path, disk: Disk
 ) -> None:
-    # a listener that raises, and a disk that is locked
+    # The errors come from a listener and from a locked database.
     with stepped(tmp_path / "a.db", VirtualClock()) as manager:
 
         def raises(event: Any) -> None:
@@ -255,7 +256,7 @@ def test_an_error_after_a_push_was_accepted_is_not_raised_by_the_push(
 def test_opening_a_file_where_sqlite_cannot_use_a_write_ahead_log_raises(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, how: str
 ) -> None:
-    # never a surprise at the first push
+    # The error must come when the file is opened, not at the first push.
     plain_connect = sqlite3.connect
 
     class Elsewhere(sqlite3.Connection):
@@ -401,7 +402,6 @@ def test_a_decoding_error_counts_only_against_the_job_with_the_bad_payload(tmp_p
 def test_different_paths_to_one_file_are_treated_as_the_same_file(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    # and there is no file called :memory:
     monkeypatch.chdir(tmp_path)
     with QueueManager("q.db") as manager:
         manager.push("q", 1)

@@ -24,7 +24,7 @@ def path(tmp_path: Path) -> Path:
 
 @pytest.fixture
 def manager(path: Path) -> Iterator[QueueManager]:
-    # nothing is written unasked
+    # With these intervals, the writer commits only when a call asks for it.
     with QueueManager(SqliteStorage(path, flush_interval=3600, max_lag=3600)) as opened:
         yield opened
         check(opened)

@@ -86,7 +86,8 @@ def test_the_garbage_collector_does_not_run_while_jobs_are_read(path: Path) -> N
         manager.push_batch("q", [("n", 1)] * 5000)
     phases: list[str] = []
     thresholds = gc.get_threshold()
-    gc.set_threshold(100)  # a run for every 100 jobs, unless it is paused
+    # Unless it is paused, the collector now runs after every 100 new objects.
+    gc.set_threshold(100)
     gc.callbacks.append(lambda phase, _: phases.append(phase))
     try:
         manager = opened(path)
@@ -136,11 +137,12 @@ def test_an_idle_manager_notices_that_another_manager_took_its_file(
 ) -> None:
     import fcntl
 
-    # instead of a minute
+    # By default, an idle manager checks its ownership only once a minute.
     monkeypatch.setattr("bunqueue_py.storage.sqlite.writer._GUARD_IDLE", 0.1)
     manager = QueueManager(path)
     lock = path.with_name("jobs.db.lock")
-    # as an older release does it, which knows no other lock; in one step, before the manager looks
+    # Take only the lock file, as an older release does. Replace it atomically, so that the manager
+    # never finds it missing or unlocked.
     with open(path.with_name("other.lock"), "w") as other:
         fcntl.flock(other, fcntl.LOCK_EX)
         os.replace(other.name, lock)

@@ -382,7 +382,9 @@ def test_a_foreign_file_with_an_interrupted_checkpoint_is_refused_unchanged(
     with pytest.raises(StorageError, match="another application"):
         open_database(str(path))
     after = folder(path.parent)
-    after.pop("jobs.db-shm")  # only the log says whose it is, and SQLite makes an index to read it
+    # Only the write-ahead log shows which application owns the file, and SQLite creates this index
+    # to read the log.
+    after.pop("jobs.db-shm")
     assert after == before
 
 
@@ -741,7 +743,8 @@ def test_reading_a_file_does_not_release_the_locks_of_its_owner_in_the_same_proc
         read_transaction(str(path), count)
         usable_path(str(path))
 
-        # which SQLite allows to a single user of the file; a forked child would not do as that
+        # SQLite allows this change only if no other connection holds a lock. The test needs a new
+        # process, because a forked child would inherit SQLite's state.
         code = "import sqlite3, sys; c = sqlite3.connect(sys.argv[1], timeout=0); "
         code += "c.execute('PRAGMA journal_mode = DELETE')"
         intruder = subprocess.run(
@@ -765,7 +768,8 @@ def test_a_leaked_connection_is_never_closed_by_the_garbage_collector(path: Path
 @pytest.mark.slow
 @pytest.mark.posix
 def test_a_forked_child_does_not_damage_the_log_of_a_later_owner(path: Path) -> None:
-    # Closing it, without another user of the file, would remove the log of that name.
+    # If the child closed its inherited connection as the file's last user, SQLite would delete the
+    # later owner's write-ahead log.
     held = [open_database(str(path)).connection]
 
     def forget() -> None:

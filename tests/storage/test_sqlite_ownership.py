@@ -327,7 +327,7 @@ def test_a_child_between_fork_and_exec_does_not_keep_the_lock(
 
     if not removable:
         monkeypatch.setattr(os, "unlink", refuse)
-    # As between fork and exec: it has the descriptor and runs no code of ours.
+    # Like a child between fork and exec, the neighbour has the descriptor but runs no code of ours.
     owned = take(path)
     with neighbour(lambda: None):
         owned.release()

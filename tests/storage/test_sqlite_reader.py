@@ -30,20 +30,20 @@ open_readonly = QueueManager.open_readonly
 
 
 def filled(path: Path, jobs: int = 3) -> list[str]:
-    """Makes a file with that many jobs, closed in good order; their ids."""
+    """Creates a cleanly closed file with that many jobs, and returns their ids."""
     with managed(path) as manager:
         return [job.id for job in manager.push_batch("emails", [("welcome", 1)] * jobs)]
 
 
 def add(path: Path) -> None:
-    """An owner comes, adds a job and goes."""
+    """Opens the file as its owner, adds a job, and closes the file."""
     with managed(path) as manager:
         manager.push("emails")
 
 
 class Watched:
-    """Every connection that reads a file: the queries are kept in `asked`. While a file is read
-    without an owner, the next call of `meanwhile` comes after each query."""
+    """Watches the connections that read a file without an owner. Records each query in `asked`, and
+    then calls the next function in `meanwhile`."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.asked: list[tuple[Any, ...]] = []
@@ -81,14 +81,14 @@ def watched(monkeypatch: pytest.MonkeyPatch) -> Watched:
     return Watched(monkeypatch)
 
 
-# -- how it asks -----------------------------------------------------------------------------------
+# -- queries ---------------------------------------------------------------------------------------
 
 
 def plans(path: Path, watched: Watched) -> list[str]:
-    """How SQLite goes about the queries that were asked."""
+    """SQLite's plans for the recorded queries."""
     with closing(sqlite3.connect(path)) as connection:
         return [
-            row[3].replace(" TABLE", "")  # so before 3.36
+            row[3].replace(" TABLE", "")  # SQLite before 3.36 includes this word.
             for query, *values in watched.asked
             for row in connection.execute(f"EXPLAIN QUERY PLAN {query}", *values)
         ]
@@ -167,7 +167,8 @@ def test_reading_leaves_no_trace(path: Path, tmp_path: Path) -> None:
 def test_a_read_starts_again_if_a_manager_opens_and_closes_the_file_meanwhile(
     path: Path, watched: Watched
 ) -> None:
-    # It is read without locks, and a checkpoint changes pages under such a reader.
+    # A file without an owner is read without locks, so a checkpoint can change pages during the
+    # read.
     filled(path)
     view = open_readonly(path)
     watched.meanwhile = [lambda: add(path)]

@@ -277,7 +277,7 @@ def test_rows_have_only_types_that_sqlite_knows() -> None:
     assert {type(value) for value in values} == {str, int, bytearray}
 
 
-# -- back again ------------------------------------------------------------------------------------
+# -- decoding --------------------------------------------------------------------------------------
 
 
 @pytest.mark.parametrize("make", [new_record, worn_record])

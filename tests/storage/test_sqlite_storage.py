@@ -313,7 +313,7 @@ def test_damage_found_while_a_file_is_read_raises(path: Path) -> None:
 
 
 def test_reads_do_not_keep_the_write_ahead_log_from_shrinking(path: Path) -> None:
-    for _ in range(2):  # the second finds jobs when it opens the file
+    for _ in range(2):  # The second manager finds jobs when it opens the file.
         with managed(path, keep_results=0) as manager:
             job = manager.push("emails", BIG)
             manager.ack(manager.pull("emails"), BIG)
@@ -357,7 +357,7 @@ def test_a_new_connection_creates_the_log_again(path: Path, disk: Disk) -> None:
     assert len(waiting_in(path)) == 3
 
 
-# -- a file that goes away under it ----------------------------------------------------------------
+# -- a file that disappears while it is open -------------------------------------------------------
 
 
 @pytest.mark.posix
@@ -442,7 +442,7 @@ def test_an_unclean_close_loses_nothing(path: Path, caplog: pytest.LogCaptureFix
     assert CRASHED in caplog.text
 
 
-@pytest.mark.slow  # a close gives a commit a second at the least
+@pytest.mark.slow  # A close waits at least a second for a commit.
 def test_a_commit_that_hangs_keeps_the_file_locked_until_it_ends(path: Path, disk: Disk) -> None:
     storage = SqliteStorage(path, max_lag=3600)
     manager = QueueManager(storage)

@@ -51,7 +51,8 @@ def blocked(path: Path) -> None:
 
 
 def closed_in_vain(manager: QueueManager, disk: Disk) -> StorageError:
-    """The error of a close while nothing can be written. Afterwards the disk is well."""
+    """Closes the manager while the disk fails, repairs the disk, and returns the error of the
+    close."""
     disk.fail()
     with pytest.raises(StorageError) as caught:
         manager.close()
@@ -74,7 +75,7 @@ def with_line(text: str, line: Any) -> str:
 
 
 def with_head(text: str, **parts: Any) -> str:
-    """That text of such a file, with other parts of its first line."""
+    """Replaces fields in the JSON header of a file of saved changes."""
     head, rest = text.split("\n", 1)
     return json.dumps({**json.loads(head), **parts}) + "\n" + rest
 
@@ -104,7 +105,7 @@ def test_only_the_file_owner_may_read_the_saved_changes(path: Path, disk: Disk) 
     assert beside(path).stat().st_mode == path.stat().st_mode
 
 
-@pytest.mark.slow  # a close gives a commit a second at the least
+@pytest.mark.slow  # A close waits at least a second for a commit.
 def test_a_commit_that_hangs_does_not_block_the_close(path: Path, disk: Disk) -> None:
     manager = QueueManager(SqliteStorage(path, max_lag=3600))
     disk.gate.clear()

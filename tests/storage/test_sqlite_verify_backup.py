@@ -57,14 +57,14 @@ def verify(path: Path) -> Report:
 
 
 def filled(path: Path, jobs: int = 3, size: int = 10) -> list[str]:
-    """Makes a file with that many jobs, closed in good order; their ids."""
+    """Creates a cleanly closed file with that many jobs, and returns their ids."""
     with managed(path) as manager:
         added = manager.push_batch("emails", [("welcome", "x" * size)] * jobs)
     return [job.id for job in added]
 
 
 def backed_up(target: Path, jobs: int) -> list[str]:
-    """Makes a backup with that many jobs; their ids."""
+    """Creates a backup with that many jobs, and returns their ids."""
     with TemporaryDirectory() as elsewhere:
         ids = filled(Path(elsewhere, "jobs.db"), jobs)
         backup(Path(elsewhere, "jobs.db"), target)
@@ -359,7 +359,7 @@ def test_a_kill_during_a_backup_keeps_the_older_one_and_the_next_attempt_cleans_
         pass
     left = names(target.parent)
     assert left[0] == "copy.db"
-    assert len(left) == 3, "a lock and a part of the copy"
+    assert len(left) == 3, "the kill must leave a lock file and a partial copy"
     assert ids_in(target) == older
     backup(path, target)
     assert names(target.parent) == ["copy.db"]

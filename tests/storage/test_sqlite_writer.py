@@ -864,7 +864,7 @@ def test_waiting_changes_continue_when_writing_fails(threaded: Bench) -> None:
     threaded.connection.gate.set()
     thread.join(60)
     assert got == [None]
-    push(threaded)()  # and while it fails no change waits
+    push(threaded)()  # While the disk fails, changes do not wait for the writer.
 
 
 def test_waiting_changes_continue_at_close(threaded: Bench) -> None:

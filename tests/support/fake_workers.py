@@ -41,7 +41,7 @@ class FakeStatus:
 
 
 def join(manager: QueueManager, status: FakeStatus) -> str:
-    """Has the worker join those of queue q; returns its id."""
+    """Registers a fake worker for the queue `q`, and returns the worker's id."""
     worker: Any = status
     manager.backend.attach(worker, lambda: (0, None), "q", worker)
     return manager.workers.list()[-1].id

@@ -21,9 +21,11 @@ COMMITS = (
 
 
 class Disk:
-    """Commits raise `fault` if there is one, and stand still at a closed `gate`, having set
-    `reached`. `lasts` is how many commits go well before the fault shows; `fails` is
-    asked at each statement within a commit."""
+    """Makes commits fail or block.
+
+    A commit raises `fault` if one is set, but `lasts` commits succeed first. While `gate` is
+    closed, a commit sets `reached` and blocks. `fails` is called for each statement of a commit,
+    and says whether that statement fails."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.fault: Exception | None = None
@@ -32,7 +34,7 @@ class Disk:
         self.gate = threading.Event()
         self.gate.set()
         self.reached = threading.Event()
-        #: that of who writes, the last one that was opened
+        #: The writing connection that was opened last.
         self.connection: Any = None
         connect = sqlite3.connect
         disk = self
@@ -46,7 +48,7 @@ class Disk:
                 return super().execute(text, *parameters)
 
         def connect_to_disk(database: Any, **options: Any) -> sqlite3.Connection:
-            # only who writes: a test that looks at the file is to see what is there
+            # Only writing connections get faults, so that a test can still read the file.
             if "mode=rw" in str(database):
                 options["factory"] = Connection
                 self.connection = connect(database, **options)

@@ -22,7 +22,7 @@ VARIABLE = "BUNQUEUE_TEST_POSTGRES"
 def find_programs():
     """The folder of `postgres`, from the path or where Debian puts it; `None` if there is none."""
     if os.name != "posix":
-        return None  # `Server` listens on a Unix socket; there, give an address in `VARIABLE`
+        return None  # `Server` needs a Unix socket. On Windows, set an address in `VARIABLE`.
     found = shutil.which("postgres") or max(
         Path("/usr/lib/postgresql").glob("*/bin/postgres"), default=None
     )
@@ -76,7 +76,7 @@ class Server:
 
     def sql(self, statement):
         """Returns the rows, if there are any."""
-        import psycopg  # `is_available` is also asked where that is missing
+        import psycopg  # This module must be importable without psycopg, for `is_available`.
 
         with psycopg.connect(self.address, autocommit=True) as connection:
             cursor = connection.execute(statement)

@@ -127,7 +127,8 @@ def slowly(job: Job) -> str:
 
 
 def fork(job: Job) -> Any:
-    """Forks; both processes come back, the child as the data says. Returns the child's status."""
+    """Forks, and returns the child's exit code. The child exits, raises or returns as `job.data`
+    says."""
     if job.name != "forks":
         return job.data
     child = os.fork()
@@ -257,7 +258,7 @@ class Mute(Exception):
 
 
 class Delegates(Exception):
-    """Reads what it lacks from a dict, as some wrappers do."""
+    """Looks up missing attributes in a dict, as some wrappers do, and so raises `KeyError`."""
 
     def __getattr__(self, name: str) -> Any:
         return {}[name]
@@ -278,7 +279,7 @@ class Frozen(Exception):
 
 
 class Later(DelayJob):
-    """Has forgotten to say how much later."""
+    """A `DelayJob` without a delay, because it does not call the base constructor."""
 
     def __init__(self) -> None: ...
 

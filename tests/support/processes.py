@@ -8,7 +8,8 @@ import time
 from contextlib import suppress
 
 SIGKILL = 9
-"""Windows has no name for it. There `os.kill` ends the process at once, with this exit code."""
+"""Windows has no `signal.SIGKILL`. There, `os.kill` ends the process at once with this exit
+code."""
 
 KILLED = SIGKILL if sys.platform == "win32" else -SIGKILL
 """The `returncode` of a process that `os.kill(pid, SIGKILL)` has ended."""
@@ -30,7 +31,7 @@ def signal_every_process(pid: int, number: int = signal.SIGTERM) -> None:
     processes = []
     with suppress(psutil.NoSuchProcess):
         processes.append(psutil.Process(pid))
-        if sys.platform != "win32":  # There, a signal kills a process at once.
+        if sys.platform != "win32":  # On Windows, a signal would kill the descendants at once.
             processes += processes[0].children(recursive=True)
     for process in reversed(processes):
         with suppress(psutil.NoSuchProcess):
@@ -38,11 +39,11 @@ def signal_every_process(pid: int, number: int = signal.SIGTERM) -> None:
 
 
 def open_descriptors() -> int:
-    """On Windows those of files and of `os.pipe`: sockets have none there."""
+    """Counts the open file descriptors. On Windows, sockets have none and are not counted."""
     if sys.platform != "win32":
         return len(os.listdir("/dev/fd"))
     found = 0
-    for number in range(8192):  # all that its C library has
+    for number in range(8192):  # This is the limit of the C runtime on Windows.
         with suppress(OSError):
             os.get_inheritable(number)
             found += 1
@@ -50,8 +51,8 @@ def open_descriptors() -> int:
 
 
 def exists(pid: int) -> bool:
-    """On POSIX also if it has ended and nobody has waited for it yet."""
-    if sys.platform == "win32":  # where signal 0 is Ctrl-C
+    """Whether the process exists. On POSIX, a zombie still exists."""
+    if sys.platform == "win32":  # On Windows, signal 0 would send Ctrl-C.
         import _winapi
 
         try:
@@ -70,7 +71,8 @@ def exists(pid: int) -> bool:
 
 
 def runs(pid: int) -> bool:
-    """Until its last thread has ended: only then are its files and pipes closed."""
+    """Whether any thread of the process is alive. Its files and pipes stay open until the last
+    thread has ended."""
     if sys.platform == "win32":
         return exists(pid)
     if sys.platform != "linux":

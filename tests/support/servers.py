@@ -64,7 +64,7 @@ class Server:
 
 @contextlib.contextmanager
 def serve(folder: Path, *command: str, listener: socket.socket | None = None) -> Iterator[Server]:
-    """Runs a program, and sees it end on SIGTERM."""
+    """Runs a program during the block, and then asserts that SIGTERM stops it."""
     server = Server(folder, command, listener)
     try:
         yield server

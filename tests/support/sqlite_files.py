@@ -31,7 +31,7 @@ from tests.support.checks import SystemClock
 
 STATES = PENDING, BLOCKED, ACTIVE, COMPLETED, FAILED = range(5)
 NOT_FOUND = "No such file|cannot find the file|File not found"
-"""In the words of POSIX, Windows and Wine."""
+"""Matches the error for a missing file on POSIX, Windows and Wine."""
 
 as_root = pytest.mark.skipif(
     not hasattr(os, "geteuid") or os.geteuid() != 0, reason="mounts a file system: root only"
@@ -119,7 +119,8 @@ def folder(path: Path) -> dict[str, bytes]:
 
 
 def read_elsewhere(path: Path) -> bytes:
-    """Its content, read by another process: here, closing it would take away SQLite's locks."""
+    """Reads the file in another process, because closing it in this one would release SQLite's
+    locks."""
     code = "import sys; sys.stdout.buffer.write(open(sys.argv[1], 'rb').read())"
     return subprocess.check_output([sys.executable, "-ISc", code, path])
 

@@ -27,7 +27,8 @@ def until(condition: Callable[[], Any], what: str, seconds: float = TIMEOUT) -> 
 
 
 def is_in_handler(queue: Queue, job: Job) -> bool:
-    """On PostgreSQL a job is `active` a moment earlier, while its claim is on the way back."""
+    """Whether a worker has the job. Its state cannot tell: on PostgreSQL, a job is `active` before
+    the claim's reply reaches the worker."""
     return any(job.id in worker.job_ids for worker in queue.manager.workers.list())
 
 

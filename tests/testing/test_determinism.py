@@ -44,7 +44,7 @@ stories = st.lists(st.one_of(add, add, move, move, plain), max_size=30)
 
 
 def play(story: list[dict[str, Any]], storage: Path | None, *, crashes: bool) -> list[Any]:
-    """Plays the story, checking the engine after each step; returns all that was seen."""
+    """Runs the actions, checks the engine after each one, and returns the observations."""
     with Harness(storage, seed=1) as h:
         seen: list[Any] = []
 

@@ -24,8 +24,8 @@ from tests.threads.interruption import LEASE, SCENARIOS, Verb, World, scenario
 
 
 def groups_to_spare(world: World) -> None:
-    """Groups with ready, delayed, blocked and paused jobs; each obstacle ends by itself or
-    in the aftermath."""
+    """Creates groups with ready, delayed, blocked and paused jobs. Each job can run after some
+    time, or after `aftermath` has lifted the limits."""
     groups = Queue("q", world.manager).groups
     for group in ("a", "b", "blocked", "paused"):
         world.push(1, group=group)

@@ -63,7 +63,8 @@ def lock_lines(path: str) -> frozenset[int]:
             if any("lock" in text for text in texts):
                 lines.add(node.lineno)
         if isinstance(node, ast.Try):
-            lines.add(node.lineno)  # no instruction, and so outside of the `with` around it
+            # A `try:` line has no real instruction, so an enclosing `with` does not cover it.
+            lines.add(node.lineno)
             for part in node.finalbody:
                 if ".release(" in ast.unparse(part):
                     lines.update(range(part.lineno, (part.end_lineno or part.lineno) + 1))

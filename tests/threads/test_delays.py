@@ -20,8 +20,8 @@ PATIENCE = 60
 def test_a_delayed_job_never_starts_early(
     tmp_path: Path, slow_rounds: Callable[[int, int], int], on: str
 ) -> None:
-    """Random delays up to 2 s, an idle worker, the real clock. What was due at one moment
-    starts in the order in which it was added."""
+    """An idle worker gets jobs with random delays of up to 2 s. Jobs that are due at the same time
+    must start in the order in which they were added."""
     n, longest = slow_rounds(300, 2_000), slow_rounds(1, 2)
     dice = Random(58)
     with QueueManager(None if on == "memory" else tmp_path / "jobs.db") as manager:

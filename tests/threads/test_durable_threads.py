@@ -74,7 +74,7 @@ def test_concurrent_durable_pushes_share_a_commit(disk: Disk, tmp_path: Path) ->
         assert all(thread.is_alive() for thread in threads)
         disk.gate.set()
         joined(threads)
-        # one that had started when most calls came, and one for all of them
+        # One commit was already running when the calls arrived, and one more serves all of them.
         assert memory_engine(manager).state.storage.health().commits <= before + 2  # type: ignore[union-attr]
         assert len(on_disk(tmp_path / "jobs.db")) == THREADS + 1
 
@@ -237,7 +237,8 @@ def test_the_writer_takes_over_a_commit_that_ctrl_c_stops_at_any_line(tmp_path: 
             assert len(on_disk(path)) == added, trap.hit
             if trap.hit is not None:
                 stopped_in.add(trap.hit.split()[-1])
-            elif "(succeeded)" in stopped_in:  # before that, the writer was faster
+            # Before this point, a missed trap only means that the writer thread committed first.
+            elif "(succeeded)" in stopped_in:
                 break
         assert "(succeeded)" in stopped_in
         assert manager.health().ok

@@ -423,7 +423,7 @@ def use_everything(rounds: int, timeout: float) -> None:
 
 
 def test_one_queue_object_serves_sixteen_threads_with_every_method() -> None:
-    """With a listener that reads and a handler that pushes."""
+    """Meanwhile, a listener makes queries and a handler adds jobs."""
     use_everything(1, TIMEOUT)
 
 
@@ -431,7 +431,6 @@ def test_one_queue_object_serves_sixteen_threads_with_every_method() -> None:
 def test_one_queue_object_serves_sixteen_threads_with_every_method_in_a_long_run(
     slow_rounds: Callable[[int, int], int],
 ) -> None:
-    """The long form."""
     use_everything(slow_rounds(8, 100), 300)
 
 

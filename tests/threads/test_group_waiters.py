@@ -83,7 +83,7 @@ def line(manager: QueueManager) -> Any:
     return () if state is None else state.waiters.line
 
 
-# -- whose jobs ------------------------------------------------------------------------------
+# -- selecting groups ------------------------------------------------------------------------
 
 
 def test_a_push_does_not_wake_a_pull_that_wants_another_group(manager: QueueManager) -> None:
@@ -114,7 +114,7 @@ def test_the_longest_waiting_pull_that_accepts_a_job_gets_it(
 
 
 def test_a_slow_cancelled_pull_does_not_withhold_a_job_from_the_next_pull() -> None:
-    """As that of a closing worker whose event loop is busy."""
+    """A closing worker whose event loop is busy has such a pull."""
     go = threading.Event()
 
     class Slow(VirtualClock):
@@ -165,7 +165,6 @@ def test_resuming_a_queue_wakes_pulls_for_grouped_jobs(manager: QueueManager, qu
 def test_no_waiting_pull_gets_a_job_while_the_queue_is_paused(
     manager: QueueManager, queue: Queue
 ) -> None:
-    """Four threads in pull, pause, four pushes: nothing before resume, all four after."""
     waiting = [Waiting(manager, choice) for choice in (ANY, "a", None, "a")]
     queue.pause()
     for group in (None, "a", "a", None):
@@ -418,7 +417,8 @@ def test_the_timer_of_a_group_is_set_when_a_pull_for_it_arrives(
 
 
 def test_a_pull_whose_job_was_taken_waits_for_the_next_due_time() -> None:
-    """Another thread takes the job for which it woke up, before it has the lock."""
+    """The pull wakes up for a job, but another caller takes that job before the pull gets the
+    lock."""
     both_wait = threading.Event()
     stolen = []
 
@@ -497,7 +497,7 @@ def crowd(n: int, work: Callable[[], None]) -> None:
 def test_8_threads_never_exceed_the_concurrency_of_a_group(
     manager: QueueManager, queue: Queue
 ) -> None:
-    """Limit 1, a lost lease and its late finisher among them; never two are claimed."""
+    """The limits must also hold when a job's lease expires and its ack comes late."""
     queue.groups["a"].set_concurrency(1)
     queue.groups["b"].set_concurrency(2)
     n = 60
@@ -540,7 +540,6 @@ def test_8_threads_never_exceed_the_concurrency_of_a_group(
 def test_four_threads_never_exceed_a_rate_limit(
     manager: QueueManager, queue: Queue, group: str | None
 ) -> None:
-    """10 in a window, 4 threads; the window slid over the stamped starts."""
     most, per, n = 10, 0.05, 80
     manager.set_rate_limit("q", most, per, group=group)
     queue.add_bulk([JobSpec("j", i, group=group) for i in range(n)])
@@ -567,7 +566,7 @@ def test_four_threads_never_exceed_a_rate_limit(
 def test_limited_jobs_all_run_in_order_with_four_threads(
     manager: QueueManager, queue: Queue
 ) -> None:
-    """2 in a window, 100 numbered jobs; a lock around the pull tells the order."""
+    """The threads pull under a lock, so that `seen` has the order of the pulls."""
     queue.limits.set_rate_limit(2, per=0.005)
     queue.add_bulk([JobSpec("j", i) for i in range(100)])
     seen: list[int] = []

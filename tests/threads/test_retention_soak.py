@@ -83,7 +83,7 @@ def test_two_million_jobs_leave_a_file_about_as_large_as_what_is_kept(
 def test_with_the_defaults_memory_is_bounded_and_totals_count_all_jobs(
     slow_rounds: Callable[[int, int], int],
 ) -> None:
-    """The file's half is above."""
+    """This test covers memory. The test above covers the size of a file."""
     jobs = slow_rounds(60_000, 1_000_000)
     sizes: list[int] = []
     with QueueManager() as manager:

@@ -26,8 +26,8 @@ PATIENCE = 120
 def test_many_threads_on_a_file_run_each_job_exactly_once(
     tmp_path: Path, slow_rounds: Rounds
 ) -> None:
-    """Three workers of eight threads, in place of three processes; a second owner of the file
-    is refused by its type."""
+    """Three workers with eight threads each use one manager. A second owner of the file is
+    refused."""
     n, runs, lock = slow_rounds(1000, 5000), Counter[str](), threading.Lock()
 
     def handler(job: Any) -> None:
@@ -122,7 +122,7 @@ def cost(storage: Path | None, n: int) -> dict[str, int]:
 def test_the_cost_of_a_call_does_not_grow_with_the_backlog(
     tmp_path: Path, slow_rounds: Rounds, on: str
 ) -> None:
-    """Counted in steps, not in time; the file is written, so its row counts too."""
+    """The cost is counted in lines of Python. With a file, it includes writing the job's row."""
     few, many = 6_000, slow_rounds(20_000, 200_000)
     costs = [cost(None if on == "memory" else tmp_path / f"{n}.db", n) for n in (few, many)]
     for name, before in costs[0].items():

@@ -46,7 +46,6 @@ def test_an_idle_manager_sleeps_until_the_next_scheduled_run(tmp_path: Path) -> 
 
 
 def test_concurrent_upserts_leave_one_scheduler_and_one_job() -> None:
-    """One process owns the file, so "processes" are threads."""
     done: list[str] = []
     with QueueManager() as manager:
         queue = Queue("q", manager)
@@ -101,7 +100,6 @@ def test_schedulers_raise_in_a_forked_child_and_continue_in_the_parent() -> None
 
 
 def test_a_second_process_that_starts_the_same_schedulers_is_refused(tmp_path: Path) -> None:
-    """One process owns the file; the others get an error. The environment is not examined."""
     path = tmp_path / "jobs.db"
     with QueueManager(path) as manager:
         Queue("q", manager).schedulers.upsert("s", every=60)
@@ -128,7 +126,6 @@ CHILD = """
 def test_after_a_kill_at_any_time_each_scheduled_run_has_one_job(
     tmp_path: Path, slow_rounds: object
 ) -> None:
-    """SIGKILL at any moment, and a start after each."""
     path = tmp_path / "jobs.db"
     for round in range(slow_rounds(6, 60)):  # type: ignore[operator]
         child = subprocess.Popen(

@@ -16,7 +16,7 @@ from tests.support.storage_check import check_storage
 
 THREADS = 6
 SIZES = [2, 2, 2, 4094, 4095, 10_000]
-"""Of payloads: a row has room for 4,096 bytes, and two of them are quotes."""
+"""Payload lengths around the limit of a row, which is 4,096 bytes including JSON's two quotes."""
 
 
 @pytest.mark.slow

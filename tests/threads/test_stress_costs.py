@@ -192,8 +192,8 @@ def calls_between(log: str) -> list[str]:
 def test_twenty_idle_workers_sleep(
     storage: Path | None, slow_rounds: Rounds, kind: str, tmp_path: Path
 ) -> None:
-    """Not one system call of any thread, but for the test's own sleep. Where there is no strace
-    the context switches tell: each wake-up would be one.
+    """No thread may make a system call, except for the test's own sleep. Without strace, the test
+    counts context switches, since each wake-up causes one.
 
     The heartbeat and the writer still have work after the last job, so the test observes one period
     after another until one is quiet. With a thread that polls, no period is quiet."""

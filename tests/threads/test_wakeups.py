@@ -154,7 +154,8 @@ def test_a_loop_whose_start_was_interrupted_ends_up_with_one_thread(interrupted:
     loop.start()
     assert ran.wait(10)
     assert len(set(threading.enumerate()) - before) == 1
-    # one that was not recorded, as if it had been interrupted a moment later
+    # A slightly later interrupt would leave a thread that the loop has not recorded. Such a thread
+    # must exit by itself.
     again = threading.Thread(target=loop._run, daemon=True)
     again.start()
     again.join(10)
@@ -194,7 +195,7 @@ def test_a_delayed_wake_up_does_not_leave_a_listener_asleep() -> None:
     box.offer(1)
     box.offer(2)
     try:
-        assert second.wait(5), "it sleeps and is not woken"
+        assert second.wait(5), "the listener was not woken"
     finally:
         box.ring()
         assert box.close(5)

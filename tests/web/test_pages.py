@@ -373,7 +373,7 @@ def test_the_local_server_closes_a_silent_connection(h, monkeypatch, capsys):
         LocalServer(lambda: nullcontext(h.manager), 0, [], read_only=True) as server,
         socket.create_connection(server.server_address, timeout=30) as silent,
     ):
-        server.daemon_threads = False  # so that closing the server waits for them
+        server.daemon_threads = False  # Closing the server then waits for its threads.
         server.handle_request()
         assert silent.recv(1) == b""
     assert capsys.readouterr().err == ""

@@ -64,7 +64,7 @@ def test_a_misbehaving_handler_fails_only_its_own_job(kind: str) -> None:
         with Worker(queue, **KINDS[kind]) as worker:
             for ending in ENDINGS:
                 if (kind, ending) == ("coroutines in processes", "Masked"):
-                    continue  # asyncio's own run_until_complete() cannot bear it
+                    continue  # This exception breaks asyncio's own `run_until_complete`.
                 bad = queue.add("n", ending, attempts=1)
                 behind = queue.add_bulk([("n", "well")] * 3)
                 with pytest.raises(JobFailedError) as caught:
@@ -114,7 +114,7 @@ def in_a_batch(jobs: list[Job]) -> list[Any]:
 
 
 def final_failure(caplog: pytest.LogCaptureFixture, handler: Any, **options: Any) -> str:
-    """The log line about the only job, which fails for good."""
+    """The log line about the only job, which fails permanently."""
     with QueueManager() as manager:
         queue = Queue("q", manager)
         with Worker(queue, handler, **options):

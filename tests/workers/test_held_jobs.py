@@ -119,7 +119,7 @@ def test_heartbeats_go_on_after_a_beat_between_a_claim_and_its_run(queue, monkey
 
 @pytest.mark.slow
 def test_cpu_bound_handlers_are_never_considered_lost(queue: Queue) -> None:
-    """Four busy threads, for six times their lock, at a switch interval of 0.1 s."""
+    """Four threads compute for six lock durations, with a switch interval of 0.1 s."""
     before = sys.getswitchinterval()
     sys.setswitchinterval(0.1)
     runs: list[int] = []
@@ -146,8 +146,8 @@ def test_cpu_bound_handlers_are_never_considered_lost(queue: Queue) -> None:
 def test_heartbeats_are_sent_before_half_of_the_lock_duration_has_passed(
     manager: QueueManager, queue: Queue, concurrency: int
 ) -> None:
-    """What is left of a lock is never under half of it, so that one skipped beat loses
-    nothing. No public call tells how long a lock has left, so this looks at the records."""
+    """At least half of a lock's duration always remains, so one missed heartbeat loses no job. No
+    public call returns the remaining time, so the test reads the records."""
     gate = Gate()
     lease = 1.0
     state = memory_engine(manager).state
@@ -309,7 +309,6 @@ def test_a_prefetched_job_is_not_started_before_its_handler_runs(
 
 
 def test_a_high_priority_job_waits_for_no_more_than_the_claimed_jobs(queue: Queue) -> None:
-    """1,000 low jobs before it, and it runs after those already claimed."""
     gate = Gate()
     ran: list[str] = []
 
@@ -323,7 +322,8 @@ def test_a_high_priority_job_waits_for_no_more_than_the_claimed_jobs(queue: Queu
         queue.add("high", priority=1)
         gate.open.set()
         queue.wait_until_empty(timeout=TIMEOUT)
-    # sooner, if the handler was held so long that the worker gave the claimed jobs back
+    # The job runs sooner if the handler blocked so long that the worker requeued its prefetched
+    # jobs.
     assert ran.index("high") <= 5
 
 
@@ -331,8 +331,8 @@ def test_a_high_priority_job_waits_for_no_more_than_the_claimed_jobs(queue: Queu
 def test_prefetch_auto_keeps_a_high_priority_job_waiting_for_milliseconds_only(
     queue: Queue,
 ) -> None:
-    """What is claimed at once is what should take about 5 ms, however short handlers are;
-    10,000 low jobs take a multiple of that."""
+    """A worker prefetches about 5 ms of work, which is only a part of the 10,000 low-priority
+    jobs."""
     ran: list[str] = []
     reached = threading.Event()
 
@@ -440,8 +440,7 @@ def test_close_requeues_prefetched_jobs_in_order_without_using_an_attempt(queue:
 def test_close_with_a_timeout_requeues_and_logs_unfinished_jobs_and_uses_no_attempt(
     queue: Queue,
 ) -> None:
-    """It returns in time, says what is unfinished, and that is redelivered;
-    what the late handler returns has no effect."""
+    """The unfinished job runs again, and the late result of its first run is ignored."""
     gate = Gate()
     job = queue.add("long", "data")
     worker = Worker(queue, gate).start()
@@ -481,7 +480,7 @@ def test_close_timeout_bounds_a_close_without_a_timeout(queue: Queue) -> None:
 
 
 def test_a_handler_may_close_its_own_worker(queue: Queue) -> None:
-    """It waits for the others only, and the job that does it completes."""
+    """`close` waits only for the other handlers, and the calling handler's job completes."""
     worker = Worker(queue, lambda job: worker.close(timeout=TIMEOUT), concurrency=3)
     job = queue.add("n")
     worker.start()

@@ -1,8 +1,7 @@
 """Every way to stop a worker, for every kind of handler and storage.
 
-The handler never returns by itself. However the worker is stopped, the job is released uncharged,
-nothing hangs, and on a file the next process finds it.
-"""
+The handler never returns by itself. However the worker is stopped, nothing hangs, the job is
+requeued, and its run does not count as an attempt. With a file, the next process finds the job."""
 
 from __future__ import annotations
 
@@ -131,7 +130,8 @@ def test_a_worker_closed_at_exit_releases_its_job(
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", list(KINDS))
 def test_closing_from_inside_a_handler_never_hangs(tmp_path: Path, kind: str) -> None:
-    """A process has no worker to close; there a listener does it."""
+    """A handler in a worker process cannot reach the worker, so in that case a listener closes
+    it."""
     path = tmp_path / "script.py"
     define = "async def" if kind == "async" else "def"
     path.write_text(

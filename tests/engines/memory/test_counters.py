@@ -69,7 +69,7 @@ def test_an_hour_of_counters_round_trips_and_corruption_is_detected() -> None:
     hour = [*range(60), *[0] * 59, 4_000_000_000]
     assert unpacked(packed(hour)) == hour
     for damaged in ("", "x", "####", packed(hour)[:-8], "AAAA"):
-        with pytest.raises(ValueError):  # noqa: PT011 - whichever of its parts finds it
+        with pytest.raises(ValueError):  # noqa: PT011 - the messages vary
             unpacked(damaged)
 
 

@@ -269,7 +269,8 @@ class SilenceMachine(RuleBasedStateMachine):
                 del self.runs[job_id]
 
     def judged_at(self, run: list[Any]) -> int:
-        """When a run that stays silent is suspected, or given up if it is."""
+        """When a run without further heartbeats becomes suspected or, if it is suspected already,
+        lost."""
         own, started, beat, suspected = run
         if suspected is not None:
             return int(suspected) + 5_000

@@ -171,7 +171,7 @@ def by_iterator(manager: QueueManager, got: list[JobEvent]) -> Callable[[], Any]
 
 @pytest.mark.parametrize("begin", [by_callback, by_all, by_iterator])
 def test_queue_events_of_all_queues_get_health_events(begin: Begin) -> None:
-    """As `manager.events.subscribe` does: checks run if there is a listener for health events."""
+    """Health checks run only while they have a listener, and `QueueEvents` must count as one."""
     clock, got = VirtualClock(), []  # type: ignore[var-annotated]
     config = ManagerConfig(queue_size_alarm=3)
     with QueueManager(clock=clock, background=False, config=config) as manager:

@@ -44,7 +44,7 @@ def test_children_completed_in_a_batch_take_the_lock_of_their_parent_only_a_few_
         jobs = manager.pull_batch("q", 200)
         holds = watch_lock(manager, "elsewhere")
         manager.ack_batch([Ack(job) for job in jobs])
-        # once for each child would make the batch as slow as single calls
+        # Taking the lock once for each child would make the batch as slow as single calls.
         assert len(holds) <= 8
         assert parent.job.refresh().state == "waiting"
 
@@ -57,7 +57,7 @@ def test_many_dependents_of_one_job_become_ready_in_several_lock_acquisitions() 
         assert job is not None
         holds = watch_lock(manager, "q")
         manager.ack(job)
-        # others that use the queue wait no longer than one of them takes
+        # The lock is released between chunks, so other callers wait for one chunk at most.
         assert max(holds) < 0.4 * sum(holds)
         assert manager.counts("q").waiting == 200
 

@@ -28,7 +28,8 @@ VERBS: dict[str, tuple[str, Verb]] = {
     "ack_batch": ("complete", lambda manager, held: manager.ack_batch([Ack(held)])),
     "fail": ("fail_run", lambda manager, held: manager.fail(held, "no")),
 }
-"""Each with a function that it calls while the structures are being changed."""
+"""For each operation: a function that it calls in the middle of its change, and how to call the
+operation."""
 
 REBUILT = "was rebuilt from its records"
 
@@ -121,7 +122,7 @@ def test_a_call_that_rebuilds_an_interrupted_shard_runs_the_deferred_calls(
     break_off(manager)
     {**PUSHES, **OTHERS}[verb](manager, held)
     assert calls == ["deferred"]
-    # users can do nothing about it
+    # A rebuild is logged only at DEBUG, because users cannot act on it.
     assert {record.levelname for record in caplog.records if REBUILT in record.message} == {"DEBUG"}
     assert not shard.after
     assert not shard.status

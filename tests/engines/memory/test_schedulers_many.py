@@ -42,7 +42,7 @@ def fires_each_once(n: int, path: Path | None, when: dict[str, Any]) -> None:
         for _ in range(n // BITE + 2):
             before = manager.counts().total
             manager.run_pending()
-            assert manager.counts().total - before <= BITE, "others wait for too long meanwhile"
+            assert manager.counts().total - before <= BITE, "one pass fired too many schedulers"
         data = []
         for name in range(QUEUES):
             while jobs := manager.pull_batch(f"q{name}", 1000):

@@ -114,7 +114,7 @@ class UniqueKeysMachine(RuleBasedStateMachine):
         self.states[job.id] = "delayed" if job.run_at > job.created_at else "waiting"
         self.take(job.id)
 
-    # -- the verbs ---------------------------------------------------------------------------
+    # -- operations --------------------------------------------------------------------------
 
     @rule(key=deduplications(), delay=st.sampled_from([0, 0, 5]))
     def push(self, key: Deduplication, delay: int) -> None:
@@ -212,7 +212,8 @@ class UniqueKeysMachine(RuleBasedStateMachine):
 
     @invariant()
     def owners_are_those_of_the_model(self) -> None:
-        """`check` asserts that every live job whose claim stands is the owner of its key."""
+        """`check` also asserts that each unfinished job holds its key while its deduplication
+        applies."""
         if not hasattr(self, "manager"):
             return
         check(self.manager)

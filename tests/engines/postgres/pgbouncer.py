@@ -33,7 +33,7 @@ server_check_query =
 
 @contextmanager
 def pgbouncer_for(server):
-    """Yields its address."""
+    """Runs pgbouncer in front of the server, and yields the address of pgbouncer."""
     settings, socket = server.folder / "pgbouncer.ini", server.folder / ".s.PGSQL.6432"
     settings.write_text(SETTINGS.format(folder=server.folder, pool=POOL))
     with subprocess.Popen([PGBOUNCER, "-q", settings], user=server.user) as process:

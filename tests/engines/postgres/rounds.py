@@ -43,11 +43,12 @@ from tests.support.waiting import until
 
 CONFIG = ManagerConfig(keep_completed=None, cleanup_interval=1)
 QUEUES = ("plain", "grouped", "limited", "batched")
-#: more attempts than kills can use up
+#: A job gets more attempts than the kills can use up.
 STURDY = {"attempts": 100, "backoff": 0.01}
 AT_ONCE, IN_A_GROUP, STARTS, WINDOW_S = 3, 1, 5, 0.1
 EVERY_S, REPEATS, BACKLOG = 0.25, 3, 100
-#: by the first letters of its events: pushed; unblocked; runs that end badly; the end or removal
+#: A job's valid sequences of events, by their first two letters: the job is pushed, may be
+#: unblocked, may have unsuccessful runs, and then completes, becomes a dead letter or is removed.
 LIFE = re.compile(r"pu (un )?((ac )?re |ac (st )?fa )*((ac )?co |(ac )?fa dl |re )")
 
 
@@ -155,7 +156,7 @@ def work(address, folder, seed):
 
 
 def run_rounds(rounds, seed, *, stops_server=True):
-    """Returns figures. Raises `AssertionError` if the books do not balance."""
+    """Returns the totals. Raises `AssertionError` if the books do not balance."""
     chance, events, figures, seeds = random.Random(seed), [], Counter(), count(seed * 100_000)
     with ExitStack() as stack:
         server = stack.enter_context(Server(fsync="off"))
@@ -203,9 +204,13 @@ def run_rounds(rounds, seed, *, stops_server=True):
                 figures["server_stops"] += 1
                 server.stop()
                 server.start()
-                if n % 2:  # or leases would be spared until the last round
+                # Leases get extra time after an outage. Without this pause, none would expire until
+                # the last round.
+                if n % 2:
                     time.sleep(6)
-            (folder / "adding").unlink()  # on a busy machine, a start would take long beside them
+            # Pause the adds, because the next process would otherwise start slowly on a busy
+            # machine.
+            (folder / "adding").unlink()
             processes[processes.index(victim)] = start()
         (folder / "enough").touch()
         wait(lambda: len(which("rests")) == 4 and which("leads"), "adds end, and one process leads")
@@ -219,7 +224,7 @@ def run_rounds(rounds, seed, *, stops_server=True):
         manager.close()  # delivers the last events
         book = defaultdict(list)
         for line in (folder / "book").read_text().splitlines():
-            if line.endswith(";"):  # a kill may have cut it
+            if line.endswith(";"):  # A kill may have left a partial line.
                 kind, *entry = json.loads(line[:-1])
                 book[kind].append(entry)
         deadlocks = re.findall(r"deadlock detected.*?STATEMENT", server.log.read_text(), re.S)
@@ -238,7 +243,8 @@ def run_rounds(rounds, seed, *, stops_server=True):
 
 
 def check_events(events, jobs):
-    """No gaps; each job has one beginning and the end it deserves, after its dependencies."""
+    """Asserts that the events have no gaps, and that each job was added once, started after its
+    dependencies, and ended as expected."""
     numbers, lives, ended = Counter(), defaultdict(str), set()
     for event in events:
         numbers[event.queue] += 1

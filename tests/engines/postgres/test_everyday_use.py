@@ -93,7 +93,7 @@ def test_a_libpq_keyword_string_is_not_treated_as_a_file_name(tmp_path, monkeypa
 def test_the_tables_may_be_published_for_logical_replication(manager, schema, sql):
     query = "select oid::regclass::text from pg_class where relnamespace = %s::regnamespace"
     logged = sql(f"{query} and relkind = 'r' and relpersistence = 'p'", [schema]).fetchall()
-    # FOR ALL TABLES would take those of other tests, too
+    # FOR ALL TABLES would also publish the tables of other tests.
     sql(f"create publication {schema} for table {', '.join(name for (name,) in logged)}")
     try:
         for (name,) in logged:

@@ -179,7 +179,8 @@ def test_a_move_preserves_order_outcomes_rate_windows_and_histories(path, storag
             limited.add(f"limited {n}", group="g", remove_on_complete=KeepJobs(count=2))
         for _ in range(2):
             manager.ack(manager.pull(limited))
-        # queues run by the alphabet, so its dependents run before the clock moves
+        # The queues run in alphabetical order, so this job's dependents run before the clock
+        # advances.
         first = manager.push("ahead", deduplication=Deduplication("k", ttl=3_600))
         manager.push("ahead", deduplication=Deduplication("short", ttl=1))
         for n in range(80):
@@ -251,7 +252,8 @@ def test_a_job_that_cannot_be_moved_is_reported(run, path, job, url):
 @contextmanager
 def held_move(path, url, address, schema, sql, monkeypatch):
     """A move that has sent its jobs, and waits until the block ends."""
-    monkeypatch.setenv("TMPDIR", str(path.parent))  # a killed one leaves its copy
+    # A killed move leaves its copy of the file in the temporary folder.
+    monkeypatch.setenv("TMPDIR", str(path.parent))
     sql(f"alter function {schema}.move_rows reset lock_timeout")
     with QueueManager(path) as manager:
         manager.push("q", deduplication=Deduplication("k"))

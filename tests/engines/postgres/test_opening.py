@@ -112,7 +112,7 @@ def test_opening_respects_the_libpq_connect_timeout(server, monkeypatch, how):
             address += "&connect_timeout=60"
         elif how == "environment":
             monkeypatch.setenv("PGCONNECT_TIMEOUT", "60")
-        # only a server that was reached can tell
+        # This error proves that the connection succeeded.
         with pytest.raises(StorageError, match="belongs to something else"):
             QueueManager(PostgresStorage(address, schema="information_schema"))
 
@@ -229,7 +229,7 @@ def test_a_first_start_waits_for_a_concurrent_one_despite_the_timeouts_of_the_ro
     schema = f"short_{limit}"
     storage = PostgresStorage(f"{server.address}&options=-c{limit}%3D1000", schema=schema)
     waited = (
-        "select from pg_stat_activity where query = 'rollback' "  # the end of a try
+        "select from pg_stat_activity where query = 'rollback' "  # A rollback ends each attempt.
         "and query_start > backend_start + interval '1.1 s'"
     )
     with ThreadPoolExecutor(1) as pool, psycopg.connect(server.address) as other:

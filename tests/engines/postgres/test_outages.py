@@ -74,12 +74,13 @@ def opened(place, *, background=True, **options):
 
 
 def sessions(server, condition):
-    time.sleep(0.02)  # each look starts a process of the server
+    time.sleep(0.02)  # Poll slowly, because each query starts a server process.
     return set(server.sql(f"select pid from pg_stat_activity where {condition}"))
 
 
 def start_workers(manager, gate, **options):
-    """One of each kind, each with a running job in a queue of its own. Returns both."""
+    """Starts a thread worker, an async worker and a batch worker, each with a running job in its
+    own queue. Returns the workers and the jobs."""
 
     async def on_loop(job):
         gate.begun.release()
@@ -211,7 +212,7 @@ def test_after_a_disconnect_jobs_use_no_attempt_and_listening_continues(server, 
     with opened(proxy, timeout=NEVER) as manager, QueueEvents(None, manager) as events:
         events.on("completed", completed.append)
         _, jobs = start_workers(manager, gate, lock_duration=3)
-        # its holder sends no heartbeats, so its end shows that leases count again
+        # This job gets no heartbeats, so its failure shows that leases expire again.
         manager.push("abandoned", attempts=1)
         until(listeners, "it listens")
         before, abandoned = listeners(), manager.pull("abandoned", lock_duration=3)
@@ -427,7 +428,7 @@ def test_a_failing_listen_shows_in_health_and_is_logged_once(server, proxy, capl
     with opened(server, listen_address=proxy.address) as manager:
         manager.pull("q", timeout=0.01)
         until(lambda: "LISTEN fails" in str(manager.health().problems), "health says so")
-        time.sleep(0.6)  # for another try
+        time.sleep(0.6)  # LISTEN is retried during this time.
         proxy.is_down = False
         until(lambda: time.sleep(0.02) or manager.health().ok, "it listens")
     assert caplog.text.count("LISTEN fails") == 1
@@ -457,7 +458,8 @@ def test_a_listener_continues_after_a_failover_to_a_lagging_standby(server):
         caught_up = f"select pg_last_wal_replay_lsn() >= '{written}'"
         until(lambda: standby.sql(caught_up)[0][0], "it is replicated")
         standby.stop("fast")
-        # a standby has the next 32 values of a sequence as used
+        # A standby may skip the next 32 values of a sequence, so it must lag by more events than
+        # that.
         added += [manager.push("q").id for _ in range(100)]
         until(lambda: heard == added, "the events that the standby lacks are heard")
         server.stop()

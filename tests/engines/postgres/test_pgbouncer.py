@@ -35,7 +35,7 @@ def server():
 
 @pytest.fixture
 def pooler(server):
-    """Its address."""
+    """Starts pgbouncer, and yields its address."""
     server.sql("drop schema if exists bunqueue cascade")
     server.log.write_text("")
     with pgbouncer_for(server) as address:

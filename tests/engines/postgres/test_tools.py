@@ -175,7 +175,7 @@ def test_every_dashboard_action_works(storage):
         assert do("remove-selected", dead.id) == "unknown"
         assert left == {
             *("purge", "retry-all"),
-            # The contract tests of flows and lists have these.
+            # The contract tests of flows and lists cover these actions.
             *("retry-flow", "cancel-flow", "promote-selected", "cancel-selected"),
             *("promote-matching", "cancel-matching", "retry-matching", "remove-matching"),
         }

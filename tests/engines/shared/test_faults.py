@@ -80,7 +80,7 @@ def test_a_second_owner_that_uses_another_path_is_refused(
     other: Program, path: Path, share: bool
 ) -> None:
     twin = path.with_name("twin.db")
-    path.rename(twin)  # like a second mount, but needs no rights
+    path.rename(twin)  # This simulates a second mount, which would need privileges.
     with pytest.raises(StorageLockedError, match="Mount the whole folder"):
         QueueManager(twin, share=share)
     other.kill()
@@ -94,7 +94,8 @@ def test_a_closing_owner_keeps_the_locks_of_other_connections(path: Path) -> Non
         reader.execute("SELECT * FROM jobs").fetchall()
     with program(path, "QueueManager(path).close(); say('closed')") as next_owner:
         assert next_owner.read() == "closed"
-    # the last connection deletes the log, so it has seen the reader's lock
+    # The last connection deletes the write-ahead log. If the log is still there, the next owner has
+    # seen the reader's lock.
     assert os.path.exists(f"{path}-wal")
     reader.close()
     QueueManager(path).close()
@@ -349,7 +350,7 @@ def test_a_deleted_socket_is_created_again_and_no_run_is_lost(
         job = owner.push("q", 1, attempts=1)
         gate.await_begun()
         until(lambda: _delete(address_file(path)), "the address is deleted")
-        with ThreadPoolExecutor(4) as pool:  # needs new connections
+        with ThreadPoolExecutor(4) as pool:  # Concurrent calls need new connections.
             assert not any(pool.map(lambda _: joined.pull("empty", 0.1), range(4)))
         gate.open.set()
         assert job.result(TIMEOUT) == 1
@@ -370,7 +371,7 @@ def test_health_is_not_ok_while_no_socket_can_be_created(
 def _delete(place: Path) -> bool:
     try:
         place.unlink()
-    except PermissionError:  # on Windows, while the owner reads it
+    except PermissionError:  # Windows refuses while the owner is reading the file.
         return False
     return True
 
@@ -403,7 +404,7 @@ def test_a_process_that_loses_events_still_gets_the_result_that_it_awaits(
         job = owner.pull("mine", TIMEOUT)
         until(lambda: job.id in owner.backend.watched("mine"), "the job is awaited")
         with other.frozen():
-            for _ in range(300):  # until the socket is full, too
+            for _ in range(300):  # These events also fill the socket's buffer.
                 owner.push_batch("other", [("job", None)] * 5)
                 threading.Event().wait(0.001)
             owner.ack(job, "done")

@@ -55,7 +55,8 @@ say("open"); input()
 
 @pytest.fixture(autouse=True)
 def patience(monkeypatch: pytest.MonkeyPatch) -> None:
-    """On a busy machine a report may take more than a second."""
+    """On a busy machine, a process may need more than a second to report its runs to a new
+    owner."""
     monkeypatch.setattr(takeover, "REPORT_TIMEOUT_S", 10)
 
 
@@ -69,7 +70,7 @@ def owner(path: Path) -> Iterator[Program]:
 
 @pytest.fixture
 def manager(owner: Program, path: Path) -> Iterator[QueueManager]:
-    """A manager of this process that has joined it."""
+    """A manager in this process that is connected to `owner`."""
     with QueueManager(path, share=True) as joined:
         yield joined
 
@@ -890,7 +891,7 @@ class Throttled(Exception):
 
 
 def by_error(attempt: int, error: Any) -> float:
-    """In a module that the owner cannot import."""
+    """A back-off function in a module that the owner cannot import."""
     return attempt * error.hours * 3600
 
 

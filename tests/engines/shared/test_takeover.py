@@ -46,7 +46,7 @@ from tests.support.waiting import until
 
 
 class Survivor(QueueManager):
-    """Has joined an owner in this process, and outlives it."""
+    """A manager that is connected to an owner in this process, and outlives that owner."""
 
     def __init__(self, owner: QueueManager, clock: VirtualClock) -> None:
         self._owner = owner
@@ -59,7 +59,8 @@ class Survivor(QueueManager):
 
 
 class NextOwner(QueueManager):
-    """Opens the file of a dead owner, and hears the survivors before it judges any run."""
+    """Opens the file of a dead owner. It collects the survivors' reports before it decides which
+    runs are lost."""
 
     def __init__(
         self,
@@ -319,7 +320,8 @@ def test_events_continue_after_a_gap_in_their_sequence(sharers: Sharers, written
 
 
 def test_an_owner_that_dies_while_listeners_are_registered_is_abandoned(sharers: Sharers) -> None:
-    """The thread that looks for the next owner must not wait for what it has to find itself."""
+    """The thread that connects to the next owner must get an error. If it waited for another owner,
+    it would wait for itself."""
     calls = sharers.joined._engine.calls
     sharers.joined.events.subscribe(lambda event: None)
     link = MemoryLink(memory_engine(sharers.owner), sharers.joined._engine.take_notice)

@@ -29,7 +29,7 @@ pytestmark = pytest.mark.slow
 on_windows = pytest.mark.skipif(sys.platform != "win32", reason="needs named pipes")
 
 CHALLENGE = PROOF = 32
-"""Their lengths in bytes."""
+"""The lengths of the challenge and of the proof, in bytes."""
 
 
 @pytest.fixture

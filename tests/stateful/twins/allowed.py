@@ -60,7 +60,8 @@ def rotation_of_groups_begins_anew(twin):
 
 
 def delayed_job_joins_the_rotation_sooner(twin, calls):
-    """The group of a job that has come due joins at a restart, and otherwise at the next pull."""
+    """A restart puts the group of a due job into the round-robin. Without a restart, only the next
+    pull does."""
     groups = set(re.findall("group='(.)'", " ".join(calls)))
     pending = [job for job in twin.jobs() if job.state in ("waiting", "prioritized", "delayed")]
     return len(groups) > 1 and any(job.group and job.run_at > job.created_at for job in pending)
@@ -73,7 +74,7 @@ def dead_letters_of_one_millisecond_swap(twin, calls):
 
 
 def rate_limit_forgets_starts(twin):
-    """A start is forgotten together with its job."""
+    """After a restart, a rate limit no longer counts the starts of deleted jobs."""
     if twin.limited_since is None:
         return False
     since = max(twin.limited_since, twin.harness.now - timedelta(seconds=twin.longest_period))

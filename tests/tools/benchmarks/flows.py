@@ -1,12 +1,12 @@
-"""What ties between jobs cost: a chain, a wide parent, and jobs that have nothing to do with them.
+"""The cost of dependencies: a chain, a parent with many children, and unrelated jobs.
 
-Units: the rate of a chain in units of that of the same jobs without ties (one
-thread pulls and acks, or a worker of one slot runs them; adding is not in it);
-the time for a parent with its
-children, from adding to the parent's end, in units of that of the same jobs
-without a parent; the time of a cycle beside 10,000 blocked jobs that wait for
-something else, in units of the same without them.
-"""
+A chain's rate is relative to the same jobs without dependencies. One thread pulls and acks them, or
+a worker with one slot runs them. Adding them is not timed.
+
+A parent with its children is timed from the add until the parent has finished, relative to the same
+jobs without a parent.
+
+A round trip beside 10,000 unrelated blocked jobs is relative to a round trip without those jobs."""
 
 from __future__ import annotations
 

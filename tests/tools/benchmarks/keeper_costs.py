@@ -89,7 +89,6 @@ def restart_wait() -> float:
 
 
 def measure(settings: Settings) -> list[Row]:
-    """A row for each promise."""
     jobs = settings.size(quick=5_000, full=30_000)
     things = [
         Thing(

@@ -1,10 +1,7 @@
-"""From `queue.add` to the first line of the handler, the worker being asleep.
+"""The time from `queue.add` to the first line of an idle worker's handler, in milliseconds.
 
-Unit: milliseconds. The clock is read just before `add` and as the handler's
-first act. Each sample waits for its job to be done, then long enough for the
-worker's one thread to fall asleep again. The bare lines hand one lock from
-thread to thread with the same pauses: what the machine takes for a wake-up.
-"""
+After each job, the benchmark pauses until the worker's only thread sleeps again. The bare rows pass
+a lock between two threads with the same pauses, to show what a wake-up costs on this machine."""
 
 from __future__ import annotations
 

@@ -110,7 +110,8 @@ def drained_by_huey(huey: Any, case: Case, jobs: int) -> float:
     consumer = huey.create_consumer(
         workers=case.workers, periodic=False, initial_delay=POLL_S, max_delay=POLL_S, backoff=1
     )
-    before = [(number, signal.getsignal(number)) for number in SIGNALS]  # huey replaces them
+    # huey's consumer replaces the signal handlers.
+    before = [(number, signal.getsignal(number)) for number in SIGNALS]
     try:
         began = run_phases(case.live, add, consumer.start)
         countdown.wait()

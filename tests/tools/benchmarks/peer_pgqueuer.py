@@ -100,7 +100,6 @@ class Theirs:
 
 
 def measure(settings: Settings) -> list[Row]:
-    """A row for each promise."""
     n = settings.size(quick=1, full=3)
     races = [
         ("add 1,000", "add", 8 * n, 1_000, 1.2, 2),

@@ -122,7 +122,6 @@ def flows(address):
 
 
 def measure(settings: Settings) -> list[Row]:
-    """A row for each promise."""
     queued = settings.size(quick=100_000, full=1_000_000)
     ended = settings.size(quick=20_000, full=100_000)
     with Server() as server:

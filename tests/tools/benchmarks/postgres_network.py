@@ -76,7 +76,8 @@ def subtransactions(address, far):
 def idle_statements(address, proxy, duration):
     """Ten managers stand for ten processes."""
     with new_queue(address), ExitStack() as stack:
-        proxy.delay = 0  # or starting and closing 500 workers would take most of the time
+        # With a delay, starting and closing 500 workers would take most of the time.
+        proxy.delay = 0
         for _ in range(10):
             manager = stack.enter_context(QueueManager(proxy.address))
             for number in range(50):
@@ -91,7 +92,6 @@ def idle_statements(address, proxy, duration):
 
 
 def measure(settings: Settings) -> list[Row]:
-    """A row for each promise."""
     duration = settings.size(quick=2, full=5)
     with Server(max_connections=200) as server, Proxy(server) as proxy:
         near, far = server.address, proxy.address

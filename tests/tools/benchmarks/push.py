@@ -158,7 +158,7 @@ def single_adds(manager: QueueManager, names: list[str]) -> float:
 
 
 def bulk_with_specs(manager: QueueManager, names: list[str]) -> float:
-    """One `add_bulk`, with the specs made inside the clock."""
+    """Seconds per job of one `add_bulk`, including the creation of the specs."""
     queue, start = Queue("q", manager), perf_counter()
     queue.add_bulk([JobSpec("default", PAYLOAD) for _ in names])
     return (perf_counter() - start) / len(names)
@@ -176,7 +176,8 @@ def bulk_against_single_adds() -> dict[str, float]:
 
 
 def largest_batch() -> dict[str, float]:
-    """Its rate against single adds, and the longest call of another thread meanwhile, in ms."""
+    """The rate of the largest batch relative to single adds, and the milliseconds of another
+    thread's longest call during that batch."""
     specs, longest = [("default", PAYLOAD)] * LARGEST, 0.0
     with QueueManager() as manager:
         queue, start = Queue("q", manager), perf_counter()

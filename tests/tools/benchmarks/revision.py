@@ -33,11 +33,12 @@ JOBS = 5_000
 
 @cache
 def full_manager() -> QueueManager:
-    """One that deletes a completed job for each new one."""
+    """A manager at its retention limit, which deletes a completed job for each new one."""
     manager = QueueManager()
     cycle.batches(manager, cycle.KEPT + cycle.BATCH)
     gc.collect()
-    gc.freeze()  # or each collection between two pieces would take longer than they do
+    # Otherwise the collections between measurements would take longer than the measurements.
+    gc.freeze()
     return manager
 
 
@@ -124,7 +125,8 @@ def start(stack: ExitStack, package_in: str | Path, name: str) -> Callable[[], f
 
 
 def ratio(name: str, other: str) -> float:
-    """The median of some turns of two new processes."""
+    """The median ratio of this checkout to the other revision, from two new processes that
+    alternate."""
     with ExitStack() as stack:
         ours, theirs = start(stack, ROOT, name), start(stack, other, name)
         ratios = []

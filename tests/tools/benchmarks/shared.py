@@ -46,7 +46,7 @@ def add(path: str, jobs: int, share: bool) -> Callable[[], float]:
 
 
 def run(path: str, jobs: int, share: bool) -> Callable[[], float]:
-    """Runs no-op jobs until none are left. Adds them first, if the file is its own."""
+    """Runs no-op jobs until none are left. Adds them first if the file is not shared."""
     manager = QueueManager(path, share=share)
     queue = Queue("q", manager)
     if not share:
@@ -62,13 +62,13 @@ def run(path: str, jobs: int, share: bool) -> Callable[[], float]:
 
 
 def answer(path: str, jobs: int, share: bool) -> Callable[[], float]:
-    """Has a worker whose results are the moments at which its handler began."""
+    """Starts a worker whose handler returns the time at which it began."""
     worker = Worker(Queue("q", QueueManager(path, share=share)), lambda job: monotonic()).start()
     return lambda: worker.close() and 0.0
 
 
 def idle(path: str, seconds: int, share: bool) -> Callable[[], float]:
-    """Owns the file, or has joined. Returns the milliseconds of CPU a second while it sleeps."""
+    """Measures the CPU milliseconds per second of an idle owner or connected process."""
     manager = QueueManager(path, share=share)
     Queue("q", manager).counts()
 
@@ -98,7 +98,7 @@ def bare_owner(path: str, jobs: int, share: bool) -> Callable[[], float]:
                 send(adder, results.get())
 
     def serve_worker() -> None:
-        with listening.accept()[0] as worker:  # it connects first
+        with listening.accept()[0] as worker:  # The worker connects before the adder.
             threading.Thread(target=serve_adder, daemon=True).start()
             for _ in range(jobs):
                 send(worker, waiting.get())
@@ -109,7 +109,7 @@ def bare_owner(path: str, jobs: int, share: bool) -> Callable[[], float]:
 
 
 def bare_answer(path: str, jobs: int, share: bool) -> Callable[[], float]:
-    """Answers that many messages of `bare_owner` with the moments at which they came."""
+    """Answers that many messages of `bare_owner` with their arrival times."""
     owner = socket.socket(socket.AF_UNIX)
     owner.connect(path)
 
@@ -124,7 +124,7 @@ def bare_answer(path: str, jobs: int, share: bool) -> Callable[[], float]:
 
 
 def send(connection: socket.socket, value: Any) -> None:
-    """Sends a short message. The two sides take turns, so it needs no frame."""
+    """Sends a short message. The two sides alternate, so messages need no framing."""
     connection.sendall(json.dumps(value).encode())
 
 
@@ -156,7 +156,7 @@ class Child:
         assert self._said.readline() == "ready\n"
 
     def begin(self) -> None:
-        """Lets it work."""
+        """Tells the process to start its work."""
         assert self._process.stdin is not None
         self._process.stdin.write("\n")
         self._process.stdin.flush()
@@ -166,7 +166,7 @@ class Child:
         self._process.communicate()
 
     def end(self) -> float:
-        """What it has measured."""
+        """Returns the measurement of the process."""
         found: float = json.loads(self._said.readline())
         self._process.communicate()
         return found
@@ -174,7 +174,7 @@ class Child:
 
 @contextmanager
 def new_file() -> Iterator[str]:
-    """The path of a file in a folder that goes away."""
+    """The path for a new file in a temporary folder."""
     with tempfile.TemporaryDirectory() as folder:
         yield str(Path(folder) / "jobs.db")
 
@@ -196,7 +196,7 @@ def rate_of(work: Callable[..., Any], jobs: int, processes: int, *, share: bool 
 
 
 def latency() -> float:
-    """Milliseconds from `add` in one joined process to the handler in another, the median."""
+    """The median milliseconds from `add` in one connected process to the handler in another."""
     with new_file() as path:
         owner = Child(idle, path, 0, True)
         other = Child(answer, path, 0, True)
@@ -236,7 +236,7 @@ def bare_latency() -> float:
 
 
 def idle_cpu(window: int) -> dict[str, float]:
-    """Of the owner and of a joined process."""
+    """The idle CPU use of the owner and of a connected process."""
     with new_file() as path:
         # one at a time, so that no process comes or goes while another is measured
         owner = Child(idle, path, window, True)
@@ -268,7 +268,6 @@ def takeover(jobs: int) -> dict[str, float]:
 
 
 def measure(settings: Settings) -> list[Row]:
-    """A row for each promise."""
     jobs = settings.size(quick=3_000, full=10_000)
     waiting = settings.size(quick=10_000, full=1_000_000)
 

@@ -1,11 +1,9 @@
-"""What the maintenance tasks cost the callers: push and pull while 100,000 runs are judged.
+"""How much maintenance tasks delay a push and a pull while 100,000 jobs are active.
 
-Unit: microseconds, the median and the 99th percentile of single calls on one
-thread, with the scheduler's passes on its own and without; the ratio of the
-latter; and for how long the passes went on. They are those after a freeze (all
-leases move on), those in which every lease has run out, and those of the
-clean-up over deadlines of which half are stale.
-"""
+The rows have percentiles in microseconds, with and without a maintenance pass on another thread,
+and the ratio of the 99th percentiles. The duration of the passes is reported too. There are three
+kinds of passes: one extends all leases after a freeze, one finds all leases expired, and one cleans
+up deadlines of which a quarter are stale."""
 
 from __future__ import annotations
 

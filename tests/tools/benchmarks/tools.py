@@ -62,7 +62,8 @@ def after_commit() -> dict[str, float]:
 
 
 def status() -> dict[str, float]:
-    """Milliseconds beyond the start of Python, beside an owner."""
+    """The milliseconds of an import, and of `status` on a file that has an owner. Both exclude
+    Python's own start."""
 
     def python(*arguments: str) -> float:
         command = [sys.executable, *arguments]
@@ -100,12 +101,11 @@ def pages(settings: Settings) -> dict[str, list[float]]:
 
 
 def measure(settings: Settings) -> list[Row]:
-    """A row for each promise."""
     thing = Thing("delay", partial(adding, True), partial(adding, False))
     delay = interleave([thing], settings, "tasks")["delay"].cost()
     command, page = each_round("command", settings, status), pages(settings)
     commit = each_round("joining", settings, after_commit)
-    # a page has the interpreter for as long as it takes, and a busy worker does not
+    # Rendering a page holds the GIL, so a busy worker loses this share of its time.
     share = [100 * max(times) / POLL_MS for times in zip(*page.values(), strict=True)]
     return [
         Row("a task's delay", "x Queue.add", delay, floor=3),

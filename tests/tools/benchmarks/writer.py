@@ -1,10 +1,8 @@
-"""How many rows the writer brings to disk in a second beside one busy pure-Python thread.
+"""How many rows per second the writer stores beside one busy pure-Python thread.
 
-A busy thread gives the GIL up only when it has to, every 5 ms, so whatever the
-writer does in many small steps is starved. Each flush has as many rows as pile
-up in about 50 ms; new jobs and jobs that completed take turns, as they do in a
-queue that is worked off. The clock runs during the flushes only.
-"""
+A busy thread releases the GIL only every 5 ms, which starves a writer that works in many small
+steps. Each flush has as many rows as collect in about 50 ms. New jobs and completed jobs alternate,
+as in a queue with a worker. Only the flushes are timed."""
 
 from __future__ import annotations
 

@@ -15,7 +15,7 @@ from harness import PAYLOAD
 
 
 def yardstick(jobs: int) -> float:
-    """Seconds for one yardstick, over `jobs` of them one after the other."""
+    """Seconds per job of the baseline, averaged over `jobs` jobs."""
     queue: PriorityQueue[tuple[int, int, str]] = PriorityQueue()
     start = perf_counter()
     for sequence in range(jobs):

@@ -106,7 +106,7 @@ TESTS = (
     "tests/threads/test_interrupts.py",
     "tests/storage/test_outbox.py",
 )
-"""The quick ones of these are run. Add the file of any other test that notices a survivor."""
+"""The quick tests in these paths are run. If only another test notices a deletion, add its file."""
 
 OUT = os.dup(2)
 
@@ -234,7 +234,8 @@ def function_of(file: str, name: str) -> FunctionType:
 
 
 class Reached:
-    """While it is entered, `lines` gets every line of the road that runs and could be deleted."""
+    """Inside the `with` block, `lines` collects the deletable lines of the modules in `ROAD` that
+    run."""
 
     def __init__(self) -> None:
         self.lines: set[tuple[str, int]] = set()
@@ -279,13 +280,13 @@ class Trial:
             say(f"left out, since it cannot be imported: {report.nodeid}")
 
     def pytest_runtestloop(self, session: pytest.Session) -> bool:
-        """In place of pytest's own loop."""
+        """Replaces pytest's own loop over the tests."""
         reached = Reached()
         with reached:
             for item in filter(is_quick, session.items):
                 self._look(item, reached.lines)
         say(f"{len(self._seconds)} tests, {len(self.chosen)} lines")
-        gc.freeze()  # or each fork would copy all memory at its first collection
+        gc.freeze()  # Otherwise each fork would copy all memory at its first collection.
         for deletion in self.chosen:
             self._try(deletion)
             self.tried += 1
@@ -367,12 +368,12 @@ def _shown(error: object, style: object = None) -> str:
 
 
 def say(text: str) -> None:
-    """Past pytest's capture."""
+    """Prints to stderr, bypassing pytest's capture."""
     os.write(OUT, f"{text}\n".encode())
 
 
 def main(words: Sequence[str]) -> int:
-    """Tries the chosen ones; 1 if one survives that no reason is known for."""
+    """Tries the chosen deletions. Returns 1 if one goes unnoticed that `KEPT` does not list."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--every", type=int, default=1, help="only each Nth line")
     parser.add_argument("--tests", nargs="+", default=TESTS)

@@ -54,8 +54,8 @@ def mutated(package: Path, mutation: Mutation) -> tuple[Path, str]:
 
 
 def command_of(killer: str, share: int) -> list[str]:
-    """How a killer is run: a machine by its name, a share of its number of runs, and the number
-    of steps; else a test, which options of pytest may follow."""
+    """The command that runs `killer`, which is either "MACHINE RUNS STEPS" or a test with options
+    for pytest. A machine's runs are divided by `share`."""
     if "Machine" in killer:
         machine, whole, steps = killer.split()
         runs = str(int(whole) // share)
