@@ -13,7 +13,7 @@ from hypothesis import HealthCheck, settings
 if "bunqueue_py" in sys.modules:
     raise RuntimeError("bunqueue_py was imported before tests/conftest.py could turn its checks on")
 os.environ["BUNQUEUE_CHECK_LOCKS"] = "1"
-# Otherwise the default manager would open the developer's own file.
+# Remove this variable, or the default manager would open the developer's own file.
 os.environ.pop("BUNQUEUE_DATA_PATH", None)
 
 pytest.register_assert_rewrite("tests.support")
@@ -23,7 +23,8 @@ if sys.dont_write_bytecode and "PYTHONPYCACHEPREFIX" not in os.environ:
 
     use_bytecode_cache()
 
-# With the default threshold, the collector would often visit all collected tests and their modules.
+# Run the garbage collector less often. With the default threshold, it would spend much time
+# scanning the many objects that pytest keeps for the tests and their modules.
 gc.set_threshold(20_000)
 
 SLOW = os.environ.get("BUNQUEUE_SLOW", "long")
@@ -74,7 +75,8 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "named: the test's file is on the command line")
-    # The tests of released manuals run without our settings, as a reader would run them.
+    # Add the warning filters only if pytest uses our pyproject.toml. The tests of released manuals
+    # run without that file, as a reader would run them.
     if config.inipath is not None and config.inipath.name == "pyproject.toml":
         for line in FILTERS:
             config.addinivalue_line("filterwarnings", line)

@@ -37,7 +37,7 @@ class Order:
 def following(order: Order) -> Order:
     return Order(order.number + 1)
 """
-# A project may open its manager while Django imports the apps.
+# These settings open a manager, because a real project may do so while Django imports its apps.
 SETTINGS = """
 from bunqueue_py import QueueManager
 QueueManager("jobs.db", share="join")

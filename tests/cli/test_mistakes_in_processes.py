@@ -34,8 +34,8 @@ def test_an_unknown_task_and_a_negative_delay(tmp_path, monkeypatch):
         job = manager.push("default", {}, name="poll")
 
         def has_warned():
-            with suppress(JobStateError):  # The job is running.
-                job.promote()  # Otherwise each run would wait for a second.
+            with suppress(JobStateError):  # `promote` raises while the job is running.
+                job.promote()  # This skips the wait of a second before each run.
             return "DelayJob with a negative delay 10 times" in worker.log
 
         until(has_warned, "the worker has warned")

@@ -102,7 +102,8 @@ def test_retry_all_asks_for_confirmation_on_a_terminal(dead_letter):
 
 @pytest.mark.parametrize("end", [pytest.param("Ctrl-C", marks=pytest.mark.posix), "closed pipe"])
 def test_watching_ends_quietly(dead_letter, end):
-    # a shell has programs in the background ignore Ctrl-C, and children inherit that
+    # A shell makes background programs ignore Ctrl-C. Restore the default handler, so that the
+    # child process does not inherit that setting.
     before = signal.signal(signal.SIGINT, signal.default_int_handler)
     with running(
         *COMMAND, "status", "--watch", stdout=subprocess.PIPE, stderr=subprocess.PIPE

@@ -65,7 +65,9 @@ def test_only_the_named_queue_gets_a_worker():
 
 
 def test_the_first_lines_say_what_runs_and_a_shutdown_keeps_its_timeout():
-    with QueueManager("jobs.db") as manager:  # There may be thousands of these, so none is read.
+    # The log must not list this schedule: an application may store thousands of schedules, so the
+    # command reads none of them for its first lines.
+    with QueueManager("jobs.db") as manager:
         manager.schedulers.upsert("default", "user:1", every=86_400)
     with service(*RUN, "--concurrency", "2", "--close-timeout", "100ms") as worker:
         assert [line.partition(" bunqueue_py: ")[2] for line in worker.log.splitlines()] == [

@@ -487,7 +487,7 @@ def test_os_exit_ends_the_program_immediately() -> None:
 
 @pytest.mark.slow
 def test_a_program_ended_by_ctrl_c_exits_like_any_python_program() -> None:
-    # a shell has those in the background ignore it
+    # The program restores the handler of SIGINT, which a shell makes background programs ignore.
     listen = "import signal; signal.signal(signal.SIGINT, signal.default_int_handler)"
     code = EXITING.format(more="", end=f"{listen}; signal.raise_signal(signal.SIGINT)")
     done = script(code)

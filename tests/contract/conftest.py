@@ -26,7 +26,8 @@ import pytest
 from tests.support.engines import ENGINES, use_files, use_postgres, use_shared_files
 
 HERE = Path(__file__).parent
-#: A test with more cases than this is a large table.
+#: A test with more cases than this is a large table, whose cases `divide_large_tables` spreads over
+#: the engines.
 MANY_CASES = 12
 
 
@@ -114,7 +115,8 @@ def divide_large_tables(items):
         if name == "memory" or len(cases) <= MANY_CASES:
             continue
         for number, item in enumerate(cases):
-            # Taking every third case could give an engine the same column of each row.
+            # Choose the engine by a hash. In a test with two parameters, taking every third case
+            # could give an engine the same value of one parameter each time.
             chosen = others[crc32(b"%d" % number) % len(others)]
             if chosen != name:
                 item.add_marker(pytest.mark.skip(reason="on this engine only in the long form"))

@@ -359,7 +359,9 @@ def test_an_empty_queue_is_deleted_after_its_worker_has_left() -> None:
         h.advance(hours=5)
         assert h.manager.queues() == ["once"]
         worker.close()
-        h.advance(minutes=5)  # on PostgreSQL, the hour begins at the next clean-up
+        # An empty queue is kept for an hour. On PostgreSQL, that hour begins only at the next
+        # clean-up, so let one run first.
+        h.advance(minutes=5)
         h.advance(hours=1.1)
         assert h.manager.queues() == []
 

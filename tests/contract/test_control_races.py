@@ -292,6 +292,5 @@ def test_jobs_run_after_the_last_resume_of_queue_and_workers() -> None:
 def test_jobs_run_after_the_last_resume_in_every_order_of_calls(
     slow_rounds: Callable[[int, int], int],
 ) -> None:
-    # 500 seeds
     for seed in range(slow_rounds(20, 500)):
         pause_at_random(seed)

@@ -345,7 +345,8 @@ def test_an_extended_key_does_not_expire_at_its_old_time(
     clock.advance(seconds=5)
     assert queue.add("two", deduplication=Deduplication("k", 10, "extend")).duplicate
     clock.advance(seconds=6)
-    # Each new key checks two older keys for expiry. The clean-up also deletes expired keys.
+    # Trigger both ways in which expired keys are deleted: each new key checks two older keys, and
+    # `run_pending` runs the clean-up. Neither may delete the extended key.
     for n in range(3):
         queue.add("other", deduplication=Deduplication(f"other{n}", 10, hold="ttl"))
     manager.run_pending()

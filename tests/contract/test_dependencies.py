@@ -172,8 +172,8 @@ def test_a_blocked_job_can_be_read_changed_and_removed(queue: Queue) -> None:
     for call in (job.promote, job.retry, lambda: job.change_delay(5)):
         with pytest.raises(JobStateError):
             call()
-    assert queue.drain() == 1  # A blocked job does not count as pending.
-    assert job.refresh().failed_reason == "dependency_failed"  # The drain deleted `first`.
+    assert queue.drain() == 1  # `drain` deletes `first`, but not the blocked job.
+    assert job.refresh().failed_reason == "dependency_failed"
     again = queue.add("again", depends_on=[queue.add("second")])
     assert again.remove()
     assert queue.counts().waiting_children == 0

@@ -198,6 +198,7 @@ def play_flows(rng: random.Random) -> None:
 def test_workers_finish_random_flows(
     slow_rounds: Callable[[int, int], int],
 ) -> None:
-    # One race to find is a result that seems to be evicted while it is being unpinned.
+    # Among other races, these rounds look for one in which a result seems to be evicted while it is
+    # being unpinned.
     for seed in range(slow_rounds(6, 1_000)):
         play_flows(random.Random(seed))

@@ -392,7 +392,7 @@ def test_a_running_job_does_not_count_against_group_limit(manager: QueueManager)
     job = manager.pull("q")
     assert job is not None
     push(manager, "a", 2, group_limit=1)
-    # A released job may exceed the limit, because it has been accepted already.
+    # The release may take the group over its limit, because the job was accepted earlier.
     assert manager.release(job)
     with pytest.raises(GroupFullError):
         push(manager, "a", 3, group_limit=2)

@@ -38,7 +38,8 @@ Make = Callable[..., Harness]
 ONCE = Backoff.fixed(10, jitter=0)
 
 
-# On the engines other than memory, "sqlite" only repeats other cases.
+# The "sqlite" case is marked `extra`, because it only repeats other cases unless the engine is
+# memory.
 @pytest.fixture(params=["memory", pytest.param("sqlite", marks=pytest.mark.extra)])
 def make(request: pytest.FixtureRequest, tmp_path: Path) -> Make:
     made = iter(range(100))

@@ -36,7 +36,8 @@ Make = Callable[..., Harness]
 ONCE = Backoff.fixed(10, jitter=0)
 
 
-# On the engines other than memory, "sqlite" only repeats other cases.
+# The "sqlite" case is marked `extra`, because it only repeats other cases unless the engine is
+# memory.
 @pytest.fixture(params=["memory", pytest.param("sqlite", marks=pytest.mark.extra)])
 def make(request: pytest.FixtureRequest, tmp_path: Path) -> Make:
     storage = None if request.param == "memory" else tmp_path / "jobs.db"
@@ -186,7 +187,8 @@ def test_a_handler_sees_that_its_lock_expired(make: Make) -> None:
         job = q.add("a")
         h.run_until_idle()
         assert seen == [False]
-        # the work was done: a late ack completes it, and it does not run twice
+        # The handler has done its work, so its late ack completes the job, which does not run
+        # again.
         assert job.result(timeout=0) == "run 1"
         assert h.drain().runs == 0
 
@@ -204,7 +206,7 @@ def test_a_job_that_lost_its_lock_and_returned_an_invalid_result_does_not_run_ag
         h.worker(q, work)
         job = q.add("a", backoff=ONCE)
         h.run_until_idle()
-        # the work was done, so another run would do it twice
+        # The job fails without a retry, because another run would repeat the handler's work.
         assert job.refresh().state == "failed"
         assert "object" in (job.error or "")
         assert h.drain(raise_errors=False).runs == 0

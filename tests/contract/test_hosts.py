@@ -39,7 +39,8 @@ def test_the_traceback_of_a_task_is_the_context_of_its_error(manager, kind, tmp_
         except KeyError:
             await wait()
 
-    # When asyncio throws an error into an `except` block, Python replaces the error's context.
+    # Only the blocking calls are made inside an `except` block. If asyncio threw the error into
+    # such a block, Python would replace the error's context.
     is_blocking = kind in ("result", "map", "saved map")
     with tasks.workers(), pytest.raises(JobFailedError, match=r"division by zero$") as raised:
         asyncio.run(wait_while_handling() if is_blocking else wait())

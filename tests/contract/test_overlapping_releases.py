@@ -66,7 +66,8 @@ def test_workers_that_load_one_release_from_two_modules_do_not_rewrite_its_sched
     release(h, report={**HOUR, "tags": ["mail"]})
     second = release(h, file="main.py", report={**HOUR, "tags": ["mail"]})
     before = [each.job.options for each in h.manager.schedulers.list()]
-    # Otherwise the second workers would undo the first workers' change within the same check.
+    # Only the first workers may run the next check of the schedules. If they wrongly rewrote a
+    # schedule, the second workers would change it back and so hide the bug.
     second.close()
     h.advance(seconds=30)
     assert [each.job.options for each in h.manager.schedulers.list()] == before

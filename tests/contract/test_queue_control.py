@@ -674,7 +674,8 @@ HELD: dict[str, Callable[[QueueManager, Job, str | None], Any]] = {
     "update_progress": lambda m, job, token: m.update_progress(job.id, 5, token=token),
 }
 HAD_RUN = ("released", "released prioritized", "retrying")
-ISSUED = {  # the last token that was issued, where there was one
+# The outcome of each call, by the job's state, if the caller passes the job's latest token.
+ISSUED = {
     "ack": {"active": True, HAD_RUN: "lock_lost", ("completed", "failed"): "already_finalized",
             "finished and removed": "gone"},
     "fail": {"active": True, HAD_RUN: "lock_lost", ("completed", "failed"): "already_finalized",
@@ -686,7 +687,8 @@ ISSUED = {  # the last token that was issued, where there was one
     "update_progress": {"active": None, (*HAD_RUN, "completed", "failed"): LockError,
                         "finished and removed": JobNotFoundError},
 }  # fmt: skip
-STRANGE = {  # no token, or one that was never issued for this job
+# The outcome of each call if the caller passes no token, or one that was never issued for the job.
+STRANGE = {
     "ack": {FOUND: LockError, GONE: "gone"},
     "fail": {FOUND: LockError, GONE: "gone"},
     "release": {FOUND: LockError, GONE: False},

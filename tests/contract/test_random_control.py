@@ -87,7 +87,7 @@ class ControlMachine(RuleBasedStateMachine):
     def add(self, options: dict[str, Any]) -> None:
         job = self.queue.add("job", 0, backoff=Backoff.fixed(1, jitter=0), **options)
         self.known[job.id] = None
-        # a finished job whose custom id it has taken is gone
+        # The new job may have replaced a finished job with the same custom id.
         self.moved(*[known for known in self.known if self.state(known) == "unknown"])
 
     @rule(when=st.integers(-5, 60), priority=PRIORITIES)

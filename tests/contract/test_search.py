@@ -39,7 +39,9 @@ class World:
 
     def advance(self, seconds):
         (self.harness or self.clock).advance(seconds=seconds)
-        for _ in range(3):  # a scheduler's job is handed out when it is on disk
+        # Run several passes and flushes, because a scheduler's job can be pulled only once it is on
+        # disk.
+        for _ in range(3):
             self.manager.run_pending()
             self.manager.flush()
 

@@ -106,7 +106,8 @@ def test_a_replay_adds_nothing_and_repeats_no_hook(running, parent, caplog):
 def test_a_wait_before_the_start_does_not_make_a_placeholder_unused(h, caplog, request, is_started):
     own = Tasks(h.manager)
 
-    @own.task(name=f"late {request.node.callspec.id}")  # The warning comes once for each name.
+    # Each case gets its own task name, because the warning is logged only once for each name.
+    @own.task(name=f"late {request.node.callspec.id}")
     def late(): ...
 
     @own.task

@@ -130,7 +130,8 @@ def stored(h):
 
 def test_schedules_change_and_go_when_the_old_release_has_stopped(h):
     old = release(h, changed="eu", deleted="us")
-    # The order of a set may differ between the processes of one release.
+    # These two processes run the same release. Their sets are equal but iterate in different
+    # orders, which must not count as a difference between their schedules.
     release(h, changed={0, 8})
     release(h, changed={8, 0})
     h.advance(seconds=30)

@@ -149,7 +149,8 @@ def test_stalls_and_very_short_failed_attempts_add_no_time(manager, queue, clock
 
 def test_the_time_of_a_prefetched_batch_counts_once(manager, queue, clock, read):
     queue.add_bulk([("ping", n) for n in range(20)])
-    # A worker's thread makes this claim, but threads cannot run on the virtual clock.
+    # Claim the jobs as a worker would. A real worker needs threads, which cannot run on the virtual
+    # clock.
     engine = manager.backend
     jobs = engine.claim(queue.name, 20, 30_000, "worker", engine.wait_handle(), timeout_ms=0)
     clock.advance(seconds=0.02)

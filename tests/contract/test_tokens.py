@@ -578,7 +578,8 @@ def test_extending_a_lock_repeatedly_takes_no_memory(
             if n == 70:  # By now, old deadlines expire as fast as new ones are added.
                 gc.collect()
                 before = tracemalloc.get_traced_memory()[0]
-        gc.collect()  # each commit to a file leaves a few objects that refer to each other
+        # Collect before measuring, because each commit to a file leaves a few reference cycles.
+        gc.collect()
         assert tracemalloc.get_traced_memory()[0] - before < 60_000
     finally:
         tracemalloc.stop()

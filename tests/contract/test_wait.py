@@ -64,7 +64,8 @@ class HeldClock(VirtualClock):
         self.timeline_ms = timeline_ms
 
     def wait(self, lock: Any, timeout_ms: int | None) -> bool:
-        # The test may have advanced the clock since this thread has computed its timeout.
+        # Count the timeout from this thread's last reading of the clock, because the test may have
+        # advanced the clock since then.
         until_ms = float("inf") if timeout_ms is None else self._last_read.ms + timeout_ms
         while not lock.acquire(timeout=0.001):
             if self.timeline_ms() >= until_ms:
@@ -618,7 +619,7 @@ def test_a_blocked_pull_wakes_up_whenever_a_job_becomes_available(
     assert job is not None
     assert job.data == "held"
     assert time.monotonic() - began < TIMEOUT / 2
-    # Otherwise a second timeout could change the job while the fixture compares file and memory.
+    # Cancel the job, or it could time out again while the fixture compares the file with memory.
     manager.cancel(job)
 
 

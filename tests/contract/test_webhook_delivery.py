@@ -221,7 +221,8 @@ def test_the_next_address_of_a_host_is_tried_if_the_first_does_not_answer(
 ) -> None:
     monkeypatch.setattr("bunqueue_py.engines.runtime.http.NEXT_ADDRESS", 0.05)
     with ExitStack() as stack:
-        # once its backlog is full, a socket that accepts nothing leaves others without an answer
+        # Fill the backlog of a socket that never accepts, so that further connections get no
+        # answer.
         dead = stack.enter_context(socket.create_server(("127.0.0.1", 0), backlog=0))
         for _ in range(4):
             waits = stack.enter_context(socket.socket())

@@ -38,7 +38,7 @@ def no_network(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     def connect(self: socket.socket, address: Any) -> None:
         if self.family in (socket.AF_INET, socket.AF_INET6):
             connected.append(address)
-        else:  # to the owner of a shared file
+        else:  # Allow Unix sockets, through which a manager connects to the owner of a shared file.
             really_connect(self, address)
 
     monkeypatch.setattr(socket, "getaddrinfo", numeric)

@@ -154,7 +154,8 @@ def test_cancel_ends_each_unfinished_job_and_starts_none(manager, policy):
     done = manager.push("done")
     complete(manager, "done")
     manager.pull("first")
-    # The first job is also a direct dependency, so the order of the levels would be wrong.
+    # `last` also depends directly on the first job. So cancelling level by level would reach the
+    # first job before its dependents, which could then start or fail.
     last = manager.push("top", depends_on=[jobs[-1], jobs[0], done], on_dependency_failure=policy)
     assert last.flow().cancel("by Ada") == 5
     assert last.flow().cancel() == 0

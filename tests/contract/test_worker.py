@@ -107,7 +107,8 @@ def test_a_job_whose_claim_overlaps_the_close_is_told_of_it(
 
     queue.add("n")
     worker = Worker(queue, handler, **options)
-    # This is the last call before the executor notes which jobs it has claimed.
+    # Close the worker between the claim and the moment when the executor records the claimed jobs.
+    # The executor calls `_count_starts` just before it records them.
     monkeypatch.setattr(worker._executor, "_count_starts", lambda jobs: worker.close())
     with worker:
         queue.wait_until_empty(timeout=TIMEOUT)
@@ -427,7 +428,7 @@ def test_unusual_text_in_an_exception_is_stored_escaped(
         assert good.result(timeout=TIMEOUT) == "fine"
     caught.value.error.encode()
     assert all(line.encode() is not None for line in caught.value.stacktrace)
-    if engine == "postgres":  # see the row NUL in the manual
+    if engine == "postgres":  # PostgreSQL cannot store NUL in text, so the engine replaces it.
         text = text.replace("\0", "\ufffd")
     if text != "\ud800":
         assert text in caught.value.error
@@ -666,7 +667,8 @@ def test_a_close_with_a_timeout_does_not_wait_for_a_listener_that_hangs(
     queue: Queue, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The listener must block neither the caller of `close` nor the worker's threads."""
-    # On a busy machine, even an idle thread can need more than the short timeout to end.
+    # Give each thread more time to end than `close` would. On a busy machine, even an idle thread
+    # can need more than the short timeout of this test.
     monkeypatch.setattr(
         "bunqueue_py.workers.executors.threads.join_thread",
         lambda thread, seconds: join_thread(thread, TIMEOUT),

@@ -56,7 +56,8 @@ async def read_async(results):
 
 
 def main(task, method, count):
-    # The order of the set differs in each process.
+    # Each row has a set, whose order differs in each process. The checkpoint must still recognize
+    # the row after a restart.
     rows = ({"n": n, "tags": set("abcdef")} for n in range(count))
     with tasks.workers(task.queue, concurrency=4):
         results = getattr(task, method)(rows, checkpoint="answers.db", window=100)
@@ -68,5 +69,6 @@ def main(task, method, count):
 
 
 if __name__ == "__main__":
-    signal.signal(signal.SIGINT, signal.default_int_handler)  # A shell's `&` ignores the signal.
+    # Restore the handler of SIGINT, which a shell makes background programs ignore.
+    signal.signal(signal.SIGINT, signal.default_int_handler)
     main(globals()[sys.argv[1]], sys.argv[2], int(sys.argv[3]))

@@ -71,7 +71,8 @@ def play_round(folder, scene, task, ending, chance):
     ledger.touch()
     if "blocked" in scene:
         block.touch()
-    # While the body blocks, only the first inputs have jobs.
+    # The kill comes after this many calls. While the script's loop is blocked, only the first
+    # inputs get jobs, so the number must be small.
     calls = chance.randrange(1, 45 if "blocked" in scene else ROWS - 50)
     with ExitStack() as stack:
         if "owner" in scene:

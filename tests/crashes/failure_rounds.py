@@ -84,7 +84,7 @@ def wait_for_dead_letters(storage, engine):
     with QueueManager(storage, **({"share": "join"} if engine == "file" else {})) as manager:
 
         def is_done():
-            # A kill between an add and its cancellation leaves a delayed job.
+            # A kill between an add and its cancellation leaves a delayed job, so promote all jobs.
             time.sleep(0.1)
             for queue in QUEUES:
                 manager.promote_all(queue)

@@ -107,8 +107,9 @@ class Actor:
         found = self.manager.get_job(self.some())
         if found is None or found.data["root"]:
             return
-        # A retry deletes a job's first result, so a parent that has already failed can no longer
-        # read that result. This is correct, but the checks would report it as a loss.
+        # Never remove a job that was retried. The retry deleted its first result, so a parent that
+        # has already failed can no longer read that result. This is correct, but the checks would
+        # report it as a loss.
         if all(entry.state != "retried" for entry in found.timeline):
             found.remove()
 

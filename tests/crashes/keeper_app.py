@@ -50,7 +50,8 @@ def work() -> None:
 def add() -> None:
     try:
         job = work.delay()
-    except Exception as error:  # Any error is a finding, which the books must show.
+    except Exception as error:
+        # No add may fail, so record every error for `keeper_rounds.py` to report.
         note("failed", repr(error))
     else:
         note("accepted", job.id)

@@ -88,7 +88,8 @@ class Deployment:
         self.folder = folder
         self.books = folder / "books"
         self.books.mkdir(parents=True)
-        # Otherwise all gunicorns of a user would share one socket in the home folder.
+        # Disable gunicorn's control socket. It is in the home folder, so all of a user's gunicorns
+        # would share it.
         (folder / "gunicorn.conf.py").write_text("control_socket_disable = True\n")
         self.totals = Totals()
         self.killed: set[int] = set()
@@ -186,7 +187,8 @@ class Deployment:
     def kill_everything(self, with_keepers: bool) -> None:
         services = [psutil.Process(process.pid) for process in self._web if process.poll() is None]
         if HAS_GUNICORN:
-            # A running master could fork a process that the list lacks.
+            # Suspend each gunicorn master before listing its children, or it could fork one that
+            # escapes the kill.
             for master in services:
                 master.suspend()
             services += self._web_processes()

@@ -19,7 +19,7 @@ CONCURRENCY = 2
 PREFETCH = 10
 CONFIG = ManagerConfig(keep_completed=1_000_000)
 
-# The option must override this default of `attempts`.
+# `attempts=5` is deliberate: `at_most_once=True` on each task must override this default.
 tasks = Tasks(os.environ.get(STORAGE) or "jobs.db", config=CONFIG, attempts=5, backoff=0)
 # The short lock lets PostgreSQL notice a killed worker soon.
 tasks.worker_options(concurrency=CONCURRENCY, lock_duration=3)
@@ -87,6 +87,8 @@ def add_jobs():
 
 @tasks.lifespan
 def start_adding_jobs():
-    if os.getpid() == os.getpgrp():  # The child processes run the lifespan too.
+    # The child processes run the lifespan too. Only the main process, which leads the process
+    # group, adds jobs.
+    if os.getpid() == os.getpgrp():
         threading.Thread(target=add_jobs, daemon=True).start()
     yield

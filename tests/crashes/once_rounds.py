@@ -100,7 +100,8 @@ def run_rounds(engine, rounds, seed):
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         server = None
         if engine == "postgres":
-            # With this delay, a crash loses the commits for which no client has waited.
+            # With the long `wal_writer_delay`, a crash of the server loses the commits for which no
+            # client has waited.
             server = stack.enter_context(Server(fsync="off", wal_writer_delay="10s"))
         storage = server.address if server else str(folder / "jobs.db")
         with QueueManager(storage, config=CONFIG) as manager:
@@ -124,7 +125,8 @@ def play_round(number, commands, server, chance):
     if number % 4 < 2:
         commands.hang(victim)
     if number % 3 == 0 and server:
-        # A command that starts while the server is down would exit.
+        # Wait until every command runs jobs before stopping the server. A command that starts while
+        # the server is down would exit.
         for each in commands.running:
             commands.wait_for_each_queue(each, "started")
         server.stop()

@@ -19,7 +19,8 @@ def write(line):
 
 
 def new_data(how, version):
-    # The short size moves a payload between its own row and the job's row.
+    # A short payload is stored in the job's row, and a long one in a row of its own. Both sizes
+    # occur here, so that some updates move a payload between the two.
     text = random.randbytes(random.choice([100, 3000, 3000, 50_000])).hex()
     return {"how": how, "version": version, "text": text, "checksum": crc32(text.encode())}
 

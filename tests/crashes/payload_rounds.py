@@ -75,7 +75,8 @@ def check(dead_letters, ledger):
     reported = set()
     for event, job_id, version, checksum in lines:
         assert event != "damaged", job_id
-        # A kill may come between an add and its line in the ledger.
+        # Accept a version that the ledger lacks, because a kill may come between an add and its
+        # line in the ledger.
         assert checksum in written.get((job_id, version), [checksum]), f"{job_id} has other data"
         if event == "stored":
             newest[job_id] = max(int(version), newest.get(job_id, 0))

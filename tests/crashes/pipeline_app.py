@@ -55,7 +55,9 @@ def inputs(pipeline, width):
 @tasks.task(queue=PARENTS)
 def start_pipeline(pipeline, width):
     last = merge.result_of(pipeline, *inputs(pipeline, width))
-    if not current_job().steps():  # Kills follow this line, and a replay has nothing to add.
+    # The rounds kill a process as soon as they see "adding". Do not write that line in a replay,
+    # which adds nothing.
+    if not current_job().steps():
         write("adding", tasks.manager.health().owner, pipeline, width)
     child = steps.start("all", last)
     write("added", pipeline, child.id)

@@ -104,7 +104,8 @@ def run_rounds(engine, kills, seed, added_by="delay"):
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         server = None
         if engine == "postgres":
-            # With this delay, a crash loses the commits for which no client has waited.
+            # With the long `wal_writer_delay`, a crash of the server loses the commits for which no
+            # client has waited.
             server = stack.enter_context(Server(fsync="off", wal_writer_delay="10s"))
         storage = server.address if server else str(folder / "jobs.db")
         with QueueManager(storage, config=CONFIG) as manager:
@@ -154,7 +155,8 @@ def finish(processes, manager):
 
 
 def check_parents(manager, processes, totals):
-    # The ledger also shows a job that was lost in a crash and added again under another id.
+    # Check the ids in the ledger, because the queue would not show a job that was lost in a crash
+    # and added again under another id.
     for what in ("added", "downloaded"):
         first_ids = {}
         for pipeline, job_id in processes.written(what):

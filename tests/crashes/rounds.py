@@ -201,7 +201,7 @@ def read_books(connection: sqlite3.Connection | None) -> tuple[Books, Counts]:
         elif kind == "webhook":
             _enter_hook(books, found["url"], on=found["enabled"])
         elif kind == "minutes":
-            # for each minute of an hour how many completed, and how many failed
+            # Each minute of the hour has two counts: completed jobs, then failed jobs.
             minutes = struct.unpack("<120I", zlib.decompress(b64decode(found)))
             counts[owner] = counts.get(owner, 0) + sum(minutes[::2])
     for job in stored_jobs(connection):

@@ -67,7 +67,7 @@ def play(folder: Path, seed: int, patience: float = 0, only: str | None = None) 
     dice = random.Random(seed)
     path, books = folder / f"{seed}.db", folder / f"books{seed}"
     books.mkdir()
-    # Any ten seeds in a row kill each of `WHO`.
+    # Every even seed is a kill, so any ten consecutive seeds kill each entry of `WHO`.
     how = "kill" if seed % 2 == 0 else dice.choice(HOW)
     who, seconds = WHO[seed % len(WHO)], dice.choice(HANDLERS_S)
     children: list[subprocess.Popen[str]] = []
@@ -119,7 +119,7 @@ def end_some(
             end(child, "close", books, ended)
     with QueueManager(path, share=True) as manager:
         jobs = Queue("jobs", manager)
-        # no further run, so that the count is final
+        # Postpone the schedule's next run by 300 days, so that its count of runs is final.
         jobs.schedulers.upsert("tick", every=86_400 * 300)
         schedule = jobs.schedulers.get("tick")
         assert schedule is not None

@@ -61,7 +61,7 @@ class Ledger:
             text = file.read()
         text = text[: text.rfind(b";") + 1]
         self.offset += len(text)
-        # a kill may have cut a line
+        # Skip lines without the final semicolon, which a kill has cut short.
         return [json.loads(line[:-1]) for line in text.splitlines() if line.endswith(b";")]
 
 
@@ -227,7 +227,8 @@ def send(manager):
                 if value == "finish":
                     note("finished")
         if adds and manager.counts().waiting < BACKLOG:
-            # not durable: the first signal or step has to put the job on disk
+            # The push is deliberately not durable: the job's first signal or step must save it to
+            # disk.
             wanted.add((manager.push("parents", None, **STURDY).id, "early"))
         for job_id, name in wanted - sent:
             accepted = manager.signal(job_id, name, f"{name} for {job_id}")
@@ -241,8 +242,9 @@ def main(storage, role):
     logging.disable(logging.WARNING)
     options = {} if storage.startswith("postgresql:") else {"share": True}
     manager, driver = QueueManager(storage, config=CONFIG, **options), os.getppid()
-    # A process that reports late to a new owner loses its locks, and may then repeat a step. Set
-    # after the opening, which would wait this long for processes that were killed with the owner.
+    # Let a new owner wait for reports without a limit. A process that reports late loses its locks,
+    # and may then repeat a step. The limit is raised only after the manager has opened, because the
+    # opening would wait this long for processes that were killed with the owner.
     takeover.REPORT_TIMEOUT_S = NEVER
     for n, _ in enumerate(send(manager) if role == "sender" else work(manager, role)):
         if n == 0:

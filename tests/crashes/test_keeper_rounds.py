@@ -15,7 +15,8 @@ def test_kills_in_a_deployment_with_keepers_lose_no_job_and_leave_no_keeper(
     tmp_path: Path, slow_rounds: Callable[[int, int], int]
 ) -> None:
     for seed in range(slow_rounds(1, 40)):
-        # `play` fails if a keeper stays. How soon it exits depends on the machine's load.
+        # `play` itself fails if a keeper never exits. How soon a keeper exits is not checked,
+        # because that depends on the machine's load.
         found = play(tmp_path / str(seed), seed)
         print(f"seed {seed}: {found}")
         assert found.counts["accepted"]

@@ -62,7 +62,7 @@ class WaitersMachine(RuleBasedStateMachine):
         self.waiters.wake(n)
         woken, self.line = self.line[:n], self.line[n:]
         if n:
-            # the first waiting thread, if none was woken, still has the timer
+            # Only `wake(0)` keeps the timer, because it leaves the first waiter in the line.
             self.timer = None
         assert all(waiter.woken and is_awake(waiter) for waiter in woken)
         self.idle += woken

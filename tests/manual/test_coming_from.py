@@ -130,7 +130,7 @@ def test_the_default_time_limit_is_that_of_the_peer(h, app, limit):
 
 
 def test_the_time_limit_in_the_arq_example_fails_the_job_permanently(h):
-    # asyncio follows the real clock, so the limit must have passed from the start.
+    # The harness cannot advance asyncio's clock, so use a time limit that expires at once.
     code = example_of("arq").replace("timeout=300", "timeout=0")
     page = {"__name__": __name__}
     exec(code.replace("asyncio.run(main())", ""), page)

@@ -77,7 +77,7 @@ def test_every_name_on_the_pages_is_in_the_code() -> None:
             if re.fullmatch(r"[A-Za-z_][\w.]*(\(.*\))?", name):
                 words = set(re.findall(r"\w+", name.partition("(")[0])) - NOT_OURS
                 assert words <= known, f"{page}: {name}"
-        # the calls in examples of code, too
+        # Also check the names of the functions that the code blocks call.
         for block in re.findall(r"```text\n(.*?)```", PAGES[page], flags=re.S):
             calls = set(re.findall(r"(\w+)\(", re.sub("#.*", "", block))) - NOT_OURS
             assert calls <= known, page

@@ -231,13 +231,15 @@ def test_every_attribute_and_call_is_in_the_manual() -> None:
         parts += [queue.stalls, queue.deduplication, manager.aio, manager.events, manager.workers]
         for part in parts:
             public |= attributes(type(part))
-        # The manager's methods with these prefixes serve `Queue`, its parts and `Job`.
+        # Leave out the manager's methods with these prefixes, which exist to serve `Queue`, its
+        # parts and `Job`.
         theirs = (
             "add_flows backend dlq deduplication group job known limit minute pause_ sched stalls"
         )
         public |= {name for name in dir(manager) if not name.startswith(tuple(theirs.split()))}
     public -= attributes(Backoff) | {"decode", "periods", "shard_count", "wait_for_async"}
-    pages = [*MANUAL, DOCS / "reference/manager.md"]  # That page has the table of mirrors.
+    # reference/manager.md lists the manager's methods that mirror those of `Queue` and `Job`.
+    pages = [*MANUAL, DOCS / "reference/manager.md"]
     marked = " ".join(" ".join(names(text_of(page))) for page in pages)
     assert {name for name in public if name[0] != "_"} - set(re.findall(r"\w+", marked)) == set()
 

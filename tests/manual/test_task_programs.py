@@ -128,7 +128,7 @@ def test_type_checkers_refuse_exactly_the_wrong_calls(checker):
 def test_the_examples_of_the_manual_pass_the_type_checkers(checker, tmp_path):
     for module in (checker[0], "fastapi", "flask", "sqlalchemy", "tzlocal"):
         pytest.importorskip(module)
-    # these have several programs, fragments, or errors on purpose
+    # Skip the pages that have several programs, fragments, or deliberate errors.
     mixed = {"desktop", "errors", "deployment", "quickstart", "transactions"}
     pages = {path.stem for path in (ROOT / "docs").glob("*.md")} - mixed
     for page in [*pages, "with/fastapi", "with/flask"]:

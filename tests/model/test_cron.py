@@ -83,7 +83,7 @@ def test_croniter_agrees_except_at_daylight_saving_changes() -> None:
         elif len({_offset(start_of(row) + step * i, zone) for i in range(-2, spans)}) > 1:
             continue
         fields = MACROS.get(row[0], row[0]).split()
-        if len(fields) == 6:  # that library has the seconds at the end
+        if len(fields) == 6:  # croniter expects the seconds in the last field.
             fields = [*fields[1:], fields[0]]
         theirs = croniter(" ".join(fields), local.replace(tzinfo=None), implement_cron_bug=True)
         found = [theirs.get_next(datetime) for _ in wanted]

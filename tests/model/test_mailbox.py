@@ -50,7 +50,8 @@ def test_an_event_added_while_the_reader_goes_to_sleep_is_delivered() -> None:
         def drain(self) -> int:
             delivered = super().drain()
             if "late" not in got:
-                self.offer("late")  # it is still awake, so it is not woken for this one
+                # The reader still counts as awake, so this offer does not wake it.
+                self.offer("late")
             return delivered
 
     box = Late("test", got.append, lambda: 0)

@@ -95,7 +95,8 @@ def test_the_first_release_with_models_reads_what_it_could_store_and_refuses_the
             assert payload == old_payload
             kept += 1
         elif payload is not None and read != described(model):
-            # That release stops at the first inner value that it does not know.
+            # Release 0.3 stops at the first inner value that it does not know, so either error may
+            # appear.
             assert "'fields' is not a tag" in read or "is not registered" in read
             refused += 1
     assert min(kept, refused) > SEEDS // 10

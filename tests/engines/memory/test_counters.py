@@ -33,7 +33,7 @@ def test_every_finished_job_is_counted_once_in_its_minute(
     for wait, kind, n in steps:
         now += wait
         for _ in range(n):
-            # what `record_minute` does
+            # Update the tally as the engine's `record_minute` does.
             if now >= counters_due_ms:
                 counters_due_ms = (now // TICK_MS + 1) * TICK_MS
                 if now >= tally.next_ms:

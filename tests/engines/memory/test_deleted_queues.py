@@ -182,7 +182,8 @@ def test_an_async_pull_that_was_woken_in_vain_gets_the_next_job(
         assert waiter.woken
 
     monkeypatch.setattr(LoopWaiter, "sleep", act)
-    # Without background threads, an async pull would call the blocking one.
+    # This manager has background threads, because without them an async pull would call the
+    # blocking pull.
     with QueueManager(config=ManagerConfig(shards=1)) as manager:
         deleter = Deleter(manager, monkeypatch)
         assert asyncio.run(manager.aio.pull("q", timeout=60)).data == "second"

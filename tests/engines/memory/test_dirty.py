@@ -160,7 +160,7 @@ def test_an_exception_during_a_cut_loses_no_mark(dirty: Dirty) -> None:
     into = Interrupting()
     with pytest.raises(KeyboardInterrupt):
         dirty.move_to(into)
-    # the writer may have "a", so its deletion must be marked
+    # The writer may have received "a" before the interrupt, so the deletion must be marked too.
     dirty.delete("a", 2, -1)
     dirty.mark(record("b"))
     dirty.move_to(again := [])

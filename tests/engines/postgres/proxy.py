@@ -17,14 +17,14 @@ class Proxy(ThreadingTCPServer):
     request_queue_size = 128
 
     def __init__(self, server):
-        # what `ThreadingUnixStreamServer` does, which cannot be imported on Windows
+        # This is what `ThreadingUnixStreamServer` does. That class cannot be imported on Windows.
         self.address_family = socket.AF_UNIX
         self._folder = tempfile.TemporaryDirectory(prefix="bunqueue-proxy-")
         super().__init__(f"{self._folder.name}/{SOCKET}", None)
         self.address = f"postgresql://postgres@/postgres?host={self._folder.name}"
-        #: so many of the next calls are committed, and then lose their connection
+        #: This many of the next calls are committed, but lose their connection before the reply.
         self.replies_to_lose = 0
-        #: connections end at once, as if the server were down
+        #: While this is true, connections end at once, as if the server were down.
         self.is_down = False
         #: the seconds that data takes in each direction
         self.delay = 0
@@ -48,7 +48,9 @@ class Proxy(ThreadingTCPServer):
             server.connect(self._target)
             while not self._is_closed and not self.is_down:
                 for source in select.select([client, server], [], [], 0.05)[0]:
-                    if self.delay:  # before reading, so that a message in parts is delayed once
+                    # Sleep before reading, so that a message that arrives in parts is delayed only
+                    # once.
+                    if self.delay:
                         time.sleep(self.delay)
                     data = source.recv(65536)
                     if not data or self.is_down:

@@ -276,7 +276,9 @@ def check_adds(added, events, jobs):
     for label, new in added:
         assert stored[label] <= {job_id for job_id, _, _ in new} <= pushed, label
         for job_id, custom_id, key in new:
-            assert job_id in jobs or custom_id or key, job_id  # only these can be replaced
+            # A job may be missing only if it has a custom id or a key, since another job can then
+            # replace it.
+            assert job_id in jobs or custom_id or key, job_id
             custom_ids[job_id] = custom_id
     for event in events:
         if custom_id := custom_ids.get(event.job_id):

@@ -69,7 +69,8 @@ def test_reading_commands_work_and_only_an_action_upgrades(run, old, tmp_path_fa
             connection.request(method, link.path + query, headers=OWN)
             return connection.getresponse().status
 
-    # A dump may hold a session whose virtual time lies in the future.
+    # Delete the dump's sessions. Their virtual times may lie in the future, and would hide the new
+    # pulses from `seen`.
     old("with gone as (delete from bunqueue.session) select 1")
     seen = partial(old, "select max(seen_ms) from bunqueue.session")
     with (

@@ -77,7 +77,8 @@ def test_closing_waits_for_a_notify_that_is_being_sent(storage, await_notify, mo
         def notify_late(*values):
             begun.set()
             manager.backend.signals._closed.wait(TIMEOUT)
-            db._closed.wait(0.1)  # gives a close that does not wait the time to go on
+            # If `close` wrongly does not wait for this notify, it closes the database now.
+            db._closed.wait(0.1)
             notify(*values)
 
         monkeypatch.setattr(db, "notify", notify_late)
@@ -152,7 +153,8 @@ def test_a_shared_ack_is_sent_while_all_threads_run_long_jobs(queue):
 
     def handler(job):
         if job == first:
-            # as if this claim had also brought a job for a thread that is slow to take it
+            # Pretend that this job's claim also brought a job for another thread, which is slow to
+            # take it.
             worker._executor._joint_claims.jobs.append(queue._manager.pull(queue.name))
         else:
             may_end.wait(TIMEOUT)
@@ -207,7 +209,8 @@ def test_plain_adds_in_a_transaction_use_no_subtransaction(manager, queue, addre
             queue.add("job")
             queue.add("job", delay=5, priority=1, group="g", timeout=5)
             queue.add_bulk([("a", 1), JobSpec("b", tags=["t"])])
-        # a subtransaction that writes has an id of its own
+        # A subtransaction that writes gets its own transaction id, so this query would not count
+        # its rows.
         query = f"select count(*) from {schema}.job where xmin = pg_current_xact_id()::xid"
         assert connection.execute(query).fetchone() == (4,)
 
@@ -236,7 +239,7 @@ def test_idle_workers_share_one_poll_and_report_with_the_pulse(quick_polls, mana
         until(lambda: count(statements, "pulse") > pulses + 5, "time passes")
         assert count(statements, "report") == reports
         until(lambda: count(statements, "queues_with_work") > 5, "it polls")
-        # one at the start, and one when LISTEN begins to work
+        # Each worker claims once at its start, and once more when LISTEN begins to work.
         assert count(statements, "claim") <= 2 * 10
 
 

@@ -165,8 +165,8 @@ def test_a_scheduled_time_counts_as_missed_only_if_no_process_was_running(
         for seconds in steps:
             clock.skipped_ms += seconds * 1000
             until(lambda least=pulses() + 1: pulses() >= least, "it has run")  # noqa: B008
-        # This manager has just started, so it cannot know whether a process was running at the
-        # scheduled time.
+        # The second manager has just started, so it must rely on the first to know whether a
+        # process was running at the scheduled time.
         with QueueManager(storage):
             sql(
                 f"update {schema}.schedule set planned_ms = late, "

@@ -72,7 +72,7 @@ def look(manager, path):
     schedulers = manager.schedulers
     seen["histories"] = [(s.paused, schedulers.history(s.queue, s.id)) for s in schedulers.list()]
     seen["webhooks"] = manager.webhooks.list()
-    # the server cannot hold half a surrogate pair
+    # Replace lone surrogates, as the PostgreSQL engine does because the server cannot store them.
     return json.loads(json.dumps(seen, default=str, ensure_ascii=False).encode(errors="replace"))
 
 
@@ -125,7 +125,7 @@ def test_jobs_keep_their_steps_and_continue_after_a_move(path, storage):
     def steps_by_job(manager):
         return {n: [(s, s.value) for s in manager.job_steps(id)] for n, id in ids.items()}
 
-    # without room in memory, the completed job is only in the file
+    # With `max_completed_bytes=0`, the completed job leaves memory and is only in the file.
     with Harness(path, config=ManagerConfig(keep_completed=None, max_completed_bytes=0)) as h:
         h.worker("q", handler)
         ids = {name: h.queue("q").add(name).id for name in ("completes", "waits", "fails")}
@@ -179,8 +179,9 @@ def test_a_move_preserves_order_outcomes_rate_windows_and_histories(path, storag
             limited.add(f"limited {n}", group="g", remove_on_complete=KeepJobs(count=2))
         for _ in range(2):
             manager.ack(manager.pull(limited))
-        # The queues run in alphabetical order, so this job's dependents run before the clock
-        # advances.
+        # The queue is named "ahead" so that it sorts before "mixed". `run_all` empties the queues
+        # in alphabetical order, so it completes `first` and then runs its dependents in "mixed"
+        # before it advances the clock.
         first = manager.push("ahead", deduplication=Deduplication("k", ttl=3_600))
         manager.push("ahead", deduplication=Deduplication("short", ttl=1))
         for n in range(80):
@@ -252,7 +253,7 @@ def test_a_job_that_cannot_be_moved_is_reported(run, path, job, url):
 @contextmanager
 def held_move(path, url, address, schema, sql, monkeypatch):
     """A move that has sent its jobs, and waits until the block ends."""
-    # A killed move leaves its copy of the file in the temporary folder.
+    # A killed move leaves its copy of the file in TMPDIR, so point that at the test's own folder.
     monkeypatch.setenv("TMPDIR", str(path.parent))
     sql(f"alter function {schema}.move_rows reset lock_timeout")
     with QueueManager(path) as manager:

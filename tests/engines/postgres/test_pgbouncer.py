@@ -104,7 +104,8 @@ def test_steps_commit_while_their_transactions_hold_the_whole_pool(server, poole
         await manager.aio.push("mail")
 
     async def async_handler(job):
-        import asyncpg  # Unlike `importorskip`, this cannot leave the test out unnoticed.
+        # A plain import fails if asyncpg is missing. `importorskip` would silently skip the test.
+        import asyncpg
 
         options = {"user": "postgres", "port": 6432, "statement_cache_size": 0}
         db = await asyncpg.connect(host=str(server.folder), **options)
@@ -136,7 +137,8 @@ def test_processes_that_wait_for_an_upgrade_leave_the_pool_to_the_workers(server
         openings = [pool.submit(lambda: QueueManager(pooler).close()) for _ in range(4)]
 
         def has_retried():
-            assert server.sql(waiting) == [(0,)]  # each would occupy a connection of the pool
+            # No opening may block on the advisory lock, since it would occupy a pooled connection.
+            assert server.sql(waiting) == [(0,)]
             running.push("q")
             return server.log.read_text().count("rollback to try") >= 2
 

@@ -34,7 +34,7 @@ def test_no_signal_is_missed_in_a_race_with_suspensions_and_timeouts(storage, mo
         expected = [n, -n] if job.signal("second", -n) else "timed out"
         assert job.result(TIMEOUT) == expected
 
-    # so that a deadlock is raised or logged, and not silently retried
+    # Stop the engine from retrying after a deadlock (40P01), so that one is raised or logged.
     monkeypatch.setattr(database, "_COLLISIONS", database._COLLISIONS - {"40P01"})
     with (
         QueueManager(storage) as a,

@@ -254,7 +254,8 @@ def test_a_commit_in_the_function_commits_nothing(h, shop, kind):
     def sell(db):
         shop.take(db)
         db.commit()
-        raise ConnectionError  # Each retry would take another item.
+        # If the commit took effect, each retry after this error would take another item.
+        raise ConnectionError
 
     def handler(job):
         with shop.connect(kind) as db:

@@ -115,7 +115,7 @@ def test_a_wait_that_times_out_neither_sends_nor_reads_the_running_jobs(url, ans
             for _ in range(WAITS):
                 with pytest.raises(WaitTimeoutError, match="every slot"):
                     waiting.result(0)
-            # A health check may read the workers meanwhile.
+            # The bounds allow a few reports, because a health check may read the workers meanwhile.
             assert count(answered, "$.report(") < WAITS / 2
             assert repr(answered.copy()).count(running.id) < WAITS / 2
             worker.pause()
@@ -173,7 +173,8 @@ def take_all_connections(url, stack):
 
 def test_the_error_of_a_full_server_names_the_remedies(url):
     with ExitStack() as stack, pytest.raises(StorageError, match=r"connections=.*PgBouncer"):
-        for _ in range(10):  # A connection of an earlier test may end late.
+        # Try several times, because a connection of an earlier test may end late and free a slot.
+        for _ in range(10):
             take_all_connections(url, stack)
             QueueManager(url).close()
 
@@ -191,7 +192,7 @@ def test_threads_share_the_only_connection_to_a_full_server(url):
     with QueueManager(url, background=False) as manager, ExitStack() as stack:
         manager.push("q")
         pool = manager.backend.db._pool
-        # The first call may have made the pool open a second connection.
+        # The first call may have made the pool open a second connection. Occupy all but one.
         for _ in range(pool_metric(manager, "pool_size") - 1):
             stack.enter_context(pool.connection())
         take_all_connections(url, stack)

@@ -240,7 +240,7 @@ def test_changes_are_refused_while_the_disk_fails_and_the_journal_is_full(
     disk: Disk, owner: QueueManager, joined: QueueManager
 ) -> None:
     disk.fail()
-    job = joined.push("q")  # the journal has room
+    job = joined.push("q")  # This push succeeds, since the journal is not full yet.
     first = fill_journal(joined)
     assert first.accepted
     assert joined.get_job(first.job_id) is not None
@@ -380,7 +380,7 @@ def _replace_by_folder(place: Path) -> bool:
     try:
         place.unlink()
         place.mkdir()
-    except OSError:  # the owner was faster
+    except OSError:  # The owner has recreated its address between the two calls.
         return False
     return True
 

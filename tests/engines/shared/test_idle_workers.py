@@ -36,7 +36,8 @@ WORKERS = {
 @pytest.mark.parametrize("kind", WORKERS)
 @pytest.mark.parametrize("state", ["completed", "failed", "delayed"])
 def test_the_owner_learns_that_the_last_job_has_ended(tmp_path, monkeypatch, kind, state):
-    # Neither a repeated claim nor a heartbeat may bring the report.
+    # Claims and heartbeats also carry the worker's counts. Make both rare, so that the worker has
+    # to report the counts separately.
     monkeypatch.setattr(claims, "SLICE_MS", 10 * TIMEOUT * 1000)
     monkeypatch.setattr(workers, "REFRESH_MS", 50)
     handler, options = WORKERS[kind]

@@ -302,7 +302,8 @@ def test_the_keeper_of_a_killed_worker_counts_the_run_as_lost_and_closes_the_fil
         with QueueManager(FILE, share="join") as manager:
             job = Queue("default", manager).add("pid", {}, attempts=1, delay=0.3)
         await_exit(keeper)
-    assert "failed permanently" in worker.log  # With no parent left, the keeper prints it.
+    # The keeper prints this line itself, because its parent is dead.
+    assert "failed permanently" in worker.log
     assert side_files() == []
     with QueueManager(FILE) as manager:
         assert manager.get_job(job.id).failed_reason == "worker_lost"

@@ -57,7 +57,8 @@ def count_requests(queue):
         try:
             return send()
         except OwnerSilent as error:
-            # An event loop sends nothing while all connections are in use. A thread sends it later.
+            # Do not count a request that was never sent. An event loop gives up if no connection is
+            # free, and a thread then sends the request, which is counted at that point.
             if error.connection is None:
                 counts[name] -= 1
             raise
@@ -169,7 +170,9 @@ def test_a_worker_that_is_paused_during_its_ack_starts_no_job(queue, handler):
     def pause_meanwhile(send):
         try:
             return send()
-        finally:  # On an event loop, `send` raises `OwnerSilent` if the reply takes a millisecond.
+        finally:
+            # Pause even if `send` raises `OwnerSilent`, as it does on an event loop when the reply
+            # takes a millisecond.
             worker.pause()
 
     instead_of_first_ack(queue, pause_meanwhile)

@@ -131,7 +131,8 @@ def test_a_coroutine_that_is_cancelled_while_it_pulls_takes_no_job(manager: Queu
 
     asyncio.run(main())
     job = manager.push("q", 1)
-    # the owner may hear of the cancellation only after it has handed out the job
+    # This pull needs a timeout, because the owner may hand the job to the cancelled pull before it
+    # hears of the cancellation.
     assert manager.pull("q", timeout=TIMEOUT) == job
 
 
@@ -329,7 +330,8 @@ def test_a_frozen_owner_is_not_replaced_and_gets_the_calls_later(
     first = jobs.add("first")
     monkeypatch.setattr(links, "WARN_AFTER_S", 0.05)
     silent = f"process {owner.pid}.*has not answered"
-    # the second call needs a new connection, and the large one fills the socket
+    # The second small add has to open a new connection, and the large add fills the socket's
+    # buffer.
     for sizes in ((1, 1), (900_000,)):
         with owner.frozen(), impatient(manager):
             for size in sizes:

@@ -31,9 +31,10 @@ input()
 while True:
     ctypes.PyDLL(None).usleep(150_000)
 """
-#: Enough slow calls for the warning, if they counted.
+#: This many slow calls would trigger the warning, if they counted.
 ROUNDS = 7
-#: The same if the pings are slow too, since they need time to connect and to pause.
+#: Tests whose pings are slow too need more calls, since the pings take time to connect and to
+#: pause.
 LONG_ROUNDS = 25
 
 

@@ -96,7 +96,7 @@ class Sharers:
         self.owner = QueueManager(self._path(1), clock=self.clock, background=False)
         self.joined = Survivor(self.owner, self.clock)
         self.second = Survivor(self.owner, self.clock)
-        #: in the order of their reports
+        #: The survivors report to a new owner in this order.
         self.survivors = [self.joined, self.second]
 
     def _path(self, number: int) -> Path:
@@ -154,7 +154,8 @@ def sharers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Sharers
             patch.setattr(Writer, "start", lambda *a, **k: start(*a, **{**k, "threaded": False}))
             start_writing(engine)
 
-    # An owner without threads would have no journal, and would commit every change at once.
+    # Give the owners a journal although they have no threads. Without a journal, they would commit
+    # every change at once.
     monkeypatch.setattr(MemoryEngine, "start_writing", start_with_journal)
     monkeypatch.setattr(Writer, "_throttle", lambda *_: None)
     made = Sharers(tmp_path)
@@ -506,7 +507,8 @@ def test_a_signal_is_not_missed_if_the_suspended_run_is_reported_again(
     job = manager.push("q", 1)
     run = manager.pull("q")
     assert run is not None
-    # the suspension is saved, but the process does not learn of it and still reports its run
+    # Suspend the job directly in the owner, as if the reply had been lost. `manager` then still
+    # believes that the job runs, and reports the run to the next owner.
     sharers.owner._engine.suspend(job.id, run.token, "signal", "go", 86_400_000)
     sharers.commit()
     sharers.change_owner()
@@ -577,7 +579,9 @@ def test_a_claim_that_is_answered_as_the_owner_dies_uses_no_attempt(sharers: Sha
 
     def dies_after_the_reply(message: Any, *, waits: float) -> Any:
         reply = call(message, waits=waits)
-        calls._link = None  # as when the connection for notices ends first
+        # Drop the link, as happens if the notice connection ends before the caller has handled the
+        # reply.
+        calls._link = None
         return reply
 
     link.call = dies_after_the_reply

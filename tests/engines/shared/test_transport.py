@@ -277,7 +277,7 @@ def test_a_file_with_a_long_path_can_be_shared_without_procfs(
     folder.mkdir()
     path, isdir = folder / ("n" * length), os.path.isdir
     monkeypatch.setattr(os.path, "isdir", lambda name: name != "/proc/self/fd" and isdir(name))
-    # as long as the temporary folder of macOS
+    # The prefix makes this path as long as that of the temporary folder on macOS.
     with tempfile.TemporaryDirectory(prefix="T" * 35, dir="/tmp") as temporary:
         monkeypatch.setattr(tempfile, "tempdir", temporary)
         with QueueManager(path, share=True) as first, QueueManager(path, share="join") as joined:
@@ -329,7 +329,7 @@ def test_calls_and_runs_survive_a_full_backlog(owner: QueueManager, path: Path) 
     with QueueManager(path, share=True) as joined, ThreadPoolExecutor() as pool:
         held = joined.pull("q")
         with full_backlog() as refusals:
-            # only one of the two finds an open connection
+            # Only one of the two pulls finds an open connection, so the other has to connect.
             pulls = [pool.submit(joined.pull, "later", TIMEOUT) for _ in range(2)]
             assert all(refusals.acquire(timeout=TIMEOUT) for _ in range(3))
         owner.push_batch("later", [("job", None)] * 2)
