@@ -227,9 +227,6 @@ ASYNC_CALLS = async_calls()
 def test_each_call_has_the_parameters_of_its_synchronous_version(name: str) -> None:
     mine = inspect.signature(ASYNC_CALLS[name])
     own = inspect.signature(getattr(QueueManager, name))
-    if name == "push":
-        assert list(mine.parameters)[:4] == list(own.parameters)[:4]
-        return
     assert [(p.name, p.kind) for p in mine.parameters.values()] == [
         (p.name, p.kind) for p in own.parameters.values()
     ]
