@@ -105,7 +105,8 @@ def test_has_files_or_executor():
 
 def test_is_timeout_of():
     async def wait(tasks):
-        # Before Python 3.12, `wait_for` runs this coroutine in a task of its own.
+        # Report the task that runs this coroutine. Before Python 3.12, that is not the caller's
+        # task, because `wait_for` creates another one.
         tasks.set_result([asyncio.current_task()])
         await asyncio.Future()
 

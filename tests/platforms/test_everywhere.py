@@ -85,8 +85,8 @@ def for_postgres(queue: Queue, stack: ExitStack) -> Wait:
     "prepare", [for_result, for_job, for_empty_queue, for_handler, for_async_handler, for_postgres]
 )
 def test_ctrl_c_interrupts_a_wait(prepare: Callable[[Queue, ExitStack], Wait]) -> None:
-    # Windows handles Ctrl-C on another thread, and does not wake the main thread. Elsewhere, a
-    # signal that another thread raises has the same effect.
+    # Windows handles Ctrl-C on another thread, and does not wake the main thread. The timer
+    # imitates that on every platform, by raising the signal on its own thread.
     ctrl_c = threading.Timer(0.2, signal.raise_signal, [signal.SIGINT])
     with QueueManager() as manager, ExitStack() as stack:
         wait = prepare(Queue("q", manager), stack)
@@ -108,7 +108,8 @@ def test_signals_still_wake_the_application_while_a_worker_has_its_own_loop() ->
     reader, writer = socket.socketpair()
     writer.setblocking(False)
     with reader, writer, QueueManager() as manager:
-        earlier_fd = signal.set_wakeup_fd(writer.fileno())  # as an event loop does
+        # Set a wake-up descriptor, as the application's own event loop would.
+        earlier_fd = signal.set_wakeup_fd(writer.fileno())
         try:
             Worker(Queue("q", manager), handle).start().close()
         finally:
@@ -173,8 +174,8 @@ def test_an_endless_await_on_the_harness_raises() -> None:
     async def await_both(queue: Queue) -> None:
         await asyncio.gather(queue.add("late", delay=5), queue.add("now"))
 
-    # A thread limits the time. `asyncio.wait_for` would set a timer, so the harness would no longer
-    # consider the await endless.
+    # A watchdog thread limits the test's time. `asyncio.wait_for` cannot do that: it would set a
+    # timer on the loop, and the harness would then no longer consider the await endless.
     loop = asyncio.new_event_loop()
     watchdog = threading.Timer(PATIENCE, loop.call_soon_threadsafe, [loop.stop])
     with Harness() as h, ExitStack() as stack:

@@ -29,8 +29,8 @@ MAX_BACKLOG = 10
 class Order(BaseModel):
     id: str
     cents: int
-    #: A held order is approved only by a release other than the one that has charged it. So some
-    #: jobs are certain to be half done when the releases change.
+    #: The job of a held order waits until a release other than the one that charged the order
+    #: approves it. So some jobs are certain to be half done when the releases change.
     held: bool
 
 
@@ -80,7 +80,7 @@ def fulfil(order: Order) -> None:
 def recording_refusals():
     try:
         yield
-    except Exception as error:  # the test reports errors of every type
+    except Exception as error:  # Record errors of every type, so that the test can report them.
         record("refusal", repr(error))
 
 

@@ -34,12 +34,12 @@ STORIES = {
 NEEDS_PYDANTIC = pytest.mark.skipif(not importlib.util.find_spec("pydantic"), reason="no pydantic")
 
 MARKS = {
-    # An outbox and its queue name each other by the paths of the system that wrote them.
+    # An outbox and its queue store each other's paths. This file has POSIX paths.
     "outbox.sqlite": [pytest.mark.posix],
     "everything.sqlite": [pytest.mark.slow],
     "values_json.sqlite": [pytest.mark.slow],
     "values_pickle.sqlite": [pytest.mark.slow],
-    # Only the slow tests run with pydantic in CI.
+    # This file is marked as slow because CI has pydantic only when it runs the slow tests.
     "models.sqlite": [pytest.mark.slow, NEEDS_PYDANTIC],
 }
 
@@ -54,7 +54,8 @@ FILES = [
 
 def program_of(folder: Path) -> ModuleType:
     (path,) = folder.glob("released_*.py")
-    if path.stem not in sys.modules:  # where pickled payloads look for their classes
+    # Register the program in `sys.modules`, where pickled payloads look for their classes.
+    if path.stem not in sys.modules:
         spec = importlib.util.spec_from_file_location(path.stem, path)
         assert spec is not None
         assert spec.loader is not None

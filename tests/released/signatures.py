@@ -120,7 +120,8 @@ def describe_class(name, cls):
         for member, value in vars(base).items():
             if not member.startswith("_") or member in SPECIAL_METHODS:
                 members[member] = describe_member(value)
-                if member in SPECIAL_METHODS - {"__call__"}:  # Python passes their arguments.
+                # Python itself calls these methods, so their parameter names are not public.
+                if member in SPECIAL_METHODS - {"__call__"}:
                     members[member].pop("parameters", None)
     if issubclass(cls, enum.Enum):
         members |= {key: {"value": shown(each.value)} for key, each in cls.__members__.items()}
@@ -210,7 +211,8 @@ def breaks(then, now):
             elif new.get(aspect) != value:
                 yield f"{name}: {aspect} was {value}, and is {new.get(aspect)}"
         if "parameters" in new and "parameters" not in old:
-            # This was an attribute, or a class with the constructor of its built-in base.
+            # The old description has no parameters if it is that of an attribute (with a lower-case
+            # name), or of a class that inherited the constructor of a built-in base.
             if name.rpartition(".")[2].islower():
                 yield f"{name} has become a function"
             else:

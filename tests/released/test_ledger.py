@@ -37,7 +37,8 @@ RELEASES = {
 }
 IS_SHORT = os.environ.get("BUNQUEUE_SLOW") == "short"
 OLDEST, *LATER = RELEASES
-if IS_SHORT:  # Each release adds a phase, and the schema of 0.6 has the same level as that of 0.7.
+# Each release adds a phase to the tests. Skip 0.6, whose schema has the same level as 0.7's.
+if IS_SHORT:
     LATER.remove("0.6")
 PROGRAM = Path(__file__).with_name("ledger_program.py")
 #: How many orders each process must add or work on before a phase ends.
@@ -230,7 +231,8 @@ def test_after_a_rollback_old_workers_finish_the_jobs_that_new_workers_began(sho
     shop.await_progress()
 
     shop.stop(new)
-    shop.start(OLDEST, "producer", as_owner=True)  # The owner must not undo the revisions.
+    # An old release that connects as the schema's owner must not undo the newer revisions.
+    shop.start(OLDEST, "producer", as_owner=True)
     shop.start(OLDEST, "worker")
     for release in LATER:
         shop.start(release, "worker", as_owner=True)
@@ -246,7 +248,8 @@ def test_pg_dump_delays_the_upgrade_and_not_the_old_processes(shop, url, address
     shop.start(OLDEST, "producer", "worker")
     command = [find_programs() / "pg_dump", "--schema", schema, address]
     with subprocess.Popen(command, stdout=subprocess.PIPE) as dump:
-        # The dump has its locks when it begins to write, and keeps them while the pipe is full.
+        # Wait for the first byte, since pg_dump has its locks once it writes. It keeps them for as
+        # long as the test leaves the pipe full.
         dump.stdout.read(1)
         with pytest.raises(StorageError, match=r"\(pg_dump\) holds .*Lock on bunqueue_schema"):
             QueueManager(PostgresStorage(url, timeout=1))
@@ -323,7 +326,8 @@ def test_an_upgrade_keeps_the_signatures_and_columns_of_the_release(
     upgraded = catalog(sql, schema, COLUMNS)
     assert columns - upgraded == set()
 
-    # Old processes unpack a composite type by position, and insert no value for a new column.
+    # Old processes unpack a composite type by position, and insert no value for a new column. So an
+    # existing type must get no new field, and a new column must not require a value.
     old_relations = {relation for relation, *_ in columns}
     for relation, kind, name, _, is_required, identity, default, _ in upgraded - columns:
         if relation in old_relations:

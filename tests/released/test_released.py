@@ -96,7 +96,7 @@ def test_a_large_file_from_a_release_opens_with_all_its_jobs(
     folder: Path, name: str, tmp_path: Path
 ) -> None:
     """The short form of the test above, which is slow for these files."""
-    # The programs of later releases use the program of 0.1 for these files.
+    # Use the program of 0.1 for every release. The later programs use it for these files too.
     program = program_of(HERE / "0.1")
     manager, _ = program.open_manager(copied(folder, name, tmp_path), program.LATER)
     with manager:
@@ -118,7 +118,8 @@ def test_the_last_calls_of_a_killed_release_are_only_in_its_journal(
 
 
 def test_a_file_of_schema_version_1_is_copied_and_migrated(tmp_path: Path) -> None:
-    # Version 1 had the same tables as this file, but no dependencies between jobs.
+    # Make a file of version 1 by changing only the version number. Version 1 had the same tables as
+    # this file, and no dependencies between jobs.
     folder, name = HERE / "0.1", "values_json.sqlite"
     path = copied(folder, name, tmp_path)
     with closing(sqlite3.connect(path)) as connection:

@@ -14,7 +14,8 @@ from tests.support.waiting import TIMEOUT
 
 @pytest.fixture(scope="module")
 def today():
-    # `Webhooks` is abstract now, so some of its methods are only in the class that a manager has.
+    # `Webhooks` is an abstract class that lacks some methods of earlier releases. So also describe
+    # the concrete class of `manager.webhooks` under that name.
     with QueueManager() as manager:
         return describe("Webhooks", type(manager.webhooks)) | describe_package()
 

@@ -104,7 +104,8 @@ def check_a_pooled_connection_returns_to_its_pool():
         return
     for handler in (plain, coroutine):
         with QueueManager() as manager, Worker(queue := Queue("q", manager), handler):
-            # The pool has one connection, which this thread can only get from the worker's thread.
+            # The pool has only one connection. So `session` can get it on this thread only if the
+            # worker has returned it to the pool after the job.
             assert queue.add("job", "pooled", attempts=1).result(30) == session("pooled")
             connections["pooled"].close()
     connections["pooled"].close_pool()
@@ -130,7 +131,9 @@ def check_each_run_starts_with_autocommit_and_an_empty_query_log():
     with QueueManager() as manager:
         on_thread, on_loop = Queue("thread", manager), Queue("loop", manager)
         with Worker(on_thread, untidy), Worker(on_loop, handler, concurrency=2):
-            on_loop.add("wait")  # It shares the connection with the other runs on the loop.
+            # This job stays active while the other jobs on the loop run, and shares their
+            # connection.
+            on_loop.add("wait")
             found = [queue.add("job").result(30) for queue in [on_thread, on_loop] * 2]
             released.set()
     assert found == [[True, 0]] * 4, found

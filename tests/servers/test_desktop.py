@@ -56,7 +56,7 @@ main(app, window)
 
 @needs("PySide6", "platformdirs")
 def test_a_job_interrupted_by_closing_the_window_finishes_at_the_next_start(programs, tmp_path):
-    # the first run is so long that the window closes during it on any machine
+    # Make the job's first run so long that the window closes during it on any machine.
     endless = programs["work.py"].replace("wait(0.05)", "wait(0 if done == 1 else 600)")
     (tmp_path / "work.py").write_text(endless)
     (tmp_path / "window.py").write_text(programs["window.py"])
@@ -177,7 +177,8 @@ def test_saving_a_streamlit_page_keeps_the_workers_and_their_classes(album):
     work.write_text(work.read_text() + CLEAN)
     page.write_text(page.read_text() + SHOW_CLEAN)
     with streamlit_session(album) as session:
-        # The second run also ensures that Streamlit watches the modules of the first.
+        # Run the page twice. By the second run, Streamlit watches the modules that the first run
+        # has imported.
         for _ in range(2):
             session.send(BackMsg(rerun_script={}).SerializeToString())
             assert text_of_next_run(session) == "first page: listed by 1 worker"
@@ -298,7 +299,8 @@ FROZEN_CASES = """
 def test_a_pyinstaller_build_needs_no_flags_and_names_a_missing_freeze_support(programs, tmp_path):
     program = programs["app.py"].replace("\n    multiprocessing.freeze_support()\n", FROZEN_CASES)
     (tmp_path / "app.py").write_text(program)
-    # the flag only saves time: these are installed for other tests, and optional imports name them
+    # Excluding these packages only saves time. They are installed for other tests, and PyInstaller
+    # would bundle them because optional imports name them.
     unused = "PySide6 IPython django sqlalchemy pytest setuptools numpy sentry_sdk mypy".split()
     build = ["-m", "PyInstaller", "app.py", *(f"--exclude-module={name}" for name in unused)]
     environment = {**os.environ, "PYINSTALLER_CONFIG_DIR": str(tmp_path / "cache")}

@@ -50,7 +50,7 @@ def project(manual: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Pa
         settings.write('DATABASES["other"] = {**DATABASES["default"], "NAME": ":memory:"}\n')
         if sys.version_info < (3, 11):
             settings.write(ENTER_CONTEXT)
-        # Django never closes a database in memory
+        # Put the test database in a file, because Django never closes a database in memory.
         settings.write('DATABASES["default"]["TEST"] = {"NAME": BASE_DIR / "test.sqlite3"}\n')
     if find_spec("django.tasks") is None:
         use_backport(tmp_path)
@@ -65,7 +65,7 @@ def use_backport(project: Path) -> None:
 
 def run_tests(project: Path) -> None:
     python(project, "manage.py", "test", "shop.tests")
-    # The cases bring their own storages, which the manual's runner would replace.
+    # Use Django's own runner. The manual's runner would replace the storages that the cases set up.
     runner = "--testrunner=django.test.runner.DiscoverRunner"
     python(project, "manage.py", "test", "django_cases", runner)
 

@@ -61,7 +61,7 @@ EAGER_SHOP = """
 from shop import tasks, wsgi
 tasks.manager.health()  # With --preload, this connects gunicorn's master too.
 """
-# Otherwise all gunicorns of a user would share one socket in the home folder.
+# Without this setting, all of a user's gunicorns would share one control socket in the home folder.
 GUNICORN_SETTINGS = "control_socket_disable = True\n"
 
 
@@ -167,7 +167,8 @@ def test_a_keeper_owns_the_file_while_gunicorn_replaces_its_processes(folder: Pa
             first_worker.close()
             site.add_in_processes(3)
             with worker(folder) as second:
-                # The keeper of a web process exits with its parent, and the worker's takes over.
+                # When gunicorn replaces a web process, the keeper that this process started exits
+                # too. The keeper that `second` started then takes over the file.
                 until(lambda: site.add()["owners_parent"] == second.process.pid, "it takes over")
                 site.run_job()
 

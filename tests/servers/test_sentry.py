@@ -337,7 +337,7 @@ def run_service(folder, shop, first, storage="jobs.db"):
     of the tasks that both shops have, and returns all events by task."""
     for name, code in {"tracking": TRACKING, "settings": SETTINGS, "shop": shop}.items():
         (folder / f"{name}.py").write_text(code, encoding="utf-8")
-    # The inherited path may have another version of sentry-sdk.
+    # Keep the inherited PYTHONPATH, which may select the version of sentry-sdk to test with.
     path = os.pathsep.join([str(ROOT), os.environ.get("PYTHONPATH", "")])
     inherited = {name: value for name, value in os.environ.items() if "SENTRY_" not in name}
     run = subprocess.run(

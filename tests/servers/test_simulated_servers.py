@@ -455,7 +455,7 @@ def test_changes_by_a_child_process_reach_the_file_but_send_events_only_in_the_c
     """Listeners get only the events of their own process, but the file has the changes of both.
     While one process owns the file, the other gets an error."""
     said = run(CHILD, tmp_path, how).splitlines()
-    # a fork has a copy of what the parent had received by then
+    # A forked child inherits the list of the six events that the parent had received by then.
     first, copy = ("forked", 6) if how == "fork" else ("no manager came along", 0)
     assert said == [
         f"{first} locked waiting {copy}",

@@ -68,7 +68,7 @@ def test_systemd_accepts_and_enables_the_unit(tmp_path, command):
     unit = tmp_path / f"etc/systemd/system/shop-{command}.service"
     unit.parent.mkdir(parents=True)
     unit.write_text(unit_for(command).replace("/srv/shop/.venv", sys.prefix))
-    # A misspelled setting causes only a warning, which names the unit.
+    # A misspelled setting causes only a warning, so check that the output does not name the unit.
     assert unit.name not in run("systemd-analyze", "verify", str(unit))
     run("systemctl", f"--root={tmp_path}", "enable", unit.stem)
     assert (unit.parent / "multi-user.target.wants" / unit.name).is_symlink()
@@ -87,7 +87,7 @@ def test_the_unit_waits_for_jobs_and_never_reaches_the_start_limit(command):
     unit = ConfigParser()
     unit.read_string(unit_for(command))
     assert unit.getint("Service", "TimeoutStopSec") > DEFAULT_CLOSE_TIMEOUT
-    # By default, systemd allows five starts in ten seconds.
+    # By default, systemd allows five starts in ten seconds, so five restarts must take longer.
     assert unit.getint("Service", "RestartSec") * 5 > 10
 
 

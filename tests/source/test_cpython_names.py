@@ -31,7 +31,8 @@ def private_names(nodes):
 
 
 KNOWN = {name for name, _ in private_names(ast.walk(ast.parse(CPYTHON.read_text("utf-8"))))}
-KNOWN.remove("_reader")  # A storage has an attribute of this name too.
+# Do not report `_reader` on every object, because a storage has an attribute of this name too.
+KNOWN.remove("_reader")
 
 
 def misplaced_names(text):

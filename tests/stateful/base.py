@@ -99,7 +99,8 @@ class Base(RuleBasedStateMachine):
                 keep_results=self.model.keep_results,
                 shards=2,
                 empty_queue_after=60,
-                max_timeline=1000,  # The model remembers every start of a job.
+                # Keep long timelines, because the model remembers every start of a job.
+                max_timeline=1000,
             ),
             _ids=self.seeded,
         )

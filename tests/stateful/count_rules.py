@@ -26,7 +26,8 @@ class CountRules(Base):
         self.ended_before = Counter(end[:2] for end in self.model.ends)
         self.ended_at_opening: Counter[tuple[str, str]] = Counter()
         self.ends_seen, self.looks = -1, 0
-        # a queue that the clean-up deleted counts from 0 when it is created again
+        # The queues that the clean-up has deleted. Their totals start from 0 when they are created
+        # again.
         self.gone: set[str] = set()
         self.counted_before: Counter[tuple[str, str]] = Counter()
         if not hasattr(self, "hooks"):
@@ -68,7 +69,8 @@ class CountRules(Base):
     @invariant()
     def agrees(self) -> None:
         if hasattr(self, "manager"):
-            # first, since the comparison reads limits, which creates a deleted queue again
+            # Note the deleted queues before `super().agrees()`. That method reads each queue's
+            # limits, which creates a deleted queue again.
             self.gone |= {queue for queue in QUEUES if queue not in self.manager.queues()}
         super().agrees()
 

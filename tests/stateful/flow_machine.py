@@ -262,10 +262,10 @@ class FlowMachine(RuleBasedStateMachine):
         self.manager.flush()
         self.harness.crash_and_restart()
         self.held.clear()
-        # Memory remembers the most recently deleted jobs, but the file only those that a dependent
-        # needs.
+        # In memory, the engine remembers the most recently deleted jobs. The file keeps only those
+        # that a dependent needs, so the crash may make the engine forget the others.
         waits = [job for job in self.model.jobs.values() if job.state != COMPLETED]
-        # no job can wait for a failed and deleted one
+        # Only completed jobs count as needed, since no job can wait for a deleted job that failed.
         needed = {
             other
             for job in waits

@@ -4,7 +4,8 @@ import pytest
 
 from tests.stateful.twins.compare import play_seed, shrink
 
-# Choose these anew after a change to the histories, which gives each seed other calls.
+# These seeds generate the situations that the names describe. Choose new seeds after a change to
+# `twins/histories.py`, because each seed then generates different calls.
 DELETES_AN_INPUT_AFTER_A_RESTART = [6, 19, 21]
 RESTARTS_UNDER_A_RATE_LIMIT = [0, 49, 68]
 OTHER_SEEDS = [pytest.param(seed, marks=pytest.mark.slow) for seed in range(100, 112)]

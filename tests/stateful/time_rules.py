@@ -128,7 +128,8 @@ class WatchRules(Base):
     def ask_how_it_is(self) -> None:
         report = self.manager.health()
         STATISTICS["health"] += 1
-        # no pull comes for minutes here, and the checks report that
+        # Ignore the report that no job has started. In these tests, minutes can pass without a
+        # pull.
         wrong = [text for text in report.problems if "none has started since" not in text]
         assert not wrong
         assert report.ok is not bool(report.problems)

@@ -98,7 +98,8 @@ def test_a_limit_of_unknown_age_counts_only_last_starts_until_it_is_set_again(ha
         upgraded.crash_and_restart()
         assert start(upgraded) == 4
         upgraded.crash_and_restart()
-        # The four new starts count. The one from before the upgrade is no longer the job's last.
+        # The four new starts count, which leaves one of five. The start from before the upgrade
+        # counted only while it was the job's last start.
         assert start(upgraded) == 1
 
 

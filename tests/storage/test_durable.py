@@ -432,8 +432,8 @@ def test_a_slow_disk_does_not_block_an_event_loop(disk: Disk, path: Path) -> Non
                 manager.ack(held)
 
         asyncio.run(push_all())
-        # An ordinary thread is blocked. The writer checks only once per millisecond, so reset that
-        # timer.
+        # An ordinary thread must be blocked. The writer checks its backlog only once per
+        # millisecond, so reset that timer to make this push check it.
         storage._writer._throttle_at = 0.0
         blocked = threading.Thread(target=manager.push, args=("q",))
         blocked.start()

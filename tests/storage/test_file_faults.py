@@ -234,7 +234,7 @@ def test_after_a_kill_during_a_sweep_the_next_process_runs_every_job(
 def test_an_error_after_a_push_was_accepted_is_not_raised_by_the_push(
     tmp_path: Path, disk: Disk
 ) -> None:
-    # The errors come from a listener and from a locked database.
+    # The test causes two such errors: one in a listener, and one from a locked database.
     with stepped(tmp_path / "a.db", VirtualClock()) as manager:
 
         def raises(event: Any) -> None:
@@ -304,7 +304,7 @@ def test_a_temporary_disk_failure_causes_one_event_and_few_log_lines(
 def test_an_unfinished_listing_does_not_make_the_write_ahead_log_grow(
     tmp_path: Path, slow_rounds: Callable[[int, int], int]
 ) -> None:
-    # pages are read by key, and no transaction is held between them
+    # A listing reads each page of jobs by key, and holds no transaction between the pages.
     path = tmp_path / "jobs.db"
     jobs = slow_rounds(5_000, 50_000)
     with QueueManager(path) as manager:

@@ -117,7 +117,8 @@ def test_the_result_outlives_the_queue_of_its_job(tmp_path):
 
 @pytest.mark.parametrize("result", ["short", None])
 def test_an_input_that_memory_has_forgotten_gives_its_result(tmp_path, monkeypatch, result):
-    # Otherwise it takes many thousands of jobs until memory forgets how the input ended.
+    # Store no tombstones. With them, memory would forget how the input ended only after many
+    # thousands of jobs.
     monkeypatch.setattr(TombstoneStore, "put", lambda *args: None)
     with Harness(tmp_path / "jobs.db", config=ManagerConfig(keep_results=1, **ARCHIVE)) as h:
         first = completed(h, result)
@@ -178,7 +179,8 @@ def test_a_dependent_that_races_with_a_deletion_never_gets_none(tmp_path, monkey
             after(push, "completed_on_file", h.queue("inputs").obliterate)
             add_last()
         else:
-            # The deletion reads the second result after it has passed over the first.
+            # The deletion skips the result of `first`, which has no dependent yet, and then pins
+            # the result of `second`. Add the dependent of `first` at that point.
             after(cleanup, "pin_result", add_last)
             h.queue("inputs").obliterate()
         with pytest.raises(ResultExpiredError):

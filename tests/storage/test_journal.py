@@ -152,7 +152,7 @@ def test_the_record_of_one_job_gives_the_row_that_a_commit_writes(
             assert after_kill == rows_after_kill(path)
 
         manager.push("q", **options)
-        # A long payload or result is a second row.
+        # A long payload or result needs a second row, so its record is not in the binary format.
         assert_logged(in_binary=len(options.get("data", "")) < 4096)
         job = manager.pull("q")
         assert_logged(in_binary=True)
@@ -223,7 +223,8 @@ def test_a_record_includes_the_changes_of_a_commit_that_is_still_running(
         copy = copy_as_killed(path, path.with_name("killed.db"))
         disk.gate.set()
         durable.join()
-        # This commit has no rows. Later records must still fit the position in the database.
+        # This commit writes job 1, which is already in the journal. The next record must still
+        # follow on from the journal position that the commit stores in the database.
         memory_engine(manager).state.storage.step()
         manager.push("q", 2)
         assert len(rows_after_kill(path)["jobs"]) == 3
@@ -304,7 +305,8 @@ def test_no_crash_puts_a_claim_over_the_ack_of_a_durable_job(path: Path, disk: D
         crash()
         return cursor
 
-    # The counts of finished jobs would otherwise join a commit if the test takes long enough.
+    # Turn the metrics off. In a slow run, a commit would also write the counts of finished jobs,
+    # and so need more statements.
     with never_committing(path, config=ManagerConfig(completed_metrics_days=0)) as manager:
         Queue("q", manager).add_bulk([JobSpec("job", durable=True)] * 2)
         crash()
@@ -322,7 +324,8 @@ def test_no_crash_puts_a_claim_over_the_ack_of_a_durable_job(path: Path, disk: D
         [COMPLETED, ACTIVE],
         [COMPLETED, COMPLETED],
     ]
-    # A power cut leaves the same database, with an earlier or a torn journal.
+    # After a power cut, the database is the same as after a kill, but the journal may be older or
+    # torn. No such journal may undo a completion.
     for copy, written in crashes:
         completed = states_in(copy).count(COMPLETED)
         for content in journals[:written]:
@@ -346,7 +349,8 @@ def test_a_durable_ack_is_not_stored_without_the_position(path: Path, disk: Disk
         with pytest.raises(StorageError, match="is not on disk"):
             manager.ack(pulled)
         assert on_disk(path) == {job.id: PENDING}
-        # The next attempt has a new connection, which needs a view of its own.
+        # The writer retries on a new connection. It must create the temporary view `jobs_and_rest`
+        # again there, since it writes the ack and the journal's position through that view.
         manager.flush()
         assert disk.connection is not failing
         assert states_in(path) == [COMPLETED]
@@ -563,7 +567,8 @@ def test_the_journal_is_not_applied_to_an_earlier_copy_of_the_database(path: Pat
 
 
 def test_a_release_without_binary_records_refuses_the_journal(killed: Path) -> None:
-    # Such a release passes the first number of the row to `check_version`.
+    # Do what a release that cannot read binary records does: it takes the first number of the
+    # journal's position row for a schema version, and passes it to `check_version`.
     with pytest.raises(StorageError, match="with the release that wrote them"):
         unflushed.check_version(str(journal_of(killed)), position_row(killed)[0])
 

@@ -137,7 +137,7 @@ def test_an_idle_manager_notices_that_another_manager_took_its_file(
 ) -> None:
     import fcntl
 
-    # By default, an idle manager checks its ownership only once a minute.
+    # Check the ownership more often. By default, an idle manager checks it only once a minute.
     monkeypatch.setattr("bunqueue_py.storage.sqlite.writer._GUARD_IDLE", 0.1)
     manager = QueueManager(path)
     lock = path.with_name("jobs.db.lock")

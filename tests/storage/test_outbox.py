@@ -307,7 +307,9 @@ def test_joining_applies_to_one_manager_and_thread_and_the_innermost_block_wins(
         open_manager(None) as second,
         ThreadPoolExecutor(1) as pool,
     ):
-        pool.submit(int).result()  # on some builds, a new thread inherits the context
+        # Start the pool's thread before `joining`. On some builds of Python, a new thread inherits
+        # the context of the thread that starts it.
+        pool.submit(int).result()
         with manager.joining(shop):
             pool.submit(manager.push, "q", "thread").result()
             second.push("q", "second")
@@ -423,7 +425,8 @@ def test_an_unreachable_database_does_not_count_as_deleted(open_manager, shop, t
     with shop, open_manager() as manager, manager.joining(shop):
         manager.push("q")
     os.rename(tmp_path / "shop.db", tmp_path / "away.db")
-    os.symlink("shop.db", tmp_path / "shop.db")  # a loop, since root ignores permissions
+    # A link to itself makes the database unreachable. Permissions would not stop root.
+    os.symlink("shop.db", tmp_path / "shop.db")
     with open_manager() as manager:
         manager.run_pending()
         assert not manager.health().ok
@@ -511,7 +514,9 @@ def test_the_next_start_imports_new_outbox_rows_exactly_once(open_manager, shop)
     with open_manager() as manager, manager.joining(shop):
         manager.push("q", 1, remove_on_complete=True)
         shop.commit()
-        manager.push("q", 2)  # holds the lock, so the first row cannot be deleted
+        # This push is not committed yet, so `shop` holds the write lock and the manager cannot
+        # delete the first row from the outbox.
+        manager.push("q", 2)
         manager.run_pending()
         manager.ack(manager.pull("q"))
     shop.commit()

@@ -66,7 +66,7 @@ def test_changing_a_setting_waits_for_a_writer_that_is_far_behind(
     storage = memory_engine(manager).state.storage
     assert storage is not None
     change(queue)
-    # without a writer thread, the call itself has written it
+    # This manager has no writer thread, so the call itself has written the change.
     assert storage.health().rows_waiting == 0
     check_storage(manager, storage._path)  # type: ignore[attr-defined]
 

@@ -88,7 +88,7 @@ def test_a_commit_waits_for_durable_jobs_as_soon_as_one_is_marked(
     coordinator.succeeded(1, 3, 5.0, 5.1)
     coordinator.marked(5.1)  # The first caller has pushed again, but does not wait yet.
     assert coordinator.next_action(5.1) == (WRITE, pytest.approx(GROUP_WAIT))
-    # no durable job came
+    # No durable job has arrived within `GROUP_WAIT`, so the commit waits for the normal interval.
     assert coordinator.next_action(5.1 + GROUP_WAIT) == (WRITE, pytest.approx(0.01 - GROUP_WAIT))
 
 
@@ -193,7 +193,8 @@ def test_the_unwritten_row_limit_follows_the_speed_of_the_disk(
 def test_an_oversized_cut_does_not_lower_the_unwritten_row_limit_to_zero(
     coordinator: CommitCoordinator,
 ) -> None:
-    # At 100,000 rows/s, 2,500 rows take a quarter of `max_lag`.
+    # This commit writes 100,000 rows/s. The limit becomes the number of rows that the disk writes
+    # in a quarter of `max_lag`, which is 2,500 rows in 25 ms.
     coordinator.succeeded(1, 20_000, 5.0, 5.2)
     assert coordinator.row_limit == pytest.approx(2500)
 
@@ -231,7 +232,7 @@ def test_after_backpressure_the_writer_collects_changes_for_an_interval(
     assert bell is not None
     coordinator.succeeded(1, 4000, 5.0, 5.02)
     assert bell.acquire(blocking=False)
-    # The changes of the released callers collect before the next commit.
+    # The next commit waits for a whole interval, to collect the changes of the released callers.
     assert coordinator.next_action(5.02) == (WRITE, pytest.approx(0.01))
 
 

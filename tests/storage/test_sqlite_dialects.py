@@ -93,7 +93,8 @@ def test_a_backup_replaces_an_older_backup_with_an_empty_log(path: Path, tmp_pat
     copy = tmp_path / "copy.db"
     with manager(path) as queues:
         queues.backup(copy)
-        for ending in ("-wal", "-shm"):  # as Apple's SQLite leaves them when the copy was opened
+        # Apple's SQLite leaves these empty files behind once the backup has been opened.
+        for ending in ("-wal", "-shm"):
             Path(f"{copy}{ending}").touch()
         queues.push("q")
         queues.backup(copy)

@@ -121,7 +121,7 @@ def count(connection: sqlite3.Connection) -> int:
         ("file::memory:?cache=shared", "rather than a URI"),
         ("jobs\0.db", "NUL"),
         (b"jobs\0.db", "NUL"),
-        # Windows takes half a surrogate pair in a name
+        # These cases are for POSIX only, because Windows accepts a lone surrogate in a file name.
         pytest.param("jobs\ud83d.db", "encoded", marks=pytest.mark.posix),
         (OddPath(3), "must be a path"),
         pytest.param(OddPath("jobs\ud83d.db"), "encoded", marks=pytest.mark.posix),
@@ -164,7 +164,7 @@ def test_a_relative_path_in_a_folder_that_is_gone_is_a_clear_error(
         absolute("jobs.db")
     with pytest.raises(StorageError, match="unflushed_dir 'spare' is relative"):
         SqliteStorage(tmp_path / "jobs.db", unflushed_dir="spare")
-    # as in a daemon whose folder was removed
+    # An absolute path still works, for example in a daemon whose current folder was removed.
     whole = str(tmp_path / "jobs.db")
     assert absolute(whole) == whole
 
@@ -382,8 +382,8 @@ def test_a_foreign_file_with_an_interrupted_checkpoint_is_refused_unchanged(
     with pytest.raises(StorageError, match="another application"):
         open_database(str(path))
     after = folder(path.parent)
-    # Only the write-ahead log shows which application owns the file, and SQLite creates this index
-    # to read the log.
+    # Ignore the -shm file. Only the write-ahead log shows which application owns the database, and
+    # SQLite must create the -shm file to read the log.
     after.pop("jobs.db-shm")
     assert after == before
 

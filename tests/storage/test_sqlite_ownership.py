@@ -129,7 +129,7 @@ def test_the_lock_file_keeps_the_number_of_connected_processes(path: str) -> Non
 
 def test_a_lock_file_that_is_being_read_names_no_owner_after_its_release(path: str) -> None:
     owned = take(path)
-    with open(path + ".lock"):  # Windows cannot delete it now
+    with open(path + ".lock"):  # Windows cannot delete the lock file while it is open here.
         owned.release()
     assert module.read_owner(path + ".lock").pid is None
 
@@ -258,7 +258,9 @@ def test_a_file_can_be_locked_on_a_full_disk(tmp_path: Path) -> None:
         path = str(folder / "jobs.db")
         owned = take(path)
         with pytest.raises(StorageLockedError, match="another process"):
-            take(path)  # The full disk had no space for the owner's details.
+            # The error names no process, because the full disk had no space for the owner's
+            # details.
+            take(path)
         owned.release()
 
 
@@ -277,8 +279,8 @@ def test_an_unreferenced_ownership_is_released_by_the_garbage_collector(path: st
 def test_garbage_collection_in_a_forked_child_does_not_release_the_lock_of_the_parent(
     path: str,
 ) -> None:
-    # The ownership could belong to a thread that was opening a file, and that does not exist in the
-    # child.
+    # The child drops its reference to the ownership. That happens in practice if another thread was
+    # opening a file at the fork, since that thread does not exist in the child.
     held = [take(path)]
 
     def child() -> None:
@@ -389,7 +391,9 @@ def test_a_lock_file_taken_by_another_owner_is_reported_and_unchanged(
     owned: Ownership,
 ) -> None:
     os.unlink(owned.path + ".lock")
-    owned._file_lock.release()  # an older release knows only the lock file
+    # Release the lock on the database file, so that the other process needs only the lock file.
+    # That imitates an older release, which knows no other lock.
+    owned._file_lock.release()
     with held_elsewhere(owned.path) as holder:
         assert owned.find_problem()
         assert f"process {holder.pid} has taken it" in str(owned.find_problem())
@@ -406,9 +410,9 @@ def test_a_released_ownership_is_no_longer_held(path: str) -> None:
 
 # -- Windows, simulated ---------------------------------------------------------------------------
 #
-# `msvcrt` is played. A lock there is on bytes of the file, belongs to the descriptor that took it,
-# refuses every other one at once with EACCES, and keeps others from reading the bytes that are
-# locked.
+# These tests use a fake `msvcrt`. On Windows, a lock covers bytes of a file and belongs to the
+# descriptor that took it. Other descriptors cannot read those bytes, and get EACCES at once if they
+# try to lock them.
 
 Bytes = tuple[int, int, int]
 """The device and inode of a file, and the offset of a byte in it."""

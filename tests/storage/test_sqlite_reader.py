@@ -225,7 +225,8 @@ def test_a_read_of_a_file_that_changes_at_every_attempt_raises(
 def test_readers_see_only_whole_commits_while_owners_change(
     path: Path, slow_rounds: Callable[[int, int], int]
 ) -> None:
-    # Two jobs a commit. Readers ask for as long as the owner's process lives.
+    # Each batch adds two jobs, so an odd count would show a part of a commit. The reader keeps
+    # counting until the owner's process has finished.
     filled(path, 0)
     rounds = slow_rounds(30, 300)
     done, copied = path.parent.parent / "done", path.parent.parent / "copy.db"

@@ -144,7 +144,7 @@ def test_the_row_of_a_plain_job_is_as_expected() -> None:
 
 
 def test_the_row_of_a_plain_job_has_the_same_size_in_every_state(tmp_path: Path) -> None:
-    # SQLite can then overwrite the row in place, without splitting a page.
+    # With a constant size, SQLite can overwrite the row in place, without splitting a page.
     now = 1_800_000_000_000
     record = new_record()
     record.created_ms = record.run_at_ms = record.entered_ms = now

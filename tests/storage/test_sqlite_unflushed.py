@@ -96,7 +96,7 @@ def test_changes_that_cannot_be_written_at_close_are_saved_in_another_file(
     assert error.accepted
     assert isinstance(error.__cause__, StorageError)
     assert len(beside(path).read_text().splitlines()) == 3
-    manager.close()  # raised once
+    manager.close()  # Only the first close raises the error.
 
 
 @pytest.mark.posix
@@ -116,7 +116,8 @@ def test_a_commit_that_hangs_does_not_block_the_close(path: Path, disk: Disk) ->
         manager.close(timeout=0.01)
     lines = [json.loads(line) for line in beside(path).read_text().splitlines()]
     assert [line[1] for line in lines[1:]] == [first.id, second.id]
-    # a late commit then writes nothing more: another manager may own the file
+    # Let the hanging commit finish. The writer must not write the second job afterwards, because
+    # another manager may own the file by then.
     disk.gate.set()
     for thread in threading.enumerate():
         if thread.name == "bunqueue-storage":
@@ -352,7 +353,8 @@ def test_saved_changes_of_another_user_are_ignored(
             raise PermissionError(13, "Permission denied", opened)
         return plain_open(opened, *rest)
 
-    monkeypatch.setattr(os, "open", open_as_user)  # root may read it
+    # Fake the error, because root could read the file whatever its permissions are.
+    monkeypatch.setattr(os, "open", open_as_user)
     assert waiting_in(path) == []
     assert "not a file owned by this user" in caplog.text
 

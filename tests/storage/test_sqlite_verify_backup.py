@@ -142,7 +142,7 @@ def test_a_backup_is_consistent_while_the_owner_writes(
 
 
 def test_a_backup_replaces_an_older_one_together_with_its_log(path: Path, target: Path) -> None:
-    # Otherwise SQLite would apply the old write-ahead log to the new backup.
+    # If the old backup's write-ahead log stayed, SQLite would apply it to the new backup.
     ids = filled(path)
     other = path.with_name("other.db")
     backed_up(other, 40)
@@ -223,7 +223,7 @@ def make_short(path: Path) -> None:
     [
         (make_foreign, StorageError),
         (make_text, StorageCorruptError),
-        # only on POSIX does SQLite take a file of one byte for an empty one
+        # Only on POSIX does SQLite treat a file of one byte as an empty database.
         (make_short, StorageError if os.name == "posix" else StorageCorruptError),
     ],
 )

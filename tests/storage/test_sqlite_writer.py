@@ -403,7 +403,9 @@ def test_a_full_disk_is_reported_and_writing_continues_when_there_is_room(bench:
     assert bench.writer.step()
     for i in range(200):
         bench.add(f"large-{i}", data=bytes(INLINE_BYTES))
-    bench.keep("emails", {})  # With several statements, SQLite itself rolls the transaction back.
+    # This second change makes the commit a transaction of several statements, which SQLite itself
+    # rolls back when the disk is full.
+    bench.keep("emails", {})
     assert not bench.writer.step()
     error = bench.writer.health().error
     assert isinstance(error, StorageFullError)

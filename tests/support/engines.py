@@ -40,7 +40,8 @@ def use_files(patch, folder):
 
     def compare_with_file(manager):
         engine = manager.backend
-        # a process that has really connected has no state, and running workers keep changing it
+        # Skip the comparison if the manager is connected to another owner, since it then has no
+        # state in memory. Also skip it while workers run, since they keep changing the state.
         if type(engine) is not SharedEngine and not engine.attached():
             storage = memory_engine(manager).state.storage
             if storage in storages:

@@ -160,7 +160,7 @@ def address():
 @pytest.fixture(scope="session")
 def sql(address):
     """`sql(statement, values)` returns a cursor."""
-    import psycopg  # it cannot be imported without libpq
+    import psycopg  # Import psycopg only here, because the import fails on a machine without libpq.
 
     with psycopg.connect(address, autocommit=True, prepare_threshold=None) as connection:
         yield connection.execute

@@ -22,7 +22,8 @@ def frozen(process: subprocess.Popen[Any]) -> Iterator[None]:
             ctypes.windll.ntdll.NtResumeProcess(handle)
     else:
         process.send_signal(signal.SIGSTOP)
-        os.waitpid(process.pid, os.WUNTRACED)  # it may answer until it has stopped
+        # Wait until the process has stopped, since it can still answer requests before that.
+        os.waitpid(process.pid, os.WUNTRACED)
         try:
             yield
         finally:

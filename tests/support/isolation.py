@@ -28,7 +28,8 @@ def no_lock_left():
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_call():
-    # The fixtures need the locks to close their managers.
+    # Release leftover locks before the teardown, in which the fixtures need those locks to close
+    # their managers.
     with no_lock_left():
         return (yield)
 

@@ -39,7 +39,8 @@ class Server:
     replica of that server."""
 
     def __init__(self, primary=None, **settings):
-        # not pytest's folder: its path is too long for a socket, and closed to other users
+        # Do not use pytest's temporary folder. Its path is too long for a socket, and other users
+        # cannot enter it.
         self.folder = Path(tempfile.mkdtemp(prefix="bunqueue-pg-"))
         self.data = self.folder / "data"
         self.log = self.folder / "log"

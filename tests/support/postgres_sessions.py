@@ -28,7 +28,8 @@ class Sessions:
         def connect(cls, *arguments, **options):
             if not issubclass(cls, Connection):
                 return really_connect(cls, *arguments, **options)
-            # The class separates the pool's sessions, which have the plans, from the listener's.
+            # The key includes the class, so that the pool gets back its own sessions, which have
+            # cached query plans, and not those of the listener.
             idle = self._idle[os.getpid(), cls.__name__, repr((arguments, options))]
             try:
                 connection = cls(idle.pop())

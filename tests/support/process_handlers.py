@@ -163,7 +163,8 @@ def die_and_leave_a_child(job: Job) -> str:
     if child == 0:
         threading.Event().wait(60)
         os._exit(0)
-    os.setpgid(child, child)  # The worker kills the process group of a dead process.
+    # Move the child to its own process group, because the worker kills the group of a dead process.
+    os.setpgid(child, child)
     with open(job.data, "w", encoding="utf-8") as file:
         file.write(str(child))
     os.kill(os.getpid(), SIGKILL)

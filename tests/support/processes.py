@@ -26,7 +26,9 @@ def signal_self(number: int) -> None:
 def signal_every_process(pid: int, number: int = signal.SIGTERM) -> None:
     """Signals a process and all its descendants at once, as a platform does. The descendants come
     first, since that is the harder order for a worker."""
-    import psutil  # Programs that run without the extra `test` import this module too.
+    # Import psutil only here, because programs that run without the extra `test` use this module
+    # too.
+    import psutil
 
     processes = []
     with suppress(psutil.NoSuchProcess):

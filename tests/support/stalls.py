@@ -58,8 +58,9 @@ def stalling(seed):
     start_thread, set_handler = threading.Thread.start, signal.signal
 
     def stall(frame, event, argument):
-        # Before Python 3.13, each event copies the frame's locals. Without further events that copy
-        # would keep objects alive, which a test notices if it has disabled the collector.
+        # Stop profiling after the last stall, unless the test has disabled the garbage collector.
+        # Before Python 3.13, each event copies the frame's locals. Without further events, the last
+        # copy would keep objects alive, and such a test would notice.
         if not stalls and gc.isenabled():
             sys.setprofile(None)
         elif event == "call" and sys.gettrace() is None and dice.random() < 1 / CALLS_PER_STALL:
@@ -72,7 +73,8 @@ def stalling(seed):
             sys.setprofile(stall)
 
     def spare_and_set_handler(number, handler):
-        # `asyncio.run` sets a handler too, which cancels a task instead of raising.
+        # Do not spare a thread for the handler that `asyncio.run` sets. That handler cancels a task
+        # instead of raising an exception.
         if sys._getframe(1).f_globals.get("__name__") != "asyncio.runners":
             spared.add(threading.get_ident())
             if sys.getprofile() is stall:

@@ -49,7 +49,7 @@ class HookServer:
         trace: TracebackType | None,
     ) -> None:
         self.release.set()
-        # wakes accept()
+        # Connect once, to wake the thread that waits in `accept()`.
         socket.create_connection(("127.0.0.1", self.port)).close()
         self._accepting.join()
         self._listener.close()

@@ -134,7 +134,7 @@ def test_a_fixture_fails_the_test_that_leaks_a_thread(
     try:
         with pytest.raises(pytest.fail.Exception, match=r"leaves 1 thread.*bunqueue-worker-1-0"):
             list(around)
-        # the next test is not blamed for it
+        # The next test must not fail because of the thread that this one has left.
         assert len(list(played(pytest_plugin.bunqueue))) == 1
     finally:
         stop.set()

@@ -47,7 +47,9 @@ def run_table(manager, names, wait, *, hooks, executor="thread"):
 def on_harness(names, hooks):
     def drain():
         while True:
-            with suppress(KeyboardInterrupt):  # The harness passes it on, to end the test.
+            # The harness re-raises a handler's KeyboardInterrupt to end the test. Keep draining
+            # instead.
+            with suppress(KeyboardInterrupt):
                 return h.drain(raise_errors=False)
 
     with Harness() as h:
@@ -70,7 +72,9 @@ def known_differences(kind, hooks):
     cases = {(name, "signal handler") for name in ("plain", "coroutine") if name in HANDLERS[kind]}
     if kind == "coroutines":
         cases.add(("plain", "stop iteration"))
-    if not hooks:  # Hooks refuse a returned coroutine everywhere.
+    # With hooks, these cases do not differ: both the harness and real workers refuse a coroutine
+    # that a handler returns.
+    if not hooks:
         cases |= {(name, action) for name in RETURN_COROUTINES for action in ("values", "error")}
     return cases
 

@@ -74,7 +74,8 @@ def run_suite(tmp_path):
         (tmp_path / "conftest.py").write_text(line + dedent(conftest))
         (tmp_path / "app.py").write_text(APP)
         (tmp_path / "test_app.py").write_text(IMPORTS + dedent(tests))
-        # pytest-asyncio warns of an unset option, which pytest does not know without that plugin.
+        # Ignore pytest-asyncio's warning about an unset option. Setting that option is no solution,
+        # because pytest does not know it where the plugin is not installed.
         options = ["-q", "-Werror", "-Wignore::pytest.PytestDeprecationWarning", *arguments]
         output = python(tmp_path, "-m", "pytest", *options)
         assert " passed" in output, output

@@ -451,7 +451,7 @@ def failure_of_children(world: World) -> Verb:
         world.manager.run_pending()
         world.may_go.add(parents[0].id)
         if parents[0].refresh().state == "failed":
-            # A failed parent cannot be retried before its child.
+            # Remove a failed parent, because it cannot be retried before its child.
             parents[0].remove()
         for job in children[::2]:
             if job.refresh().state == "failed":

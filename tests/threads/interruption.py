@@ -63,7 +63,8 @@ def lock_lines(path: str) -> frozenset[int]:
             if any("lock" in text for text in texts):
                 lines.add(node.lineno)
         if isinstance(node, ast.Try):
-            # A `try:` line has no real instruction, so an enclosing `with` does not cover it.
+            # Include the `try:` line. It has no real instruction, so an enclosing `with` would not
+            # handle an exception that is raised there.
             lines.add(node.lineno)
             for part in node.finalbody:
                 if ".release(" in ast.unparse(part):

@@ -83,7 +83,8 @@ def test_concurrent_durable_pushes_share_a_commit(disk: Disk, tmp_path: Path) ->
 def test_continuous_durable_pushes_need_far_fewer_commits_than_pushes(
     disk: Disk, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    # Calls share a commit if they arrive during the previous one, which takes no time in RAM.
+    # Make each commit slow. Calls share a commit only if they arrive during the previous one, and a
+    # commit to a RAM disk takes almost no time.
     monkeypatch.setattr(disk, "begin_commit", lambda: time.sleep(0.02))
     path = tmp_path / "jobs.db"
     each = 25
@@ -237,7 +238,8 @@ def test_the_writer_takes_over_a_commit_that_ctrl_c_stops_at_any_line(tmp_path: 
             assert len(on_disk(path)) == added, trap.hit
             if trap.hit is not None:
                 stopped_in.add(trap.hit.split()[-1])
-            # Before this point, a missed trap only means that the writer thread committed first.
+            # The trap can also miss because the writer thread committed first. So a miss ends the
+            # loop only after the trap has interrupted `succeeded`, near the end of a commit.
             elif "(succeeded)" in stopped_in:
                 break
         assert "(succeeded)" in stopped_in

@@ -436,7 +436,7 @@ def test_one_queue_object_serves_sixteen_threads_with_every_method_in_a_long_run
 
 @pytest.mark.slow
 def test_24_threads_on_one_file_run_every_job_exactly_once(tmp_path: Path) -> None:
-    # one process owns a file, so all of them are threads of it
+    # Only one process can own the file, so the 24 consumers are threads of that process.
     with QueueManager(tmp_path / "jobs", config=ManagerConfig(keep_completed=None)) as manager:
         jobs = manager.push_batch("q", [("n", i) for i in range(5_000)])
         acked: list[list[str]] = [[] for _ in range(24)]

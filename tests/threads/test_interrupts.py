@@ -560,7 +560,7 @@ IGNORED = pytest.mark.filterwarnings(
 @pytest.fixture
 def quiet(monkeypatch: pytest.MonkeyPatch) -> None:
     """Nothing is logged: an exception in the middle of `logging` would leave its locks taken."""
-    # not `logging.disable`, after which `isEnabledFor` itself takes a lock
+    # Do not use `logging.disable`, after which `isEnabledFor` itself takes a lock.
     monkeypatch.setattr(logging.Logger, "isEnabledFor", lambda self, level: False)
 
 
@@ -691,7 +691,8 @@ def test_a_signal_in_a_blocked_pull_loses_neither_its_job_nor_a_later_wake_up(
                     job = manager.pull("q", timeout=TIMEOUT)
                     armed = False
                 except KeyboardInterrupt:
-                    line.put(None)  # the signal may have come before the first one
+                    # Start the pusher, in case the signal came before the `put` above.
+                    line.put(None)
                 signal.setitimer(signal.ITIMER_REAL, 0)
                 pushing.join(TIMEOUT)
                 if job is None and manager.counts("q").active == 0:

@@ -74,7 +74,8 @@ def test_two_million_jobs_leave_a_file_about_as_large_as_what_is_kept(
     kept = kept_bytes(path)
     assert os.path.getsize(path) <= kept + ROOM, (os.path.getsize(path), kept)
     assert not os.path.exists(f"{path}-wal")
-    # After a failed checkpoint, the writer tries again only when the log has grown by a quarter.
+    # Allow 30% more, because after a failed checkpoint the writer tries again only when the log has
+    # grown by a quarter.
     bound = 1.3 * (LOG + LOG_OF_A_SECOND * max(stays))
     assert max(logs) <= bound, (max(logs), max(stays))
 
@@ -101,7 +102,8 @@ def test_with_the_defaults_memory_is_bounded_and_totals_count_all_jobs(
         assert (stats.totals.added, stats.totals.completed) == (jobs, jobs)
         memory = stats.memory
         assert memory["results"] <= 10_000
-        # up to 1,000 more, until they are deleted together
+        # `proofs` counts the tombstones. The store keeps 50,000 and up to 1,000 more, because it
+        # deletes them in batches.
         assert memory["proofs"] <= 51_000
 
 

@@ -30,7 +30,8 @@ def watched_page(browser, **options):
     page.on("console", lambda line: errors.append(line.text))
     page.on("pageerror", lambda error: errors.append(error))
     page.clock.install()
-    page.clock.pause_at("2100-01-01")  # so that only the test makes it poll
+    # Pause the browser's clock, so that the page polls only when the test advances the clock.
+    page.clock.pause_at("2100-01-01")
     return page, errors
 
 
@@ -39,7 +40,7 @@ def test_every_page_fits_the_viewport_and_is_accessible(shop, slow_rounds):
 
     manager, browser, urls = shop
     manager.push("w" * 256, "w" * 999, name="w" * 256).discard()
-    # the short form: wide and light, narrow and dark
+    # A short run checks only two looks: wide and light, and narrow and dark.
     for width, scheme in LOOKS[:: slow_rounds(3, 1)]:
         size = {"width": width, "height": 800}
         page, errors = watched_page(browser, viewport=size, color_scheme=scheme)

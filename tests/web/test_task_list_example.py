@@ -38,7 +38,7 @@ def running_until_killed(folder, page):
 
 
 def pick(page, folder, files):
-    # Playwright passes paths much faster than contents.
+    # Write the files to disk, because Playwright passes paths much faster than contents.
     for name, content in files.items():
         (folder / name).write_bytes(content)
     page.get_by_label("Pick one or more files").set_input_files([folder / name for name in files])

@@ -161,7 +161,9 @@ def cancel():
 def timeout():
     print("started")
     if state["harness"]:
-        state["harness"].advance(seconds=1.5)  # A second after its timeout, a handler hangs.
+        # Advance past the timeout of 1 s. The handler would count as hung only a second after that
+        # timeout.
+        state["harness"].advance(seconds=1.5)
 
 
 INTERRUPTED = ("cancel", "timeout")
@@ -273,7 +275,8 @@ def run_case(task, name, printed):
     options = {"timeout": 1, "attempts": 1} if name == "timeout" else {}
     job = task.using(**options).delay(name)
     finish(job)
-    # The only slot takes the next job when the handler has ended.
+    # Run a second job to wait until the first handler has really ended. The worker has only one
+    # slot, so the second job cannot start earlier.
     finish(task.delay("global_variable"))
     sys.stdout.flush()
     return job.refresh(), printed.read()
@@ -285,7 +288,8 @@ def run_cases(executor, task, printed):
     handler = logging.Handler()
     handler.emit = records.append
     logging.getLogger("bunqueue_py.jobs").handlers = [handler]
-    logging.getLogger("bunqueue_py.worker").setLevel(logging.ERROR)  # Stacks differ by executor.
+    # Hide the worker's warnings, because the stacks in them differ between executors.
+    logging.getLogger("bunqueue_py.worker").setLevel(logging.ERROR)
 
     def cancel_when_asked(job):
         if job.data == {"name": "cancel"} and not state["harness"]:

@@ -54,10 +54,12 @@ def process_pool():
 
 def crash_in_process_pool():
     with ProcessPoolExecutor(2) as processes:
-        # The broken pool ends its other process with SIGTERM, and waits for it.
+        # This call keeps one process busy. After the crash, the broken pool ends that process with
+        # SIGTERM and waits for it.
         processes.submit(time.sleep, 600)
         crash = processes.submit(os._exit, 1)
-        # A pool may not watch its newest process until the next call wakes it.
+        # Submit one more call, because a pool may not watch its newest process until a call wakes
+        # the pool.
         with suppress(BrokenProcessPool):
             processes.submit(abs, 0)
         return type(crash.exception()).__name__
@@ -135,7 +137,8 @@ def outlast_the_signal():
 
 
 async def run_in_coroutine(name):
-    # Python refuses `asyncio.run` on a running loop, and the other case would block the loop.
+    # Run two cases on a thread: Python refuses `asyncio.run` on a running loop, and
+    # `outlast_the_signal` would block the loop.
     if name in ("asyncio_run", "outlast_the_signal"):
         return await asyncio.to_thread(globals()[name])
     return globals()[name]()

@@ -31,7 +31,9 @@ def test_chained_jobs_run_in_order_and_get_the_previous_result(concurrency: int)
         assert seen == [(0,), *((i, (i - 1) * 10) for i in range(1, 60))]
         until(lambda: len(reported) == 60, "every job was reported as ended")
         if concurrency > 1:
-            reported.sort()  # a thread reports after its ack, which has freed the next job
+            # The reports can be out of order: a thread reports a job after its ack, and by then
+            # another thread may have run the next job.
+            reported.sort()
         assert reported == [(i, i * 10) for i in range(60)]
         assert worker._executor.status.processed == 60
         check(manager)

@@ -37,7 +37,7 @@ async def handle_batch(jobs):
 
 @pytest.fixture
 def queue(caplog):
-    # A captured log record would keep its traceback, and with it the job.
+    # Turn logging off, because a captured log record would keep its traceback, and with it the job.
     caplog.set_level(logging.CRITICAL, "bunqueue_py")
     gc.collect()
     gc.disable()

@@ -37,8 +37,11 @@ HANDLERS = {
 @pytest.fixture
 def queue():
     handlers.tables.clear()
-    gc.disable()  # The option --stalls must see this before the worker starts.
-    logging.disable()  # pytest keeps the records, and with them the errors.
+    # Disable the collector before the worker starts. `pytest --stalls` checks that setting to
+    # decide whether it may stop profiling a thread (see tests/support/stalls.py).
+    gc.disable()
+    # Turn logging off, because pytest would keep the log records, and with them the errors.
+    logging.disable()
     with QueueManager() as manager:
         yield Queue("q", manager)
     logging.disable(logging.NOTSET)

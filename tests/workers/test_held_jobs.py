@@ -193,7 +193,8 @@ def test_a_handler_that_holds_the_gil_beyond_its_lock_duration_is_not_considered
     heartbeats could not run either."""
     began = time.perf_counter()
     sum(range(1_000_000))
-    # Hold the GIL for about five seconds, far more than half of the stall check's interval.
+    # Hold the GIL for about five seconds. That is far more than the delay from which a maintenance
+    # pass counts as late, which is at most half of `STALL_CHECK_MS`.
     numbers = int(1_000_000 * 5 / (time.perf_counter() - began))
     runs: list[int] = []
 
@@ -237,7 +238,8 @@ def test_blocking_the_interpreter_briefly_loses_no_short_lock(queue: Queue, seco
 
 
 @pytest.mark.parametrize("prefetch", [1, 3])
-@pytest.mark.usefixtures("standing_clock")  # After 10 ms, the worker requeues prefetched jobs.
+# The clock is frozen, because the worker would requeue its prefetched jobs after 10 ms.
+@pytest.mark.usefixtures("standing_clock")
 def test_a_thread_claims_as_many_jobs_as_prefetch_specifies(queue: Queue, prefetch: int) -> None:
     gate = Gate()
     queue.add_bulk([("n", n) for n in range(10)])
@@ -322,8 +324,8 @@ def test_a_high_priority_job_waits_for_no_more_than_the_claimed_jobs(queue: Queu
         queue.add("high", priority=1)
         gate.open.set()
         queue.wait_until_empty(timeout=TIMEOUT)
-    # The job runs sooner if the handler blocked so long that the worker requeued its prefetched
-    # jobs.
+    # The high-priority job runs after at most the five claimed jobs. It runs sooner if the handler
+    # blocked for so long that the worker requeued its prefetched jobs.
     assert ran.index("high") <= 5
 
 

@@ -26,11 +26,14 @@ class Profile:
 
 PROFILES = [
     Profile(without=["outage"]),
-    # What is due during an outage happens late, when the file is opened.
+    # This profile has outages, so it leaves out these timed features. What is due during an outage
+    # happens late, when the file is opened.
     Profile(without=["schedulers", "dlq.configure", "ttl=<50", "remove_on_fail"]),
-    # Across queues, retention finds the oldest completed job only approximately.
+    # This profile leaves out the task `other`, which has its own queue. Across queues, retention
+    # finds the oldest completed job only approximately.
     Profile(without=["outage", "other"], settings={"keep_completed": 4}),
-    # A completed job that is only on disk is not counted, and has no log and no keys.
+    # In this profile, a completed job may be only on disk. Such a job is not counted, and has no
+    # log and no keys, so the calls and queries that depend on those are left out.
     Profile(
         without=[
             *("outage", "queue.counts", "KeepJobs", "set_rate_limit", "range(34)"),

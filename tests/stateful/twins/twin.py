@@ -49,7 +49,8 @@ class Twin:
     def __init__(self, profile, path=None, **settings):
         self.profile = profile
         self.path = path
-        # A rate limit would forget the starts that no longer fit into a job's timeline.
+        # Raise `max_timeline`, because a rate limit would forget the starts that no longer fit into
+        # a job's timeline.
         self.config = ManagerConfig(
             cleanup_interval=1, shards=2, max_timeline=100, **profile.settings, **settings
         )
@@ -80,11 +81,13 @@ class Twin:
         seen["runs", "the call"] = self.runs
         self.harness.advance(seconds=2.003)  # This lets the clean-up run.
         ids = {event.job_id for event in self.harness.events if event.job_id}
-        # The recovery after a crash may add the call of a failure hook before anybody listens.
+        # List the prioritized jobs too. The recovery after a crash may add the call of a failure
+        # hook before anybody listens for events.
         ids |= {job.id for queue in self.queues() for job in queue.get_jobs("prioritized")}
         new = ids - self.labels.keys()
         self.labels |= {job_id: f"#{number}.{i}" for i, job_id in enumerate(sorted(new))}
-        # The queries take most of the time, and reading a result would bring it into the cache.
+        # Unless `thorough` is set, ask only for the states. The other queries take most of the
+        # time, and reading a result would bring it into the cache.
         seen |= self.ask(JOB_QUERIES, QUEUE_QUERIES) if thorough else self.ask(["job.state"], [])
         return {key: self.as_text(value) for key, value in seen.items()}
 

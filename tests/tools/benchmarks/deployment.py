@@ -34,8 +34,8 @@ from services import (
 WEB_PROCESSES = 4
 THREADS = 4
 
-# An idle consumer of huey polls less and less often. The warm-up outlasts the pause that the
-# consumer has reached while the web processes were starting.
+# An idle huey consumer polls less and less often, so it is in a long pause by the time the web
+# processes have started. The warm-up lasts longer than that pause.
 WARM_UP_S = 0.6
 
 HANDLERS = """

@@ -40,7 +40,8 @@ from bunqueue_py import Tasks
 def send(to): pass
 send.delay("ada")
 """
-# huey imports the drivers that it finds, which its users on SQLite do not have
+# huey imports every driver that it finds. The script hides the drivers, because users of huey on
+# SQLite would not have them installed.
 HUEY_SCRIPT = """
 import sys
 sys.modules.update(psycopg=None, redis=None, gevent=None)
@@ -135,7 +136,8 @@ def measure(settings: Settings) -> list[Row]:
     if find_spec("huey") is None:
         print("huey not installed: skipped")
         return []
-    compileall.compile_dir(ROOT / "bunqueue_py", quiet=1)  # as an installed package is
+    # Compile the package to bytecode first, as an installer does.
+    compileall.compile_dir(ROOT / "bunqueue_py", quiet=1)
     jobs = settings.size(quick=320, full=1_600)
     unsynced_add = partial(huey_add, fsync=False)
     pairs = [

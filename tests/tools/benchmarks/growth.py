@@ -168,5 +168,7 @@ def measure(settings: Settings) -> list[Row]:
 
 
 if __name__ == "__main__":
-    logging.disable(logging.WARNING)  # The crowd is left unfinished on purpose.
+    # `cost_of_a_job` leaves the jobs of `add_crowd` unfinished on purpose. Hide the warning that
+    # the manager logs about them when it closes.
+    logging.disable(logging.WARNING)
     print(json.dumps({"seconds": asyncio.run(cost_of_a_job(sys.argv[1], int(sys.argv[2])))}))

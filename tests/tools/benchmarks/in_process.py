@@ -63,7 +63,8 @@ def cycle(side: str, count: int):
         from persistqueue import SQLiteAckQueue
 
         queue = SQLiteAckQueue("queue")
-        queue._putter.execute("PRAGMA synchronous=NORMAL")  # The other sides sync no call either.
+        # Do not sync each call to disk, since the other queues in this comparison do not either.
+        queue._putter.execute("PRAGMA synchronous=NORMAL")
         yield
         for _ in range(count):
             queue.put(item)
@@ -128,7 +129,8 @@ def measure(settings: Settings) -> list[Row]:
 
 
 if __name__ == "__main__":
-    logging.disable(logging.ERROR)  # Rows fail on purpose.
+    # Some jobs of a batch fail on purpose, so hide the errors that they log.
+    logging.disable(logging.ERROR)
     scene, side, folder, *numbers = sys.argv[1:]
     os.chdir(folder)
     print(json.dumps(timed(scene, side, *map(int, numbers))))

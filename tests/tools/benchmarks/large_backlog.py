@@ -25,7 +25,8 @@ from services import TIMEOUT_S, Command, application, bunqueue_run, environment,
 KEEP = Command("bunqueue_py keep app:tasks", "runs until")
 MAX_ADD_MS = 100
 
-# A pause may come after its cause, for example in a later commit or garbage collection.
+# The adds are measured for this long after each event too, because an event can delay them later,
+# for example in a commit or a garbage collection.
 AFTERMATH_S = 0.5
 
 OUR_APP = """

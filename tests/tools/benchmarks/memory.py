@@ -84,7 +84,7 @@ def measure(settings: Settings) -> list[Row]:
             answers = pool.map(lambda kind: in_child(script, kind, jobs)["bytes"], PUSHES)
             return dict(zip(PUSHES, answers, strict=True))
 
-    # Memory use hardly varies between rounds.
+    # One round is enough for a quick run, because memory use hardly varies between rounds.
     once = replace(settings, rounds=1) if settings.quick else settings
     found = each_round("memory", once, one_round)
     return [

@@ -95,7 +95,7 @@ def late_against_early(settings: Settings) -> Row:
     """Whether a step becomes slower as its job collects steps."""
     early, late = [], []
     for _ in rounds(settings, "steps of a long job"):
-        # several jobs, since the time of a sync drifts within one
+        # Measure several jobs, because the time that a disk sync takes drifts during a single job.
         jobs = [with_ours(1_000 + NEIGHBOURS) for _ in range(settings.size(quick=2, full=5))]
         for found, number in ((early, 10), (late, 1_000)):
             around = slice(number - 1 - NEIGHBOURS, number + NEIGHBOURS)

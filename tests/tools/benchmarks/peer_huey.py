@@ -110,7 +110,7 @@ def drained_by_huey(huey: Any, case: Case, jobs: int) -> float:
     consumer = huey.create_consumer(
         workers=case.workers, periodic=False, initial_delay=POLL_S, max_delay=POLL_S, backoff=1
     )
-    # huey's consumer replaces the signal handlers.
+    # Save the signal handlers, because huey's consumer replaces them.
     before = [(number, signal.getsignal(number)) for number in SIGNALS]
     try:
         began = run_phases(case.live, add, consumer.start)
@@ -135,7 +135,7 @@ def drained_by_ours(manager: QueueManager, case: Case, jobs: int) -> float:
     answer = RESULT if case.results else None
 
     def handler(job: Job) -> dict[str, Any] | None:
-        assert job.data  # huey decodes it for its handler, too
+        assert job.data  # Reading `job.data` decodes the payload, as huey does for its handler.
         countdown.tick()
         return answer
 

@@ -156,7 +156,9 @@ def after_a_kill(side: Side, server: Server, patience_s: int) -> str:
         run_script(folder, "import app; app.install(); app.add('ada@example.com', 15, 'started')")
         with killed_worker(side, folder) as process:
             wait_for_start(mark, process)
-            sleep(1)  # The kill must not depend on what a worker writes just after a start.
+            # Wait, so that the outcome does not depend on whether the worker has finished what it
+            # writes just after a job starts.
+            sleep(1)
         killed = monotonic()
         with killed_worker(side, folder) as process:
             wait_until(lambda: starts(mark)[1:] or monotonic() > killed + patience_s, process)

@@ -37,7 +37,7 @@ def jobs_per_second(address, far, duration, *, timeout=None, limit=None):
             queue.limits.set_concurrency(limit)
         queue.add_bulk([JobSpec("job", PAYLOAD, timeout=timeout)] * 1_000 * duration)
         with Worker("q", lambda job: starts.append(job.id), manager=manager, concurrency=16):
-            sleep(1)  # connections are opened
+            sleep(1)  # Let the worker open its connections before the measurement.
             before = len(starts)
             took = seconds(sleep, duration)
             return (len(starts) - before) / took
@@ -65,7 +65,7 @@ def subtransactions(address, far):
         with manager.joining(connection):
             for _ in range(100):
                 manager.push("q", PAYLOAD)
-        # a subtransaction that writes has an id of its own
+        # Count the subtransactions by their ids: each one that writes a row gets its own `xmin`.
         query = (
             "select count(distinct xmin::text) from bunqueue.job "
             "where xmin <> pg_current_xact_id()::xid"
@@ -76,7 +76,8 @@ def subtransactions(address, far):
 def idle_statements(address, proxy, duration):
     """Ten managers stand for ten processes."""
     with new_queue(address), ExitStack() as stack:
-        # With a delay, starting and closing 500 workers would take most of the time.
+        # Turn the proxy's delay off. With it, starting and closing 500 workers would take most of
+        # the benchmark's time.
         proxy.delay = 0
         for _ in range(10):
             manager = stack.enter_context(QueueManager(proxy.address))

@@ -37,7 +37,8 @@ def full_manager() -> QueueManager:
     manager = QueueManager()
     cycle.batches(manager, cycle.KEPT + cycle.BATCH)
     gc.collect()
-    # Otherwise the collections between measurements would take longer than the measurements.
+    # Freeze the manager's objects. Otherwise the garbage collections between measurements would
+    # take longer than the measurements.
     gc.freeze()
     return manager
 

@@ -18,7 +18,8 @@ from harness import ROOT, child_environment
 
 TIMEOUT_S = 120
 
-# The peers prefer such variables to their arguments, and one may name a server that is in use.
+# These variables are removed from a child's environment. The other queues prefer them to their
+# arguments, so a variable could point a benchmark at a server that is in real use.
 PEER_VARIABLES = ("CELERY_", "RQ_", "PGQUEUER_", "PROCRASTINATE_")
 
 
@@ -51,7 +52,8 @@ def environment(keeper: str | None = None) -> dict[str, str]:
 @contextmanager
 def application(source: str) -> Iterator[Path]:
     """A temporary folder in which the source is the module `app`."""
-    compileall.compile_dir(ROOT / "bunqueue_py", quiet=1)  # An installed package is compiled too.
+    # Compile the package to bytecode first, as an installer does.
+    compileall.compile_dir(ROOT / "bunqueue_py", quiet=1)
     with tempfile.TemporaryDirectory() as folder:
         Path(folder, "app.py").write_text(source, encoding="utf-8")
         yield Path(folder)

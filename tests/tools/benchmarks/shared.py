@@ -238,7 +238,7 @@ def bare_latency() -> float:
 def idle_cpu(window: int) -> dict[str, float]:
     """The idle CPU use of the owner and of a connected process."""
     with new_file() as path:
-        # one at a time, so that no process comes or goes while another is measured
+        # Measure one process at a time, so that no process starts or exits during a measurement.
         owner = Child(idle, path, window, True)
         with QueueManager(path, share="join"):
             found = {}

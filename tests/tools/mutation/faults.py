@@ -399,7 +399,8 @@ MUTATIONS = (
         "engines/memory/shard/finished.py",
         r"settings\.retry_interval_ms << min\(dead_letter\.auto_retries, 48\)",
         "settings.retry_interval_ms << 0",
-        # The state machine rarely reaches a job's second automatic retry.
+        # Add a specific test, because the state machine rarely reaches a job's second automatic
+        # retry.
         (
             *MEMORY,
             "tests/contract/test_dead_letter_settings.py"

@@ -78,7 +78,8 @@ def command_of(killer: str, share: int) -> list[str]:
 def run(folder: Path, killer: str, share: int = 1) -> tuple[bool, str]:
     """Returns whether `killer` passed, and its last line of output, preferably an assertion."""
     environment = {**os.environ, "PYTHONPATH": str(folder), "BUNQUEUE_CHECK_LOCKS": "1"}
-    # The copy has no history, without which the tests of older releases are skipped.
+    # The copy has no git history, so use the checkout's. Without a history, the tests of older
+    # releases would be skipped.
     environment["GIT_DIR"] = str(ROOT / ".git")
     try:
         done = subprocess.run(
