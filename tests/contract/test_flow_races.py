@@ -198,7 +198,7 @@ def play_flows(rng: random.Random) -> None:
 def test_workers_finish_random_flows(
     slow_rounds: Callable[[int, int], int],
 ) -> None:
-    # Among other races, these rounds look for one in which a result seems to be evicted while it is
-    # being unpinned.
+    # These rounds look for races such as this one: when no dependent needs a result any more, the
+    # result moves back to the ordinary store. A wait during that move must still find the result.
     for seed in range(slow_rounds(6, 1_000)):
         play_flows(random.Random(seed))

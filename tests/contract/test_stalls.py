@@ -794,7 +794,8 @@ def test_a_lock_is_extended_at_most_three_times_between_heartbeats(
         clock.advance(seconds=0.7)
         late_tick(manager, late, 0.7)
         assert (lost.refresh().stall_count, beating.refresh().stall_count) == (int(n > 2), 0)
-        # A heartbeat in the same millisecond as the pass is the hardest one to detect.
+        # The engine notices a heartbeat only by a change in the lock's expiry time. So send one in
+        # the same millisecond in which the late tick has extended the lock.
         assert manager.heartbeat(beating)
         clock.advance(seconds=0.5)
 

@@ -203,7 +203,8 @@ def check(manager, processes, totals):
 
 
 if __name__ == "__main__":
-    logging.disable()  # This process owns the file at the end, and would log each lost job.
+    # This process owns the file at the end, and would log each job whose worker was killed.
+    logging.disable()
     chosen = int(sys.argv[3]) if sys.argv[3:] else random.randrange(10_000)
     print("seed", chosen)
     for label, total in run_rounds(sys.argv[1], int(sys.argv[2]), chosen, *sys.argv[4:]).items():

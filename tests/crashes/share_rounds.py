@@ -123,7 +123,7 @@ def end_some(
         jobs.schedulers.upsert("tick", every=86_400 * 300)
         schedule = jobs.schedulers.get("tick")
         assert schedule is not None
-        # A scheduled job may become visible only after it is on disk.
+        # The schedule can name its last job before that job is on disk and visible, so wait.
         if schedule.last_job_id is not None:
             until(lambda: manager.get_job(schedule.last_job_id), "the last run is there")
         jobs.wait_until_empty(TIMEOUT)

@@ -100,7 +100,8 @@ def test_a_daily_run_comes_once_each_local_day_for_years() -> None:
         for expression in ("0 0 * * *", "30 2 * * *"):
             found = moments(expression, tz, start, 400)
             dates = [moment.astimezone(zone).date() for moment in found]
-            # Samoa skipped 30 December 2011, so the run of that day also happened on the 31st.
+            # Samoa skipped 30 December 2011. That day's run at 02:30 moves to the 31st, which then
+            # has two runs. The run at midnight merges with that of the 31st.
             twice = tz == "Pacific/Apia" and expression != "0 0 * * *"
             assert len(set(dates)) == 400 - twice
             gaps = [b - a for a, b in pairwise(dates)]

@@ -616,7 +616,6 @@ def test_ready_jobs_are_listed_in_the_order_of_becoming_ready_after_a_restart(
     house: House, broken_off: bool
 ) -> None:
     order = moved_about(house)
-    # The delayed job became due at the same time as another job was added.
     assert [job.data for job in house.queue.get_jobs("waiting")] == order
     if broken_off:
         break_off(house.manager)

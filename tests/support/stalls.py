@@ -58,9 +58,10 @@ def stalling(seed):
     start_thread, set_handler = threading.Thread.start, signal.signal
 
     def stall(frame, event, argument):
-        # Stop profiling after the last stall, unless the test has disabled the garbage collector.
-        # Before Python 3.13, each event copies the frame's locals. Without further events, the last
-        # copy would keep objects alive, and such a test would notice.
+        # Stop profiling after the last stall. A test that has disabled the garbage collector is an
+        # exception, because it may check that objects are freed at once. Before Python 3.13, Python
+        # copies a frame's locals for each call of this function, and the copy keeps those objects
+        # alive until the next call.
         if not stalls and gc.isenabled():
             sys.setprofile(None)
         elif event == "call" and sys.gettrace() is None and dice.random() < 1 / CALLS_PER_STALL:

@@ -161,8 +161,7 @@ def cancel():
 def timeout():
     print("started")
     if state["harness"]:
-        # Advance past the timeout of 1 s. The handler would count as hung only a second after that
-        # timeout.
+        # Advance past the timeout of 1 s, but not to 2 s, when the handler would count as hung.
         state["harness"].advance(seconds=1.5)
 
 

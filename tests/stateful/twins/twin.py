@@ -49,8 +49,8 @@ class Twin:
     def __init__(self, profile, path=None, **settings):
         self.profile = profile
         self.path = path
-        # Raise `max_timeline`, because a rate limit would forget the starts that no longer fit into
-        # a job's timeline.
+        # After a restart, a rate limit counts the earlier runs that the jobs' timelines show. Raise
+        # `max_timeline`, or the restarted twin could start more jobs than the other twin.
         self.config = ManagerConfig(
             cleanup_interval=1, shards=2, max_timeline=100, **profile.settings, **settings
         )

@@ -217,5 +217,6 @@ WITH_PROCRASTINATE = Side(
     PROCRASTINATE,
     "procrastinate --log-level warning --app app.tasks worker --concurrency {concurrency}",
     300,
-    recovery="your code retries it",  # `JobManager.get_stalled_jobs` and `retry_job`
+    # The application must call procrastinate's `JobManager.get_stalled_jobs` and `retry_job`.
+    recovery="your code retries it",
 )
