@@ -45,6 +45,9 @@ def test_a_cancelled_job_is_left_out_even_if_the_event_loop_does_not_run_in_betw
 
     async def cancel_before_the_second_claim(executor, limit, timeout_ms=None):
         if timeout_ms is not None and manager.cancel(unwanted):
+            # On a shared file or PostgreSQL, the worker hears of a cancellation a moment later.
+            # This wait blocks, so the event loop still does not run.
+            until(lambda: executor._end_reasons, "the worker hears of the cancellation")
             queue.add("mail", "kept")
         return await claim(executor, limit, timeout_ms)
 
