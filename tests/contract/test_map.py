@@ -249,14 +249,15 @@ def test_no_asynchronous_add_opens_or_writes_a_storage_on_the_loop(engine, path,
 @pytest.mark.parametrize("config", [ManagerConfig(max_completed_bytes=10_000)])
 @pytest.mark.parametrize("method", ["map", "amap"])
 def test_large_results_wait_for_a_slow_first_job_and_narrow_the_window(tasks, method):
-    others_are_done, read = threading.Event(), []
+    completed, read = [], []
+    # The map takes evicted results from events, which on a shared file arrive a moment later. So
+    # the first job waits for the events of the others.
+    tasks.manager.events.subscribe(completed.append, types=["completed"])
 
     @tasks.task
     def render(page):
         if page == 0:
-            assert others_are_done.wait(TIMEOUT)
-        elif page == 19:
-            others_are_done.set()
+            until(lambda: len(completed) >= 19, "the other jobs of the window complete")
         return f"{page:2000}"
 
     def pages():
