@@ -76,7 +76,8 @@ def add_pipeline(pipeline):
 
 
 def add_pipelines():
-    # Only a crash of the PostgreSQL server may fail a call. A file's next owner must answer it.
+    # With PostgreSQL, a call may fail when the server crashes. With a shared file, no call may
+    # fail: if the owner dies, the process that takes over must answer.
     tolerated = [StorageError] if os.environ[STORAGE].startswith("postgresql:") else []
     for number in count():
         with suppress(*tolerated):

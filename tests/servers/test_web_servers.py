@@ -106,7 +106,7 @@ def test_all_processes_of_uwsgi_add_to_one_queue(
     command += ["--http-socket", f"fd://{listener.fileno()}", "--module", "site_app:app", *options]
     with serve(program, *command, listener=listener) as server:
         # Wait until all of uWSGI's workers have loaded. One that is still loading would survive
-        # SIGTERM.
+        # the SIGTERM that `serve` sends at the end.
         server.read_until("spawned uWSGI worker", 3)
         server.read_until("WSGI app 0 .* ready", 3 if "--lazy-apps" in options else 1)
         with ThreadPoolExecutor(8) as pool:

@@ -11,7 +11,8 @@ import pytest
 from bunqueue_py import QueueManager
 from tests.support.processes import KILLED
 
-# Kills itself before the n-th SQL statement of any connection, the queue's own among them.
+# This script kills itself before SQL statement number argv[1]. It counts the statements on the
+# shop's and the queue's connections, except PRAGMA and SELECT.
 DYING = """
 import itertools, os, sqlite3, sys
 from bunqueue_py import FlowNode, FlowProducer, QueueManager

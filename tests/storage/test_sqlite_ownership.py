@@ -264,14 +264,14 @@ def test_a_file_can_be_locked_on_a_full_disk(tmp_path: Path) -> None:
         owned.release()
 
 
-# -- fork --------------------------------------------------------------------------------------
-
-
 @pytest.mark.slow
 def test_an_unreferenced_ownership_is_released_by_the_garbage_collector(path: str) -> None:
     take(path)  # Drop the result, as happens when Ctrl-C interrupts an opening.
     gc.collect()
     take(path).release()
+
+
+# -- fork --------------------------------------------------------------------------------------
 
 
 @pytest.mark.slow

@@ -99,7 +99,7 @@ def test_schedulers_raise_in_a_forked_child_and_continue_in_the_parent() -> None
             assert fired.acquire(timeout=20)
 
 
-def test_a_second_process_that_starts_the_same_schedulers_is_refused(tmp_path: Path) -> None:
+def test_a_second_manager_on_a_file_with_schedulers_is_refused(tmp_path: Path) -> None:
     path = tmp_path / "jobs.db"
     with QueueManager(path) as manager:
         Queue("q", manager).schedulers.upsert("s", every=60)

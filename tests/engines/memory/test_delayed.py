@@ -154,7 +154,8 @@ def agree(entries: AdmissionOrder, model: list[int], moment: int) -> None:
 
 
 @given(
-    # These give runs of equal timestamps, as batches do, and single timestamps.
+    # Each pair is (number of entries, their timestamp). Entries share a timestamp, as the jobs of
+    # a batch do.
     st.lists(st.tuples(st.integers(1, 60), st.integers(1, 9)), max_size=60),
     st.lists(st.integers(0, 10**6), max_size=40),
     st.integers(0, 10),

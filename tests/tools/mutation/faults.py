@@ -131,7 +131,7 @@ SCHEDULE_MUTATIONS = (
         "engines/memory/ops/schedule.py",
         r"dirty\.fresh\.discard\(record\.id\)",
         "pass",
-        (f"{RESTART}::test_scheduled_jobs_removed_on_completion_are_deleted_from_the_file",),
+        (f"{RESTART}::test_scheduled_jobs_that_are_removed_at_once_leave_the_file",),
     ),
     Mutation(
         "an upsert with unchanged timing restarts the schedule",
