@@ -305,9 +305,7 @@ def test_no_crash_puts_a_claim_over_the_ack_of_a_durable_job(path: Path, disk: D
         crash()
         return cursor
 
-    # Turn the metrics off. In a slow run, a commit would also write the counts of finished jobs,
-    # and so need more statements.
-    with never_committing(path, config=ManagerConfig(completed_metrics_days=0)) as manager:
+    with never_committing(path) as manager:
         Queue("q", manager).add_bulk([JobSpec("job", durable=True)] * 2)
         crash()
         execute = disk.connection.execute

@@ -8,13 +8,16 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any
 
-from bunqueue_py import QueueManager, SqliteStorage
+from bunqueue_py import ManagerConfig, QueueManager, SqliteStorage
 from bunqueue_py.storage.sqlite import journal
 from bunqueue_py.storage.sqlite.unflushed import last_opening
 
 
 def never_committing(path: Path, **options: Any) -> QueueManager:
     """A manager whose writer commits only if a call waits for it, or very much has changed."""
+    # Do not store the per-minute counts. They are saved a second after a job has ended, so a slow
+    # test would find them in its next journal record or commit.
+    options.setdefault("config", ManagerConfig(completed_metrics_days=0))
     return QueueManager(SqliteStorage(path, flush_interval=3600, max_lag=36_000), **options)
 
 
