@@ -617,7 +617,8 @@ def test_on_as_a_decorator_returns_the_function_and_off_removes_it(queue: Queue)
 def test_close_delivers_pending_events_to_listeners(queue: Queue) -> None:
     received: list[int] = []
     queue.add_bulk([("n", n) for n in range(200)])
-    worker = Worker(queue, lambda job: None)
+    # Prefetched jobs may be reported out of order, because the heartbeat thread sends late acks.
+    worker = Worker(queue, lambda job: None, prefetch=1)
     worker.on("completed", lambda job, result: received.append(job.data))
     with worker:
         queue.wait_until_empty(timeout=TIMEOUT)
@@ -634,7 +635,8 @@ def test_a_listener_that_raises_affects_neither_jobs_nor_other_listeners(
     def broken(*values: Any) -> None:
         raise raised("broken listener")
 
-    worker = Worker(queue, lambda job: job.data)
+    # Prefetched jobs may be reported out of order.
+    worker = Worker(queue, lambda job: job.data, prefetch=1)
     for event in ("active", "completed"):
         worker.on(event, broken)
     worker.on("completed", lambda job, result: received.append(result))
