@@ -398,7 +398,8 @@ def test_a_waiting_coroutine_wakes_up_when_the_limit_allows_it(
 
     def timeline_ms() -> int:
         nonlocal readings
-        # Only a reading by the test's thread advances the clock, by a millisecond.
+        # Each time the test's thread reads the clock, the clock jumps ahead by a millisecond. So a
+        # cool-down can end between two readings within one pull, which must still wake up.
         readings += threading.get_ident() == caller
         return read() + readings
 

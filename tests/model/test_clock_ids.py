@@ -426,7 +426,8 @@ def test_a_manager_with_seeded_ids_gives_the_same_ids_and_tokens_in_every_run() 
 def test_children_forked_from_one_parent_make_ids_of_their_own() -> None:
     """uuid-utils below 0.14 repeats the random part, so ids of one millisecond were equal."""
     ids = SystemIds()
-    ids.job_id()  # the children inherit the state of a generator that was used
+    # Make one id before the forks, so that the children inherit an initialized random generator.
+    ids.job_id()
     answers, tell = os.pipe()
     for _ in range(3):
         if os.fork() == 0:

@@ -103,7 +103,8 @@ def play(story: list[dict[str, Any]], storage: Path | None, *, crashes: bool) ->
             check(h.manager)
             str(h)
             for job in queue.get_jobs(limit=3):
-                # the outcome does not matter, only that it is the same
+                # The job may be in any state, so ignore a failed assertion. Record the job's result
+                # or the type of its error, which must be the same in every run.
                 with suppress(AssertionError):
                     h.assert_completed(job)
                 try:

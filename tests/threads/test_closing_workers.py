@@ -25,7 +25,8 @@ def test_close_waits_for_an_ack_that_the_heartbeat_thread_is_sending(queue, monk
         return ack_batch(items)
 
     def handler(job):
-        # The ack of the first job is held back, so the heartbeat thread has to send it.
+        # The worker's thread defers the first job's ack while it runs the second job. Block the
+        # second job until the heartbeat thread begins to send that ack.
         if job.name == "second":
             assert is_sending.wait(TIMEOUT)
 

@@ -37,8 +37,9 @@ HANDLERS = {
 @pytest.fixture
 def queue():
     handlers.tables.clear()
-    # Disable the collector before the worker starts. `pytest --stalls` checks that setting to
-    # decide whether it may stop profiling a thread (see tests/support/stalls.py).
+    # Disable the collector, so that only reference counting can free the locals. Do so before the
+    # worker starts. Otherwise `pytest --stalls` could stop profiling the worker's thread, which
+    # would leave a copy of the locals alive (see tests/support/stalls.py).
     gc.disable()
     # Turn logging off, because pytest would keep the log records, and with them the errors.
     logging.disable()

@@ -69,7 +69,8 @@ class GroupedQueue(RuleBasedStateMachine):
         self.manager = QueueManager(clock=self.clock, background=False, _ids=SeededIds())
         self.numbers = count(1)
         self.jobs: dict[str, Known] = {}
-        self.settings = {name: Setting() for name in (None, *NAMES)}  # None: the queue's own
+        # The key `None` holds the settings of the queue itself.
+        self.settings = {name: Setting() for name in (None, *NAMES)}
         self.passed: dict[str, dict[str, int]] = {name: {} for name in NAMES}
 
     def teardown(self) -> None:

@@ -91,7 +91,8 @@ def test_jobs_are_listed_in_the_order_in_which_they_entered_their_states(
     prepare, step = STEPS[name]
     job = prepare(manager)
     clock.advance(seconds=1)
-    # `other` is in a state that the job does not enter, so only timestamps can order the two.
+    # Put `other` in a state that `job` does not enter, so that the listing must compare timestamps
+    # across states. In the steps with a child, `job` waits for another job, so `other` is delayed.
     wait: Any = {"delay": 1000} if "child" in name else {"depends_on": [manager.push("never")]}
     other = manager.push("q", "other", **wait)
     clock.advance(seconds=1)

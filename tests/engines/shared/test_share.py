@@ -900,7 +900,8 @@ def by_error(attempt: int, error: Any) -> float:
 def test_a_worker_computes_a_custom_back_off_itself(manager: QueueManager) -> None:
     def handler(job: Any) -> None:
         if job.attempt == 3:
-            steps.run("progress", int)  # the back-off begins anew
+            # A stored step resets the count of failures, so the next back-off is 1 hour again.
+            steps.run("progress", int)
         raise Throttled
 
     def hours_to_wait() -> int:

@@ -124,7 +124,8 @@ def test_waiting_for_a_job_or_the_disk_does_not_count(path, warnings, prompt_pin
     def unlock():
         threading.Event().wait(0.15)
         try:
-            if before := len(prompt_pings):  # The pings start after the first late reply.
+            # Pings start only after the first late reply, so the first round has none to wait for.
+            if before := len(prompt_pings):
                 until(
                     lambda: warnings() or len(prompt_pings) > before + 1,
                     "pings do not wait for the disk",
