@@ -99,28 +99,33 @@ class FirstFailures:
     ) -> None:
         self._manager = manager
         self._error_of = error_of
-        self._texts: dict[str, str] = {}
+        self._read_jobs: dict[str, tuple[str | None, str]] = {}
 
     def describe(self, reason: str | None, error: str | None) -> str:
         """The task that failed first, and its error. Empty for other failures, and if that job has
         since been retried or deleted."""
         job_id = _quoted_job(reason, error)
-        return "" if job_id is None else self._follow(job_id, _MAX_READS)
+        text = ""
+        for _ in range(_MAX_READS):
+            if job_id is None:
+                break
+            if job_id not in self._read_jobs:
+                self._read_jobs[job_id] = self._read(job_id)
+            job_id, text = self._read_jobs[job_id]
+        return text
 
     def summary(self, reason: str | None, error: str | None) -> str:
         """The error in one line, which begins with the task that failed first, if any."""
         return one_line(self.describe(reason, error) or error or "")
 
-    def _follow(self, job_id: str, reads_left: int) -> str:
-        if job_id not in self._texts and reads_left:
-            job = self._manager.get_job(job_id)
-            if job is None or job.state != "failed":
-                self._texts[job_id] = ""
-            elif earlier_id := _quoted_job(job.failed_reason, job.error):
-                self._texts[job_id] = self._follow(earlier_id, reads_left - 1)
-            else:
-                self._texts[job_id] = f"{job.name} failed: {self._error_of(job)}"
-        return self._texts.get(job_id, "")
+    def _read(self, job_id: str) -> tuple[str | None, str]:
+        """The id of the job whose failure has failed this job, or else this job's own failure."""
+        job = self._manager.get_job(job_id)
+        if job is None or job.state != "failed":
+            return None, ""
+        if earlier_id := _quoted_job(job.failed_reason, job.error):
+            return earlier_id, ""
+        return None, f"{job.name} failed: {self._error_of(job)}"
 
 
 def _quoted_job(reason: str | None, error: str | None) -> str | None:

@@ -120,3 +120,15 @@ def test_a_table_reads_the_job_that_failed_first_once(run, broken):
     ) as get:
         assert run("jobs")[1].count("download failed: no answer") == 2
     assert get.call_count == 1
+
+
+def test_rows_far_down_a_chain_do_not_hide_the_first_failure_from_nearer_rows(run, path):
+    with QueueManager(path) as manager:
+        last = manager.push("q", name="download", attempts=1)
+        for _ in range(100):
+            last = manager.push("q", name="convert", depends_on=[last])
+        # Each stage shortens so long an error, which then names only the last few jobs. So the
+        # command gives up on the rows at the chain's end, but must not give up on the others.
+        manager.fail(manager.pull("q"), "no answer " * 90)
+    rows = run("jobs", "--limit", "200")[1].splitlines()
+    assert sum("download failed: no answer" in row for row in rows) >= 70
