@@ -14,6 +14,7 @@ from bunqueue_py import *
 {setup}
 tasks = Tasks(attempts=1)
 queue = Queue("other")
+events_at_import = queue.manager.events
 try:
     queue.add("at import")
 except ForkedManagerError:
@@ -76,6 +77,8 @@ def run(folder, program):
         (CONFIGURE, "queue.get_jobs()[0]"),
         (CONFIGURE, "heard(listen)"),
         (CONFIGURE, "heard(queue.manager.events.subscribe)"),
+        (CONFIGURE, "heard(events_at_import.subscribe)"),
+        (CONFIGURE, "queue.add('first') and heard(events_at_import.subscribe)"),
         (CONFIGURE, "queue.add('in handler', queue.manager.webhooks.list())"),
         (ENVIRONMENT, "queue.add('in handler')"),
     ],
