@@ -106,6 +106,7 @@ def restore(
         hold_keys(part.others, now)
         deferred.attach_edges(state, part.others)
     deferred.keep_tombstones(state)
+    # The next steps may delete completed jobs, so first pin the results that their dependents need.
     inputs = filter(None, map(state.index.get, state.dependencies.dependents))
     pin_results(state, (record.id for record in inputs if not stays_in_file(state, record)))
     _remember_starts(state, parts, now)
@@ -124,7 +125,8 @@ def restore(
     for shard in state.shards.shards:
         shard.call_after()
     trim_completed(state)
-    # The other inputs come only now, because the trim has left most of them to the file.
+    # Pin the results that the file keeps only now, when the trim has taken most of their jobs out
+    # of memory.
     pin_results(state, list(state.dependencies.dependents))
     log_unlogged(state, deferred.unlogged)
     if state.index:
