@@ -14,7 +14,7 @@ from typing import Any
 
 import pytest
 
-from bunqueue_py import BunqueueError, StorageError, StorageLockedError
+from bunqueue_py import BunqueueError, QueueManager, StorageError, StorageLockedError
 from bunqueue_py.clock import SystemClock
 from bunqueue_py.storage.sqlite import ownership as module
 from bunqueue_py.storage.sqlite.ownership import Ownership
@@ -188,6 +188,22 @@ def test_a_refusal_leaves_no_file_open(path: str, tmp_path: Path) -> None:
 
 
 # -- the lock file is a file like any other ----------------------------------------------------
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux locks the database itself")
+def test_the_database_is_locked_although_python_lacks_the_names_of_the_commands(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delattr("fcntl.F_OFD_SETLK", raising=False)
+    monkeypatch.delattr("fcntl.F_OFD_GETLK", raising=False)
+    path, twin = tmp_path / "jobs.db", tmp_path / "twin.db"
+    with QueueManager(path, background=False):
+        path.rename(twin)  # This simulates a second mount, which has a lock file of its own.
+        try:
+            with pytest.raises(StorageLockedError, match="Mount the whole folder"):
+                QueueManager(twin)
+        finally:
+            twin.rename(path)
 
 
 def test_a_missing_folder_is_an_error_that_names_the_lock_file(tmp_path: Path) -> None:

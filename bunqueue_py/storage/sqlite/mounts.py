@@ -18,6 +18,11 @@ from bunqueue_py._util.reprs import shown
 if sys.platform == "linux":
     import fcntl
 
+# These numbers are the same on all Linux systems. A Python that was compiled with old headers, as
+# many of conda's were, has no names for them in `fcntl`.
+_F_OFD_GETLK = 36
+_F_OFD_SETLK = 37
+
 _SQLITE_BYTES = 1 << 30, 512
 """The start and length of the range that SQLite locks."""
 _OWNER_BYTE = sum(_SQLITE_BYTES) + 1, 1
@@ -42,7 +47,7 @@ class FileLock:
         if sys.platform == "linux" and self._descriptor is None:
             try:
                 self._descriptor = _open(self._path)
-                _control(self._descriptor, fcntl.F_OFD_SETLK, fcntl.F_WRLCK, _OWNER_BYTE)
+                _control(self._descriptor, _F_OFD_SETLK, fcntl.F_WRLCK, _OWNER_BYTE)
             except OSError as error:
                 # Only EAGAIN means another owner. If the file cannot be opened, SQLite reports that
                 # later. If the file system lacks these locks, the `.lock` file still applies.
@@ -54,7 +59,7 @@ class FileLock:
         descriptor, self._descriptor = self._descriptor, None
         if sys.platform == "linux" and descriptor is not None:
             with suppress(OSError):
-                _control(descriptor, fcntl.F_OFD_SETLK, fcntl.F_UNLCK, _OWNER_BYTE)
+                _control(descriptor, _F_OFD_SETLK, fcntl.F_UNLCK, _OWNER_BYTE)
             try:
                 status = os.fstat(descriptor)
                 _unclosed[descriptor] = status.st_dev, status.st_ino
@@ -98,7 +103,7 @@ if sys.platform == "linux":
 
     def _is_in_use(descriptor: int) -> bool:
         with suppress(OSError):
-            kind = _control(descriptor, fcntl.F_OFD_GETLK, fcntl.F_WRLCK, _SQLITE_BYTES)
+            kind = _control(descriptor, _F_OFD_GETLK, fcntl.F_WRLCK, _SQLITE_BYTES)
             return kind != fcntl.F_UNLCK
         return False
 
