@@ -6,6 +6,7 @@ import collections
 import enum
 import json
 import pickle
+import sys
 import threading
 from collections.abc import Callable
 from dataclasses import InitVar, dataclass, field, make_dataclass
@@ -29,6 +30,11 @@ from bunqueue_py import (
 PARIS = ZoneInfo("Europe/Paris")
 T = TypeVar("T")
 
+needs_digit_limit = pytest.mark.skipif(
+    not hasattr(sys, "get_int_max_str_digits"),
+    reason="before 3.10.7, Python converts integers of any length",
+)
+
 
 class Colour(enum.Enum):
     RED = (255, 0, 0)
@@ -40,7 +46,11 @@ class Size(enum.IntEnum):
     SMALL = 1
 
 
-class Right(enum.Flag):
+# In Python 3.11.0 to 3.11.3, a flag drops unknown bits by default instead of refusing them.
+REFUSES_UNKNOWN_BITS = {"boundary": enum.STRICT} if hasattr(enum, "STRICT") else {}
+
+
+class Right(enum.Flag, **REFUSES_UNKNOWN_BITS):
     READ = enum.auto()
     WRITE = enum.auto()
 
@@ -422,6 +432,7 @@ def test_a_caller_deep_in_the_stack_gets_the_value_or_a_serialization_error(left
         below(levels_left() - left, serializer.dumps, {"a": {"b": 3j}})
 
 
+@needs_digit_limit
 def test_an_integer_too_long_for_text_is_refused_with_its_path() -> None:
     for value in ({"a": [10**5000]}, {"a": [10**5000, (1,)]}):
         fault = refusal(value)
@@ -632,7 +643,7 @@ def test_an_unregistered_class_in_the_data_is_refused_by_name(serializer: JsonSe
         b'"\xed\xa0\xbd"',
         b"NaN",
         b'{"a":[-Infinity]}',
-        b"1" * 5000,
+        pytest.param(b"1" * 5000, marks=needs_digit_limit),
         b"[" * 200_000,
         b" " + b"[" * 200_000,
         b'{"a":' * 200_000,
