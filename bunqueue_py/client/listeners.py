@@ -16,7 +16,7 @@ from bunqueue_py._util.durations import timeout_to_ms
 from bunqueue_py._util.log_calls import LogThrottle
 from bunqueue_py._util.reprs import shown
 from bunqueue_py._util.sync import WORKER, AnyLock, make_lock
-from bunqueue_py.client import lazy_types
+from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.client.django_connections import like_a_request
 from bunqueue_py.client.queue import Queue
 from bunqueue_py.clock import Clock
@@ -210,8 +210,7 @@ class Emitter(Generic[Name]):
 class EventHub:
     """`manager.events`: subscriptions to the events of all queues, or of one queue."""
 
-    def __init__(self, manager: lazy_types.QueueManager) -> None:
-        self._manager = manager
+    def __init__(self, manager: BaseManager) -> None:
         self._engine = manager.backend
         self._numbers = count(1)
         self._lock = make_lock("event hub", WORKER)
@@ -242,10 +241,6 @@ class EventHub:
         name = None if queue is None else name_of_queue(queue)
         wanted = _checked_types(types)
         self._engine.check_open()
-        if self._engine.is_inert:
-            # A module of a worker process has kept this hub since its import. `check_open` has now
-            # connected the manager to the file's owner, which gave the manager a new hub.
-            return self._manager.events.subscribe(fn, queue, types)
         mailbox = EventMailbox(
             f"events-{next(self._numbers)}",
             like_a_request(fn) if self._engine.runs_threads else fn,

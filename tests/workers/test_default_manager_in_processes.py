@@ -79,6 +79,7 @@ def run(folder, program):
         (CONFIGURE, "heard(queue.manager.events.subscribe)"),
         (CONFIGURE, "heard(events_at_import.subscribe)"),
         (CONFIGURE, "queue.add('first') and heard(events_at_import.subscribe)"),
+        (CONFIGURE, "queue.manager.events is events_at_import and queue.add('in handler')"),
         (CONFIGURE, "queue.add('in handler', queue.manager.webhooks.list())"),
         (ENVIRONMENT, "queue.add('in handler')"),
     ],
