@@ -125,8 +125,7 @@ def restore(
     for shard in state.shards.shards:
         shard.call_after()
     trim_completed(state)
-    # Pin the results that the file keeps only now, when the trim has taken most of their jobs out
-    # of memory.
+    # Now that the trim has taken most completed jobs out of memory, pin the remaining results.
     pin_results(state, list(state.dependencies.dependents))
     log_unlogged(state, deferred.unlogged)
     if state.index:
