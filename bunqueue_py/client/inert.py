@@ -47,11 +47,8 @@ def _connects(storage: object, share: object) -> bool:
 class DeferredOpening:
     """Opens an inert manager once, when a handler first uses the manager."""
 
-    def __init__(self, manager: QueueManager, open_manager: Callable[[], None]) -> None:
-        self._manager = manager
+    def __init__(self, open_manager: Callable[[], None]) -> None:
         self._open_manager = open_manager
-        self._inert_engine = manager._current_engine
-        self._hub = manager._events
         self._is_opening = self._is_open = False
         # The lock is reentrant, because a manager uses itself while it opens.
         self._lock = threading.RLock()
@@ -62,22 +59,16 @@ class DeferredOpening:
             if child_is_ready.is_set() and not (self._is_opening or self._is_open):
                 self._is_opening = True
                 try:
-                    self._open()
+                    self._open_manager()
                 finally:
                     self._is_opening = False
                 self._is_open = True
             return self._is_open
 
-    def _open(self) -> None:
-        self._open_manager()
-        # A module may have kept `manager.events` since its import, so that hub must stay in use.
-        self._manager._add_engine_user(self._hub, self._inert_engine)
-        self._manager._events = self._hub
-
 
 def defer_opening(manager: QueueManager, open_manager: Callable[[], None]) -> None:
     """Arranges that a handler's first use of `manager._engine` calls `open_manager`."""
-    manager._deferred = DeferredOpening(manager, open_manager)
+    manager._deferred = DeferredOpening(open_manager)
     manager._in_memory = None  # Otherwise the fast paths would bypass `_engine`.
 
 
@@ -95,7 +86,7 @@ def join_on_demand(manager: QueueManager) -> None:
         background=True,
         share="join",
     )
-    opening = DeferredOpening(manager, reopen)
+    opening = DeferredOpening(reopen)
 
     def join_and_call(name: str, refuse: Any, /, *args: Any, **kwargs: Any) -> Any:
         if child_is_ready.is_set() and manager._closed is None:

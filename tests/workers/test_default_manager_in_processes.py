@@ -1,4 +1,4 @@
-"""A handler in a worker process uses a default manager that shares its file."""
+"""A handler in a worker process uses a manager that shares its file."""
 
 import subprocess
 import sys
@@ -55,12 +55,31 @@ configure("jobs.db", share=True)
 
 def handle(job):
     Worker(Queue("other"), print).close()
+    get_default_manager().events.close()
     get_default_manager().close()
     return "done"
 
 if __name__ == "__main__":
     with QueueManager() as manager, Worker(Queue("a", manager), handle, executor="process"):
         assert manager.push("a", attempts=1).result(timeout=50) == "done"
+"""
+
+JOINING = """
+import threading
+from bunqueue_py import *
+
+manager = QueueManager("jobs.db", share=True if __name__ == "__main__" else "join")
+events_at_import = manager.events
+
+def handle(job):
+    has_heard = threading.Event()
+    {hub}.subscribe(lambda event: has_heard.set(), "other")
+    manager.push("other")
+    return has_heard.wait(30) and manager.events is events_at_import
+
+if __name__ == "__main__":
+    with manager, Worker(Queue("a", manager), handle, executor="process"):
+        assert manager.push("a", attempts=1).result(timeout=50)
 """
 
 
@@ -86,6 +105,11 @@ def run(folder, program):
 )
 def test_the_first_call_of_a_handler_connects_to_the_owner(tmp_path, setup, call):
     run(tmp_path, PROGRAM.format(setup=setup, call=call))
+
+
+@pytest.mark.parametrize("hub", ["manager.events", "events_at_import"])
+def test_a_subscription_opens_a_manager_that_joins_the_file(tmp_path, hub):
+    run(tmp_path, JOINING.format(hub=hub))
 
 
 def test_a_handler_that_does_not_use_the_file_needs_no_owner(tmp_path):
