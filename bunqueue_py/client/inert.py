@@ -105,10 +105,11 @@ def join_on_demand(manager: QueueManager) -> None:
 
 
 def join_if_pending(manager: QueueManager) -> None:
-    """Makes the connection that `join_on_demand` has put off, if handlers may use the manager."""
-    is_pending = manager._engine.is_inert and manager._joins_on_demand
+    """Makes the connection that an inert manager has put off, if handlers may use the manager."""
+    engine = manager._engine  # After `defer_opening`, this property makes the connection.
+    is_pending = engine.is_inert and manager._joins_on_demand
     if is_pending and child_is_ready.is_set() and manager._closed is None:
-        manager._engine.check_open()  # `join_on_demand` has made this method connect.
+        engine.check_open()  # `join_on_demand` has made this method connect.
 
 
 def stays_inert(manager: QueueManager) -> bool:

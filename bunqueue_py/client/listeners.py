@@ -241,7 +241,7 @@ class EventHub:
         checked_listener(fn, "fn")
         name = None if queue is None else name_of_queue(queue)
         wanted = _checked_types(types)
-        self._manager._join_if_pending()
+        self._manager._join_if_pending()  # This may replace `self._engine`.
         self._engine.check_open()
         mailbox = EventMailbox(
             f"events-{next(self._numbers)}",

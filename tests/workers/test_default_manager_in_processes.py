@@ -9,6 +9,7 @@ pytestmark = pytest.mark.slow
 
 PROGRAM = """
 import asyncio, os, threading
+from unittest import mock
 from bunqueue_py import *
 
 {setup}
@@ -35,6 +36,10 @@ def listen(callback):
     events = QueueEvents(queue)
     events.on("*", callback)
     return events
+
+def add_with_a_stub_for_the_hub():
+    with mock.patch.object(queue.manager, "events", object()):
+        return queue.add("first")
 
 @tasks.task(queue="heavy", executor="process")
 def split():
@@ -98,6 +103,7 @@ def run(folder, program):
         (CONFIGURE, "heard(queue.manager.events.subscribe)"),
         (CONFIGURE, "heard(events_at_import.subscribe)"),
         (CONFIGURE, "queue.add('first') and heard(events_at_import.subscribe)"),
+        (CONFIGURE, "add_with_a_stub_for_the_hub() and heard(queue.manager.events.subscribe)"),
         (CONFIGURE, "queue.manager.events is events_at_import and queue.add('in handler')"),
         (CONFIGURE, "queue.add('in handler', queue.manager.webhooks.list())"),
         (ENVIRONMENT, "queue.add('in handler')"),
