@@ -187,11 +187,11 @@ def test_a_refusal_leaves_no_file_open(path: str, tmp_path: Path) -> None:
     owned.release()
 
 
-# -- the lock file is a file like any other ----------------------------------------------------
+# -- the lock on the database itself -----------------------------------------------------------
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux locks the database itself")
-def test_the_database_is_locked_although_python_lacks_the_names_of_the_commands(
+def test_the_database_is_locked_even_if_fcntl_lacks_the_ofd_constants(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.delattr("fcntl.F_OFD_SETLK", raising=False)
@@ -204,6 +204,9 @@ def test_the_database_is_locked_although_python_lacks_the_names_of_the_commands(
                 QueueManager(twin)
         finally:
             twin.rename(path)
+
+
+# -- the lock file is a file like any other ----------------------------------------------------
 
 
 def test_a_missing_folder_is_an_error_that_names_the_lock_file(tmp_path: Path) -> None:
