@@ -34,12 +34,14 @@ RELEASES = {
     "0.7": (2, 7),
     "0.8": (2, 8),
     "0.9": (2, 9),
+    "0.10": (2, 9),
 }
 IS_SHORT = os.environ.get("BUNQUEUE_SLOW") == "short"
 OLDEST, *LATER = RELEASES
-# Each release adds a phase to the tests. Skip 0.6, whose schema has the same level as 0.7's.
+# Each release adds a phase to the tests. Skip those whose schema has the next release's level.
 if IS_SHORT:
     LATER.remove("0.6")
+    LATER.remove("0.9")
 PROGRAM = Path(__file__).with_name("ledger_program.py")
 #: How many orders each process must add or work on before a phase ends.
 ORDERS = 12 if IS_SHORT else 100

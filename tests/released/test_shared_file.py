@@ -33,7 +33,9 @@ OLDEST, *BETWEEN, NEWEST = SHARING_RELEASES
 without_overview_and_filters = pytest.mark.parametrize(
     "released_package", ["0.5", "0.6"], indirect=True
 )
-with_pipelines_and_keys = pytest.mark.parametrize("released_package", ["0.8", "0.9"], indirect=True)
+with_pipelines_and_keys = pytest.mark.parametrize(
+    "released_package", ["0.8", "0.9", "0.10"], indirect=True
+)
 
 
 class Process(subprocess.Popen):
@@ -276,7 +278,7 @@ def test_an_older_owner_refuses_a_tag_or_a_group(start, released_package, tmp_pa
 
 @pytest.mark.parametrize(
     ("released_package", "reports_the_slot"),
-    [("0.5", False), ("0.6", False), ("0.7", False), ("0.8", True), ("0.9", True)],
+    [("0.5", False), ("0.6", False), ("0.7", False), ("0.8", True), ("0.9", True), ("0.10", True)],
     indirect=["released_package"],
 )
 def test_the_dashboard_names_a_hung_task_under_an_older_owner(

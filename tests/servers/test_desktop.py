@@ -100,12 +100,14 @@ def test_a_script_that_runs_again_on_each_click_starts_its_workers_once(programs
 
 
 @pytest.fixture
-def album(tmp_path):
-    """A folder with the programs of today's page, whose jobs are stored there too."""
-    for block in blocks_of(read_page(ROOT / "docs", "desktop.md")):
-        if named := re.match(r"# (\w+\.py)\n", block.code):
-            code = block.code.replace('user_data_path("Album", ensure_exists=True) / ', "")
-            (tmp_path / named[1]).write_text(code.replace("wait(0.05)", "wait(0)") + "\n")
+def album(programs, tmp_path):
+    """A folder with the page's programs, whose jobs are stored there too."""
+    if "hooks.py" not in programs:
+        pytest.skip("this release has no programs for these hosts")
+    for name, program in programs.items():
+        if name.endswith(".py"):
+            code = program.replace('user_data_path("Album", ensure_exists=True) / ', "")
+            (tmp_path / name).write_text(code.replace("wait(0.05)", "wait(0)") + "\n")
     return tmp_path
 
 

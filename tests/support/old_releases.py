@@ -21,9 +21,10 @@ COMMITS = {
     "0.7": "2436b7b",
     "0.8": "e273b21",
     "0.9": "05c4d5d",
+    "0.10": "d508754",
 }
 #: The processes of these releases can share a file with the current code.
-SHARING_RELEASES = ("0.5", "0.6", "0.7", "0.8", "0.9")
+SHARING_RELEASES = ("0.5", "0.6", "0.7", "0.8", "0.9", "0.10")
 
 
 def export_release(release, folder):
