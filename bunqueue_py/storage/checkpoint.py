@@ -14,6 +14,7 @@ from typing import NamedTuple
 from zlib import crc32
 
 from bunqueue_py.errors import SchemaVersionError, StorageCorruptError, StorageError
+from bunqueue_py.storage.sqlite.paths import existing_folder
 
 _APPLICATION_ID = 0x62714331
 _VERSION = 1
@@ -39,7 +40,10 @@ class Checkpoint:
     """One map's connection to the file. `enter`, `load` and `save` need a `transaction`."""
 
     def __init__(self, path: str, serializer: str) -> None:
+        existing_folder(path)
         self._path = path
+        # On macOS with FAT or exFAT, SQLite writes one byte into each file that it creates.
+        self._empty_size = 0 if os.path.exists(path) else 1
         self._task_id = 0
         #: by the number of a call, how often this map has had its digest. A dict of a million
         #: digests would take 100 MB.
@@ -59,7 +63,7 @@ class Checkpoint:
         # The first check avoids locking another program's file, and the second a race with a map.
         if not self._run("PRAGMA page_count").fetchone()[0]:
             with self.transaction():
-                if not os.path.getsize(self._path):
+                if os.path.getsize(self._path) <= self._empty_size:
                     for statement in _SCHEMA:
                         self._run(statement)
                     self._run("INSERT INTO settings VALUES (?)", (serializer,))
@@ -83,6 +87,11 @@ class Checkpoint:
         self._run("PRAGMA cache_size = -16000")
         self._run("PRAGMA wal_autocheckpoint = 10000")
 
+    def sync(self) -> None:
+        """Moves the write-ahead log into the main file, and both to the disk."""
+        with suppress(sqlite3.Error):  # The results are still in the log.
+            self._run("PRAGMA wal_checkpoint(PASSIVE)").fetchall()
+
     def close(self) -> None:
         self._db.close()
 
@@ -95,6 +104,8 @@ class Checkpoint:
             if type(error) is sqlite3.DatabaseError:
                 advice = "The file is damaged, or not a checkpoint. Choose another path"
                 raise StorageCorruptError(f"{text}. {advice}") from None
+            if getattr(error, "sqlite_errorname", "") == "SQLITE_IOERR_SHMMAP":  # since Python 3.11
+                text += ". Its folder does not support shared memory maps: choose a local disk"
             raise StorageError(text) from None
 
     @contextmanager
