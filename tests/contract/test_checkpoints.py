@@ -343,3 +343,63 @@ def test_a_cancelled_amap_removes_its_waiting_jobs(tasks, gated, gate, calls, fi
         assert tasks.manager.counts().waiting == 0
         gate.set()
         assert list(gated.map(range(4), checkpoint=file)) == calls == [0, 1, 2, 3]
+
+
+def test_rerun_repeats_the_chosen_rows_once_in_each_map(tasks, mapped, calls):
+    @tasks.task
+    def ask(n):
+        calls.append(n)
+        return None if n in broken else n
+
+    with tasks.workers():
+        broken = {1, 2}
+        assert mapped(ask, range(4), rerun=lambda result: result is None) == [0, None, None, 3]
+        assert calls == [0, 1, 2, 3]
+        broken = {2}
+        assert mapped(ask, range(4), rerun=lambda result: result is None) == [0, 1, None, 3]
+        assert calls == [1, 2]
+        assert mapped(ask, range(4)) == [0, 1, None, 3]
+        assert calls == []
+
+
+def test_rerun_also_judges_the_results_of_finished_jobs(tasks, gated, gate, calls, file):
+    with tasks.workers(concurrency=3, prefetch=1):
+        with closing(gated.map(range(3), checkpoint=file)) as results:
+            next(results)
+            until(lambda: len(calls) == 3, "the start of all jobs")
+        gate.set()
+        until(lambda: is_idle(tasks), "the end of all jobs")
+        assert list(gated.map(range(3), checkpoint=file, rerun=lambda n: n == 2)) == [0, 1, 2]
+    assert calls[3:] == [2]
+
+
+def test_an_error_in_rerun_ends_the_map_and_keeps_the_results(tasks, echo, mapped, calls):
+    with tasks.workers():
+        mapped(echo, [1, 0])
+        with pytest.raises(ZeroDivisionError):
+            mapped(echo, [1, 0], rerun=lambda result: 1 / result)
+        assert mapped(echo, [1, 0]) == [1, 0]
+    assert calls == []
+
+
+@pytest.mark.parametrize("method", ["map", "amap"])
+def test_rerun_needs_a_checkpoint_and_a_plain_function(echo, file, method):
+    with pytest.raises(ValidationError, match="checkpoint"):
+        getattr(echo, method)([1], rerun=bool)
+    for rerun in (True, asyncio.sleep):
+        with pytest.raises(ValidationError, match="plain function"):
+            getattr(echo, method)([1], checkpoint=file, rerun=rerun)
+
+
+def test_new_workers_remove_leftover_rows_only_if_the_process_is_alone(
+    tasks, echo, calls, file, engine
+):
+    with tasks.workers():
+        list(echo.map([0], checkpoint=file))
+    suspended = echo.map([0, 1, 1], checkpoint=file, timeout=TIMEOUT)
+    next(suspended)
+    with tasks.workers():
+        until(lambda: is_idle(tasks), "the end of all jobs")
+        assert calls == ([0] if engine in ("memory", "file") else [0, 1, 1])
+        assert list(suspended) == [1, 1]
+    assert calls == [0, 1, 1]

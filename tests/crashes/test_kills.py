@@ -10,6 +10,7 @@ import pytest
 from tests.crashes.checkpoint_rounds import run_rounds as run_checkpoint_rounds
 from tests.crashes.failure_rounds import run_rounds as run_failure_rounds
 from tests.crashes.flow_rounds import Found, play_big_flow, play_flows
+from tests.crashes.model_rounds import run_rounds as run_model_rounds
 from tests.crashes.once_rounds import run_rounds as run_once_rounds
 from tests.crashes.payload_rounds import run_rounds as run_payload_rounds
 from tests.crashes.pipeline_rounds import run_rounds as run_pipeline_rounds
@@ -119,6 +120,12 @@ def test_every_dead_letter_reaches_on_failure_despite_kills(slow_rounds):
 def test_an_interrupted_map_resumes_from_its_checkpoint(slow_rounds, how, limit):
     for repeated in run_checkpoint_rounds(how, slow_rounds(1, 12), seed=1).values():
         assert max(repeated) <= limit
+
+
+@pytest.mark.slow
+@pytest.mark.posix
+def test_no_interrupted_batch_gets_the_answers_of_another_model(slow_rounds):
+    assert run_model_rounds(slow_rounds(2, 30), seed=1) == 0
 
 
 @pytest.mark.slow

@@ -272,6 +272,35 @@ def test_the_cells_run_in_a_notebook_and_a_task_can_be_changed(programs, tmp_pat
     assert printed.splitlines() == ["[0, 1, 4, 9]", "[0, 1, 8, 27]"]
 
 
+BATCH_CELL = """
+import time
+from bunqueue_py import Tasks
+
+tasks = Tasks("jobs.db")
+
+@tasks.task
+def ask(row):
+    time.sleep(0.01)
+    return MODEL
+
+with tasks.workers(concurrency=4):
+    answers = ask.map(range(200), checkpoint=f"{MODEL}.db")
+    print({answer for _, answer in zip(range(COUNT), answers)})
+"""
+
+
+@needs("nbclient", "ipykernel")
+def test_a_notebook_that_changes_its_model_mixes_no_answers(tmp_path, monkeypatch):
+    monkeypatch.setenv("PATH", os.path.dirname(sys.executable), prepend=os.pathsep)
+    monkeypatch.setenv("IPYTHONDIR", str(tmp_path))
+    first_kernel = [("large", 5), ("small", 50), ("large", 50)]
+    second_kernel = [("small", 200), ("large", 200)]
+    for runs in (first_kernel, second_kernel):
+        cells = [f"MODEL, COUNT = {run}{BATCH_CELL}" for run in runs]
+        printed = python(tmp_path, "-c", NOTEBOOK, *cells)
+        assert printed.splitlines() == [str({model}) for model, _ in runs]
+
+
 FROZEN_CASES = """
     import os
     if os.environ["CASE"] != "forgotten":

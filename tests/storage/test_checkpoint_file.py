@@ -1,6 +1,8 @@
 """The checkpoint of `map` as a stored format."""
 
+import runpy
 import sqlite3
+import threading
 from contextlib import closing
 from dataclasses import dataclass
 from datetime import date
@@ -18,6 +20,7 @@ from bunqueue_py import (
     ValidationError,
 )
 from bunqueue_py.storage.checkpoint import Checkpoint
+from tests.support.waiting import TIMEOUT, until
 
 UNSTORABLE = object()
 
@@ -115,6 +118,18 @@ def test_changed_source_causes_a_warning(path, caplog):
     assert caplog.messages == []
     assert run(path, changed, [1, 2]) == ([1, -2], 1)
     assert caplog.text.count("source has changed") == 1
+    assert "a new default makes rows run again" in caplog.text
+
+
+@pytest.mark.parametrize(
+    "edit", [b"def ask(row):\n    return (", b'def ask(row):\n  """', b"\xff\0"]
+)
+def test_a_half_typed_edit_of_the_source_does_not_end_the_map(path, edit):
+    source = path.with_name("edited.py")
+    source.write_text("def ask(row):\n    return row\n")
+    ask = runpy.run_path(str(source))["ask"]
+    source.write_bytes(edit)
+    assert run(path, ask, [1]) == ([1], 1)
 
 
 @pytest.mark.parametrize(
@@ -208,3 +223,82 @@ def test_a_full_disk_is_an_error_and_keeps_the_stored_results(path, monkeypatch)
 def test_the_checkpoint_must_be_a_path(checkpoint):
     with pytest.raises(ValidationError, match="path"):
         run(checkpoint, echo, [1])
+
+
+def test_a_new_file_may_begin_with_one_byte_as_on_exfat(path, monkeypatch):
+    connect = sqlite3.connect
+
+    def connect_as_on_macos(*args, **kwargs):
+        path.write_bytes(b"S")
+        return connect(*args, **kwargs)
+
+    monkeypatch.setattr(sqlite3, "connect", connect_as_on_macos)
+    assert run(path, echo, [1]) == ([1], 1)
+
+
+def test_a_missing_folder_is_named(tmp_path):
+    with pytest.raises(StorageError, match=r'there is no folder .*"~" is not expanded'):
+        run(tmp_path / "~" / "answers.db", echo, [1])
+
+
+def before_statement(monkeypatch, beginning, call):
+    class Connection(sqlite3.Connection):
+        def execute(self, statement, *args):
+            if statement.startswith(beginning):
+                call()
+            return super().execute(statement, *args)
+
+    connect = sqlite3.connect
+    monkeypatch.setattr(sqlite3, "connect", lambda *a, **k: connect(*a, **k, factory=Connection))
+
+
+def test_a_folder_without_shared_memory_gets_advice(path, monkeypatch):
+    def fail():
+        error = sqlite3.OperationalError("disk I/O error")
+        error.sqlite_errorname = "SQLITE_IOERR_SHMMAP"
+        raise error
+
+    before_statement(monkeypatch, "BEGIN", fail)
+    with pytest.raises(StorageError, match=r"disk I/O error.*local disk"):
+        run(path, echo, [1])
+
+
+@pytest.mark.threads
+def test_results_reach_the_main_file_during_a_slow_row(manager, standing_clock, path):
+    tasks = Tasks(manager)
+    first_is_saved = threading.Event()
+
+    @tasks.task
+    def ask(n):
+        if n == 1:
+            assert first_is_saved.wait(TIMEOUT)
+            size = path.stat().st_size
+            standing_clock.advance(3)
+            until(lambda: path.stat().st_size > size, "the sync")
+        return "x" * 50_000
+
+    with tasks.workers(prefetch=1):
+        for answer in ask.using(attempts=1).map([0, 1], checkpoint=path):
+            assert len(answer) == 50_000
+            first_is_saved.set()
+
+
+@pytest.mark.threads
+@pytest.mark.parametrize(("duration", "expected"), [(0, [3, 6, 9, 12, 15]), (0.5, [3, 13])])
+def test_slow_syncs_are_rarer_and_failed_ones_do_not_end_the_map(
+    manager, standing_clock, path, monkeypatch, duration, expected
+):
+    def fail_slowly():
+        synced_after.append(len(results))
+        standing_clock.advance(duration)
+        raise sqlite3.OperationalError("disk I/O error")
+
+    results, synced_after = [], []
+    before_statement(monkeypatch, "PRAGMA wal_checkpoint", fail_slowly)
+    tasks = Tasks(manager)
+    task = tasks.task(echo)
+    with tasks.workers():
+        for result in task.map(range(16), checkpoint=path):
+            results.append(result)
+            standing_clock.advance(1)
+    assert (results, synced_after) == (list(range(16)), expected)

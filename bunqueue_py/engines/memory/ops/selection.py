@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
@@ -17,9 +18,11 @@ from bunqueue_py.engines.memory.ops.payloads import matching
 from bunqueue_py.engines.memory.ops.queues import unlocked_queue
 from bunqueue_py.engines.memory.shard.copies import copy_newest
 from bunqueue_py.engines.memory.shard.ready_queue import Stamped
+from bunqueue_py.engines.memory.shard.records import JobRecord
 from bunqueue_py.engines.memory.state import State
+from bunqueue_py.engines.rules.lost_jobs import was_lost
 from bunqueue_py.errors import DuplicateJobError, JobNotFoundError, JobStateError
-from bunqueue_py.model.job import ACTIVE
+from bunqueue_py.model.job import ACTIVE, COMPLETED, PENDING, has_begun
 from bunqueue_py.model.search import JobFilter, SearchFilter, is_selected
 from bunqueue_py.types import JobState
 
@@ -80,6 +83,26 @@ def select_ids(
     )
     ids = (record.id for record in matching(state, records, JobFilter(text=wanted.text)))
     return _distinct(islice(ids, limit))
+
+
+def leftover_ids(state: State, queue_name: str, custom_id: re.Pattern[str]) -> list[str]:
+    """The jobs with a matching custom id that a resumed map should add again, rather than adopt."""
+    queue = state.queues.get(queue_name)
+    if queue is None:
+        return []
+    with queue.lock:
+        check_status(state, queue.shard)
+        by_custom_id = queue.custom_ids.copy()
+    records = (by_custom_id[each] for each in filter(custom_id.fullmatch, by_custom_id))
+    return [record.id for record in records if _is_leftover(record)]
+
+
+def _is_leftover(record: JobRecord) -> bool:
+    # An unfinished lost job stays, so that its crashes are still counted. Any later run of the
+    # program may then complete the job, so its result cannot be trusted.
+    if was_lost(record.extras):
+        return record.state == COMPLETED
+    return record.state == PENDING and not has_begun(record)
 
 
 def remove_jobs(
