@@ -14,7 +14,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        step: [lint, readme, popular, docs, contract, engines, kills, released, sentry, slow, postgres, servers, browser, threads, tables, payloads, oldest, middle, newest, pythons, stalls, windows, package, benchmarks]
+        step: [lint, readme, popular, docs, contract, engines, kills, released, sentry, pandas, slow, postgres, servers, browser, threads, tables, payloads, oldest, middle, newest, pythons, stalls, windows, package, benchmarks]
     runs-on: ubuntu-latest
     timeout-minutes: 30
     steps:

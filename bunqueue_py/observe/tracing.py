@@ -23,6 +23,7 @@ from bunqueue_py.model.failure import members_of
 from bunqueue_py.model.flow_node import FlowNode, FlowPlan
 from bunqueue_py.model.import_path import Tracing
 from bunqueue_py.model.options import MAX_TRACE, TRACE, JobSpec
+from bunqueue_py.model.row_spec import RowSpec
 from bunqueue_py.model.rows import current_snapshot
 from bunqueue_py.model.steps import Suspension
 
@@ -152,7 +153,7 @@ def _traced_plan(plan: FlowPlan) -> FlowPlan:
 def _with_trace(spec: object, context: str) -> object:
     # push_batch itself refuses what is no spec, and says which one
     if isinstance(spec, JobSpec):
-        traced = JobSpec(spec.name, spec.data)
+        traced = copy(spec) if isinstance(spec, RowSpec) else JobSpec(spec.name, spec.data)
         traced.options = {**spec.options, TRACE: context}
         traced.origin = spec.origin or spec
         return traced

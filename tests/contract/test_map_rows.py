@@ -1,0 +1,175 @@
+"""What the rows of `map` may hold. `tests/model/test_table_values.py` covers the stored format."""
+
+import asyncio
+import csv
+import json
+import math
+import sqlite3
+import sys
+from contextlib import closing
+from html import unescape
+
+import pytest
+
+from bunqueue_py import (
+    Deduplication,
+    JsonSerializer,
+    ManagerConfig,
+    QueueManager,
+    SerializationError,
+    Tasks,
+    WaitTimeoutError,
+)
+from tests.support.commands import PICKLE
+from tests.support.dashboard import client, crawl
+from tests.support.waiting import TIMEOUT, until
+from tests.support.webhook_server import HookServer
+
+pytestmark = pytest.mark.threads
+
+
+@pytest.fixture
+def pd():
+    return pytest.importorskip("pandas")
+
+
+@pytest.fixture
+def tasks(manager):
+    return Tasks(manager, queue="q", attempts=1)
+
+
+@pytest.fixture
+def echo(tasks):
+    @tasks.task
+    def echo(row):
+        return row
+
+    return echo
+
+
+@pytest.fixture(params=["map", "amap", "checkpoint"])
+def mapped(request, tasks, echo, tmp_path):
+    async def collect(results):
+        return [result async for result in results]
+
+    def mapped(rows, **options):
+        if request.param == "checkpoint":
+            options["checkpoint"] = tmp_path / "answers.db"
+        with tasks.workers():
+            if request.param == "amap":
+                return asyncio.run(collect(echo.amap(rows, timeout=TIMEOUT, **options)))
+            return list(echo.map(rows, timeout=TIMEOUT, **options))
+
+    return mapped
+
+
+def test_a_row_may_hold_what_a_result_may(tasks, echo, mapped):
+    tasks.enqueuing(lambda spec: None)
+    rows = [*range(8), {"price": math.nan, 7: -math.inf}]
+    assert repr(mapped(rows)) == repr(rows)
+    with pytest.raises(SerializationError):
+        echo.delay(rows[-1])
+    with pytest.raises(SerializationError):
+        tasks.manager.push_batch("q", map(echo.spec, rows))
+
+
+def test_a_traced_row_may_hold_nan():
+    from opentelemetry.sdk.trace import TracerProvider
+
+    with QueueManager(config=ManagerConfig(tracing=TracerProvider())) as manager:
+        tasks = Tasks(manager)
+
+        @tasks.task
+        def is_empty(cell):
+            return math.isnan(cell)
+
+        with tasks.workers():
+            assert list(is_empty.map([math.nan], timeout=TIMEOUT)) == [True]
+
+
+def test_only_rows_and_results_take_the_values_of_tables(echo, mapped, pd):
+    table = pd.DataFrame({"text": ["a"], "price": [math.nan]})
+    rows = [pd.NA, pd.NaT, table.iloc[0], next(table.itertuples()), table["price"].to_numpy()]
+    assert repr(mapped(rows)) == repr(rows)
+    for row in rows:
+        with pytest.raises(SerializationError):
+            echo.delay(row)
+
+
+@pytest.mark.parametrize("config", [ManagerConfig(max_data_bytes=2000)])
+def test_a_refused_row_names_its_position_and_a_remedy(mapped):
+    with closing(sqlite3.connect(":memory:")) as database:
+        database.row_factory = sqlite3.Row
+        selected = database.execute("SELECT 1").fetchone()
+    for row, remedy in [
+        (next(csv.DictReader(["a", "1,2"])), "more cells than the header"),
+        ("x" * 3000, "max_data_bytes"),
+        (selected, r"dict\("),
+    ]:
+        with pytest.raises(SerializationError, match=f"^row 17 of the map.*{remedy}") as caught:
+            mapped([*range(17), row, *range(9)], window=16)
+        assert "jobs[" not in str(caught.value)
+
+
+def test_an_override_of_push_batch_may_read_and_change_the_rows(manager, mapped, monkeypatch):
+    push_batch = manager.push_batch
+
+    def add_tenant(queue, specs):
+        for spec in specs:
+            spec.data = {"row": ["acme", spec.data["row"]]}
+        return push_batch(queue, specs)
+
+    monkeypatch.setattr(manager, "push_batch", add_tenant)
+    assert mapped([1, math.inf]) == [["acme", 1], ["acme", math.inf]]
+
+
+def test_equal_rows_with_nan_cause_no_warning_about_their_key(echo, caplog):
+    with pytest.raises(WaitTimeoutError):
+        next(echo.using(deduplication=Deduplication("k")).map([math.nan] * 2, timeout=0))
+    assert "differ" not in caplog.text
+
+
+@pytest.mark.parametrize("config", [ManagerConfig(keep_results=8)])  # A window has four rows.
+@pytest.mark.parametrize(
+    ("size", "options", "warnings"), [(30_000, {}, 1), (20_000, {}, 0), (30_000, {"window": 4}, 0)]
+)
+def test_large_rows_in_the_default_window_cause_one_warning(
+    mapped, monkeypatch, caplog, size, options, warnings
+):
+    monkeypatch.setattr("bunqueue_py.tasks.map_jobs._LARGE_WINDOW_BYTES", 100_000)
+    mapped(["title", *["x" * size] * 9], **options)
+    assert caplog.text.count("window=") == warnings
+
+
+def test_the_dashboard_shows_and_hides_cells_without_pandas(tasks, echo, pd, monkeypatch):
+    table = pd.DataFrame({"city": ["Oslo"], "iban": ["NO93-8601"], "day": [pd.NaT]})
+    rows = [table.iloc[0], next(table.itertuples()), pd.Series([0.5]).to_numpy()]
+    with tasks.workers():
+        list(echo.map(rows, timeout=TIMEOUT))
+    monkeypatch.setitem(sys.modules, "numpy", None)
+    monkeypatch.setitem(sys.modules, "pandas", None)
+    pages = unescape(crawl(client(tasks.manager, "look", hide={"iban"})))
+    assert '"city": "Oslo"' in pages
+    assert "(array of f8, shape (1,))" in pages
+    assert "NO93" not in pages
+    assert "cannot be shown" not in pages
+    with pytest.raises(SerializationError, match="Install that package"):
+        next(tasks.manager.iter_jobs("q")).data
+
+
+@pytest.mark.parametrize("serializer", [JsonSerializer(), PICKLE], ids=["json", "pickle"])
+def test_only_with_json_does_a_webhook_omit_arrays_and_series(pd, serializer):
+    config = ManagerConfig(allow_private_webhooks=True, serializer=serializer)
+    series = pd.Series([1, 2])
+    with HookServer() as server, QueueManager(config=config) as manager:
+        manager.webhooks.add(server.url("/ok"), ["job.completed"])
+        for value in (series, series.to_numpy(), '["array",'):
+            server.requests.clear()
+            manager.push("q")
+            manager.ack(manager.pull("q"), ("array", value))
+            until(lambda: server.requests, "the request")
+            body = json.loads(server.requests[0].body)
+            if serializer is PICKLE or isinstance(value, str):
+                assert body["data"] == ["array", str(value)]
+            else:
+                assert (body["dataOmitted"], body.get("data")) == (True, None)
