@@ -43,7 +43,7 @@ class Checkpoint:
         existing_folder(path)
         self._path = path
         # On macOS with FAT or exFAT, SQLite writes one byte into each file that it creates.
-        self._empty_size = 0 if os.path.exists(path) else 1
+        self._max_empty_size = 0 if os.path.exists(path) else 1
         self._task_id = 0
         #: by the number of a call, how often this map has had its digest. A dict of a million
         #: digests would take 100 MB.
@@ -63,7 +63,7 @@ class Checkpoint:
         # The first check avoids locking another program's file, and the second a race with a map.
         if not self._run("PRAGMA page_count").fetchone()[0]:
             with self.transaction():
-                if os.path.getsize(self._path) <= self._empty_size:
+                if os.path.getsize(self._path) <= self._max_empty_size:
                     for statement in _SCHEMA:
                         self._run(statement)
                     self._run("INSERT INTO settings VALUES (?)", (serializer,))

@@ -5,12 +5,13 @@ import signal
 import subprocess
 import sys
 import uuid
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
 
 import pytest
 
 from bunqueue_py import JobNotFoundError, Queue, QueueManager, Tasks, Worker, steps
-from tests.support.waiting import TIMEOUT, until
+from tests.support.waiting import TIMEOUT, Gate, until
 
 pytestmark = pytest.mark.threads
 
@@ -85,6 +86,29 @@ def test_rows_stay_while_a_worker_serves_their_queue(manager, suspend):
         assert rows_after_a_start(manager) == ["a"]
     with Worker(Queue("other", manager), print):
         assert rows_after_a_start(manager) == []
+
+
+def test_a_closed_worker_whose_handler_hangs_serves_no_queue(path, suspend):
+    gate = Gate()
+    with QueueManager(path, share=True) as first, QueueManager(path, share=True) as second:
+        suspend(second, ["hangs", "waits"])
+        worker = Worker(Queue("q", second), gate, prefetch=1).start()
+        gate.await_begun()
+        worker.close(force=True)
+        rows = rows_after_a_start(first)
+        gate.open.set()
+    assert rows == []
+
+
+def test_removed_rows_do_not_wait_behind_a_slow_row(manager, suspend):
+    results = suspend(manager, ["slow", "removed"])
+    slow = manager.pull("q", lock_duration=None)
+    assert rows_after_a_start(manager) == ["slow"]
+    with ThreadPoolExecutor() as pool:
+        reading = pool.submit(list, results)
+        manager.ack(manager.pull("q", timeout=TIMEOUT), 2)
+        manager.ack(slow, 1)
+        assert reading.result() == [1, 2]
 
 
 def test_a_drain_still_ends_a_map(manager, suspend):
