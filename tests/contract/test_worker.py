@@ -95,6 +95,29 @@ def test_prefetching_stops_at_4_mib_of_data_and_keeps_the_order(queue: Queue) ->
     assert ran == [(job.id, 1) for job in jobs]
 
 
+def test_a_claim_does_not_overtake_prefetched_jobs_that_are_being_requeued(queue, monkeypatch):
+    queue.add_bulk([("n", n) for n in range(4)])
+    is_requeuing, was_overtaken = threading.Event(), threading.Event()
+    release = queue.manager.backend.release_unstarted
+    ran = []
+
+    def release_slowly(items):
+        is_requeuing.set()
+        was_overtaken.wait(0.1)
+        release(items)
+
+    def handler(job):
+        assert is_requeuing.wait(TIMEOUT)
+        ran.append(job.data)
+        if job.data == 2:
+            was_overtaken.set()
+
+    monkeypatch.setattr(queue.manager.backend, "release_unstarted", release_slowly)
+    with Worker(queue, handler, prefetch=2):
+        queue.wait_until_empty(timeout=TIMEOUT)
+    assert ran == [0, 1, 2, 3]
+
+
 @pytest.mark.parametrize("options", [{}, {"batch": BatchOptions(2)}])
 def test_a_job_whose_claim_overlaps_the_close_is_told_of_it(
     queue: Queue, monkeypatch: pytest.MonkeyPatch, options: dict[str, BatchOptions]

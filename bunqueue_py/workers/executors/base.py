@@ -108,6 +108,8 @@ class Slot:
     is_spare: bool = False
     #: held while the heartbeat thread acks or requeues the slot's jobs, and while the slot closes
     report_lock: threading.RLock = field(default_factory=threading.RLock)
+    #: whether the heartbeat thread is requeuing prefetched jobs, which a new claim would overtake
+    is_requeuing: bool = False
 
     @property
     def has_jobs(self) -> bool:

@@ -507,6 +507,9 @@ class ThreadExecutor(Executor):
                 else:
                     continue
                 self._run(slot, job)
+            if slot.is_requeuing:
+                with slot.report_lock:  # The heartbeat thread holds this lock until it is done.
+                    pass
         if self._acks.held[slot]:
             self._acks.send(slot)
 
@@ -573,7 +576,7 @@ class ThreadExecutor(Executor):
     def _may_claim_with_ack_of(self, slot: Slot, completed: Job) -> bool:
         """Whether the slot claims its next jobs together with the ack of its last one. Very short
         jobs go through the claim lock instead: they save little, and should run on one thread."""
-        if not self._may_claim_with_acks() or slot.is_spare:
+        if not self._may_claim_with_acks() or slot.is_spare or slot.is_requeuing:
             return False
         if completed._row[OPTIONS].forbids_prefetch:
             return True
@@ -673,10 +676,14 @@ class ThreadExecutor(Executor):
                 if job is not None and job is slot.current:
                     started.append((job.id, job.token))
                 slot.last_reported = job
-        if elapsed >= self._engine.return_after_ms:
+        if elapsed >= self._engine.return_after_ms and slot.prefetched:
             # Requeue these jobs, because no other thread can run them while they are prefetched,
             # and neither priorities nor a pause of the queue apply to them.
-            self._requeue_prefetched(slot)
+            slot.is_requeuing = True
+            try:
+                self._requeue_prefetched(slot)
+            finally:
+                slot.is_requeuing = False
         return started
 
     def _has_deferred_work(self, slot: Slot) -> bool:
