@@ -59,28 +59,12 @@ def test_job_names_the_task_that_overtakes(run, path):
     assert "overtake" not in run("job", job.id)[1]
 
 
-def test_tasks_explains_a_count_of_zero(run, path):
+def test_tasks_says_what_it_counts_without_guessing_at_a_cause(run, path):
     with QueueManager(path) as manager:
-        manager.push("q", name="poll", priority=5, remove_on_complete=True)
-        manager.push("q", name="receipt")
-    message = run("tasks")[2]
-    assert "poll shows 0 completed; jobs with remove_on_complete" in message
-    assert "receipt" not in message
-
-
-def test_tasks_explains_a_count_of_zero_if_the_job_ends_meanwhile(run, path, monkeypatch):
-    overview = QueueManager.task_overview
-
-    def overview_then_ack(*args):
-        tasks = overview(*args)
-        manager.ack(job)
-        return tasks
-
-    with QueueManager(path, share=True) as manager:
         manager.push("q", name="poll", remove_on_complete=True)
-        job = manager.pull("q")
-        monkeypatch.setattr(QueueManager, "task_overview", overview_then_ack)
-        assert "remove_on_complete" in run("tasks")[2]
+    message = run("tasks")[2]
+    assert "completed counts only the jobs that are still kept" in message
+    assert "remove_on_complete" not in message
 
 
 def test_pickled_schedules_do_not_each_read_all_the_others(run, path):

@@ -110,3 +110,17 @@ def test_a_key_from_using_that_drops_other_arguments(tasks, caplog):
     (warning,) = caplog.messages
     assert all(part in warning for part in ("'invoice'", "'no-7'", "unique_by"))
     assert not any(seller in warning for seller in ("birch", "cedar"))
+
+
+@pytest.mark.parametrize("in_decorator", [False, True])
+@pytest.mark.parametrize(("ttl", "has_hook"), [(None, True), (3600, False)])
+def test_the_advice_fits_the_key_and_the_hooks(tasks, caplog, in_decorator, ttl, has_hook):
+    key = {"deduplication": Deduplication("hourly", ttl=ttl)}
+    alert = tasks.task(**key)(work) if in_decorator else tasks.task(work).using(**key)
+    if has_hook:
+        tasks.enqueuing(lambda spec: spec.data.update(request=spec.id))
+    alert.delay(1)
+    alert.delay(1 if has_hook else 2)
+    (warning,) = caplog.messages
+    assert "its data" in warning
+    assert ("unique_by" in warning, "enqueuing hooks" in warning) == (ttl is None, has_hook)
