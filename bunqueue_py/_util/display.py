@@ -135,3 +135,16 @@ def as_json_value(value: Any, hides: Callable[[str], object] | None = None, dept
         return [as_json_value(part, hides, depth + 1) for part in value]
     # The object's repr could show a value that must be hidden.
     return f"<{type(value).__name__}>" if hides else repr(value)
+
+
+def has_more_values(data: object, limit: int) -> bool:
+    """Whether `as_json_value` would visit more than `limit` values."""
+    values = [data]
+    for value in values:  # The list grows in the loop.
+        if is_dataclass(value):
+            values += [getattr(value, field.name, None) for field in fields(value)]
+        elif isinstance(value, (Mapping, list, tuple, set, frozenset)):
+            values += value.values() if isinstance(value, Mapping) else value
+        if len(values) > limit:
+            return True
+    return False

@@ -60,6 +60,13 @@ class _Line(NamedTuple):
     text: str
 
 
+class JobTraceback(Exception):
+    """Has the lines of a traceback, and joins them only if somebody reads them."""
+
+    def __str__(self) -> str:
+        return "\n".join(["the job failed here:", *self.args[0]])
+
+
 def is_caller(frame: FrameType) -> bool:
     """Whether the frame belongs to a module through which a worker calls a handler."""
     return is_caller_module(str(frame.f_globals.get("__name__")))
@@ -93,6 +100,23 @@ def _drop_callers(summary: TracebackException, error: Any) -> None:
             return
 
 
+def _drop_job_tracebacks(whole: TracebackException, raised: BaseException) -> None:
+    """Leaves out the tracebacks of the jobs that a handler has waited for. They may quote values
+    that the dashboard hides only on the pages of those jobs."""
+    pending: list[tuple[Any, Any]] = [(whole, raised)]
+    for summary, error in pending:  # The list grows in the loop.
+        if summary is None:
+            continue
+        context = error.__context__
+        if type(context) is JobTraceback and summary.__context__ is not None:
+            summary.__suppress_context__ |= context.__suppress_context__
+            summary.__context__ = summary.__context__.__context__
+            context = context.__context__
+        pending += [(summary.__cause__, error.__cause__), (summary.__context__, context)]
+        if members := getattr(summary, "exceptions", None):
+            pending += zip(members, error.exceptions, strict=False)
+
+
 def application_traceback(error: BaseException) -> str:
     """Returns what Python prints for the exception, beginning at the application's code."""
     whole = TracebackException.from_exception(error, limit=-_MAX_FRAMES)
@@ -105,6 +129,7 @@ def traceback_lines(error: BaseException, trace: TracebackType | None, text: str
     try:
         whole = TracebackException(type(error), error, trace, limit=-_MAX_FRAMES)
         _drop_callers(whole, error)
+        _drop_job_tracebacks(whole, error)
         parts = list(whole.format())
         last_lines = list(whole.format_exception_only())
         if parts[-len(last_lines) :] == last_lines:  # not for a group, which ends with its members

@@ -1,0 +1,122 @@
+"""`hide` as a whole: a marked value goes everywhere, and no page of the dashboard shows it."""
+
+import builtins
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from dataclasses import dataclass
+
+import pytest
+
+from bunqueue_py import JobFailedError, JobSpec, Tasks, as_completed, steps
+from tests.support.dashboard import client, crawl
+from tests.support.waiting import TIMEOUT, until
+
+MARK = "marked-value"
+
+
+def account_with_aliases(manager):
+    """Without pydantic, returns what such a model is shown as."""
+    with suppress(ImportError):
+        from pydantic import Field, create_model
+
+        model = create_model("Account", api_key=(str, Field(alias="apiKey")))
+        return manager.backend.serializer.register(model)(apiKey=f"{MARK}-model")
+    return {"apiKey": f"{MARK}-model"}
+
+
+@pytest.mark.threads
+def test_no_page_shows_a_hidden_value(manager):
+    tasks = Tasks(manager, attempts=1, stack_trace_limit=100)
+
+    @tasks.task
+    def sign_in(account):
+        steps.run("token", lambda: {"api_key": f"{MARK}-step"})
+        return {"api_key": f"{MARK}-result"}
+
+    @tasks.task(queue="bank")
+    def refuse(api_key, in_message=True):
+        raise OSError(api_key if in_message else "refused") from KeyError(api_key)
+
+    @tasks.task
+    def waits():
+        refuse.delay(f"{MARK}-awaited", in_message=False).result(TIMEOUT)
+
+    @tasks.task
+    def starts():
+        steps.start("child", refuse.node(f"{MARK}-child")).result()
+
+    account = account_with_aliases(manager)
+    schedule = sign_in.spec([account, {"api_key": f"{MARK}-schedule"}])
+    manager.schedulers.upsert("default", "daily", every=86_400, job=schedule)
+    retrying = refuse.using(attempts=2, backoff=3600).result_of(f"{MARK}-retrying")
+    sign_in.delay(retrying)
+    jobs = [
+        sign_in.delay([account, {"api_key": f"{MARK}-data"}]),
+        sign_in.delay(sign_in.result_of(refuse.result_of(f"{MARK}-dependency"))),
+        waits.delay(),
+        starts.delay(),
+    ]
+    with tasks.workers():
+        list(as_completed(jobs, TIMEOUT))
+        until(lambda: manager.counts("bank").delayed, "the first attempt's end")
+        unhidden = crawl(client(manager))
+        web = client(manager, hide={"api_key"})
+        assert MARK not in crawl(web)
+    for place in "data model result step schedule awaited child dependency retrying".split():
+        assert f"{MARK}-{place}" in unhidden
+    assert "No schedule matches" in web.get(f"?page=schedules&text={MARK}").text
+    for term in ("text", "error"):
+        search = f"?page=jobs&{term}={MARK}"
+        assert "page=job&" in client(manager).get(search).text
+        assert "page=job&" not in web.get(search).text
+
+
+@pytest.mark.parametrize("wrapping", ["none", "cause", "group"])
+def test_a_stored_traceback_has_its_own_context_but_no_other_jobs_traceback(manager, wrapping):
+    def wait_after_an_error():
+        try:
+            raise LookupError("the own context")
+        except LookupError:
+            awaited.result(0)
+
+    awaited, waiting = (manager.push("q", attempts=1, stack_trace_limit=100) for _ in range(2))
+    refusal = OSError("refused")
+    refusal.__cause__ = KeyError(MARK)
+    manager.fail(manager.pull("q"), refusal)
+    with ThreadPoolExecutor() as pool:
+        error = inner = pool.submit(wait_after_an_error).exception()
+    assert isinstance(inner, JobFailedError)
+    if wrapping == "cause":
+        error = RuntimeError()
+        error.__cause__ = inner
+    elif wrapping == "group" and hasattr(builtins, "ExceptionGroup"):
+        error = builtins.ExceptionGroup("waits", [inner])
+    manager.fail(manager.pull("q"), error)
+    stored = "\n".join(waiting.refresh().stacktrace)
+    assert "LookupError: the own context" in stored
+    assert "OSError: refused" in stored
+    assert MARK not in stored
+    assert MARK in str(inner.__context__)
+
+
+def test_a_key_is_hidden_if_its_snake_case_form_matches(manager):
+    keys = ["apiKey", "ApiKey", "APIKey", "X-Api-Key", "API Key", "cardPin2", "oauth2Token"]
+    job = manager.push("q", dict.fromkeys(keys, 123) | {"monkey": "visible"})
+    web = client(manager, hide={"*_key", "card_pin_2", "oauth2_token"})
+    page = web.get(f"?page=job&id={job.id}").text
+    assert page.count("(hidden)") == len(keys)
+    assert "visible" in page
+
+
+@dataclass(slots=True)
+class Report:
+    rows: list
+
+
+def test_only_a_search_redacts_the_large_data_of_a_schedule(manager):
+    manager.backend.serializer.register(Report)
+    data = Report([f"sales of {MARK}", *range(1000), {"api_key": MARK}])
+    manager.schedulers.upsert("q", "daily", every=86_400, job=JobSpec("report", data))
+    web = client(manager, hide={"api_key"})
+    assert "(too large for this list)" in web.get("?page=schedules").text
+    assert "sales of (hidden)" in web.get("?page=schedules&text=sales").text
