@@ -209,10 +209,11 @@ def test_a_process_forked_by_a_handler_never_reports_an_outcome(
     assert "ValueError: in the child" in capfd.readouterr().err
 
 
-def test_process_workers_work_without_pidfd_open(
-    queue: Queue, capfd: pytest.CaptureFixture[str]
+@pytest.mark.parametrize("missing", ["pidfd", "poll"])
+def test_process_workers_work_without_pidfd_open_or_poll(
+    missing: str, queue: Queue, capfd: pytest.CaptureFixture[str]
 ) -> None:
-    handler = "tests.support.handler_without_pidfd:double"
+    handler = f"tests.support.handler_without_{missing}:double"
     with Worker(queue, handler, executor="process"):
         assert queue.add("n", 2).result(timeout=TIMEOUT) == 4
     assert capfd.readouterr().err == ""

@@ -8,7 +8,7 @@ from unittest.mock import Mock, patch
 import pytest
 
 from bunqueue_py import Tasks, ValidationError
-from tests.support.waiting import TIMEOUT
+from tests.support.waiting import TIMEOUT, until
 
 
 def plain(): ...
@@ -96,3 +96,13 @@ def test_the_harness_runs_a_setup_before_the_first_real_job(h, error):
 def test_a_setup_must_be_a_plain_function(h, setup):
     with pytest.raises(ValidationError, match="plain function"):
         Tasks(h.manager).periodic(every=60, setup=setup)(plain)
+
+
+@pytest.mark.threads
+def test_a_setup_that_hangs_is_logged_once(manager, monkeypatch, caplog):
+    monkeypatch.setattr("bunqueue_py.workers.worker.SLOW_SETUP_S", 0.01)
+    tasks = Tasks(manager)
+    task = tasks.task(setup=lambda: until(lambda: "not returned" in caplog.text, "the line"))(plain)
+    with tasks.workers(concurrency=3):
+        task.delay().result(TIMEOUT)
+    assert caplog.text.count("has not returned") == 1

@@ -1,0 +1,129 @@
+"""What becomes of a script's waits, and of the worker, when a task's `setup` raises."""
+
+import asyncio
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from bunqueue_py import BunqueueError, Queue, Recycle, WaitTimeoutError, Worker, as_completed
+from tests.support.setup_tasks import in_process, on_loop, on_thread, reloading, review, tasks
+from tests.support.waiting import TIMEOUT, until
+
+pytestmark = pytest.mark.threads
+
+
+@pytest.fixture(autouse=True)
+def quick_checks(manager, monkeypatch, tmp_path):
+    for name in (
+        "client.base_manager.WARN_AFTER_MS",
+        "client.base_manager.FIRST_CHECK_MS",
+        "client.completion.RECHECK_MS",
+        "client.failed_setups.CHECK_EVERY_MS",
+        "client.failed_setups.FIRST_CHECK_MS",
+        "tasks.resuming.FIRST_CHECK_MS",
+        "workers.processes.parent.SETUP_PAUSE_MS",
+    ):
+        monkeypatch.setattr(f"bunqueue_py.{name}", 10)
+    monkeypatch.setattr("bunqueue_py.client.missing_worker.GATHER_S", 0)
+    monkeypatch.chdir(tmp_path)
+    with tasks.on(manager):
+        yield
+
+
+async def awaited(awaitable):
+    return await awaitable
+
+
+def waits_for(task, timeout=None):
+    options = {"return_exceptions": True, "timeout": timeout}
+    return [
+        lambda: task.delay(1).result(timeout),
+        lambda: asyncio.run(tasks.manager.aio.wait_for(task.delay(1), timeout)),
+        lambda: next(task.map([1], **options)),
+        lambda: next(task.map([1], checkpoint="answers.db", **options)),
+        lambda: asyncio.run(awaited(anext(task.amap([1], **options)))),
+        lambda: asyncio.run(awaited(anext(task.amap([1], checkpoint="answers.db", **options)))),
+        lambda: next(as_completed([review.after(3600, 1), task.delay(1)], timeout)),
+        lambda: review.delay(task.result_of(1)).result(timeout),
+    ]
+
+
+def until_stopped(workers):
+    until(lambda: next(iter(workers)).is_closed, "the failure of the setup")
+
+
+@pytest.mark.parametrize(
+    "task",
+    [on_thread, on_loop, pytest.param(in_process, marks=pytest.mark.slow)],
+    ids=lambda task: task.queue,
+)
+def test_each_wait_in_the_block_raises(manager, task, caplog):
+    with tasks.workers(task.queue, "orders", concurrency=1):
+        for wait in waits_for(task):
+            with pytest.raises(BunqueueError, match=r"has stopped.*model\.bin") as caught:
+                wait()
+            assert type(caught.value) is BunqueueError
+            assert "model.bin" in str(caught.value.__cause__)
+        assert "Start one" not in caplog.text
+    assert manager.counts().failed == 0
+
+
+def test_waits_that_began_before_an_async_block_raise_too():
+    async def main():
+        job = await on_loop.aio.delay(1)
+        waits = [asyncio.ensure_future(each) for each in (job, asyncio.to_thread(job.result))]
+        await asyncio.sleep(0.05)
+        async with tasks.workers("coroutines"):
+            return await asyncio.gather(*waits, return_exceptions=True)
+
+    assert [type(error) for error in asyncio.run(main())] == [BunqueueError] * 2
+
+
+def test_waits_with_a_timeout_time_out():
+    with tasks.workers("threads") as workers:
+        until_stopped(workers)
+        for wait in waits_for(on_thread, 0.04):
+            with pytest.raises(WaitTimeoutError):
+                wait()
+
+
+def assert_waits_for_a_later_worker(job):
+    with ThreadPoolExecutor() as pool:
+        waiting = pool.submit(job.result)
+        time.sleep(0.1)  # This is the time of ten checks.
+        with Worker(Queue("threads", tasks.manager), lambda job: "done"):
+            assert waiting.result(TIMEOUT) == "done"
+
+
+def test_a_handler_keeps_waiting():
+    with tasks.workers("threads", "orders") as workers:
+        until_stopped(workers)
+        assert_waits_for_a_later_worker(review.delay(1))
+
+
+def test_a_wait_goes_on_while_another_worker_serves_the_queue(manager):
+    with Worker(Queue("threads", manager), print) as other, tasks.workers("threads") as workers:
+        other.pause()
+        until_stopped(workers)
+        assert_waits_for_a_later_worker(on_thread.delay(1))
+
+
+def test_a_wait_goes_on_outside_of_a_block():
+    with tasks.workers("threads") as workers:
+        until_stopped(workers)
+    with closing(tasks.workers("threads").start()) as workers:
+        until_stopped(workers)
+        assert_waits_for_a_later_worker(on_thread.delay(1))
+
+
+@pytest.mark.slow
+def test_a_setup_that_has_worked_is_tried_again_for_a_while(monkeypatch):
+    Path("plan").write_text("works fails fails works fails")
+    with tasks.workers("reloading", concurrency=1, recycle=Recycle(jobs=1), prefetch=2):
+        assert list(reloading.map([1, 2])) == [1, 2]
+        monkeypatch.setattr("bunqueue_py.workers.processes.parent.SETUP_RETRY_MS", 1)
+        with pytest.raises(BunqueueError, match="store is busy"):
+            reloading.delay(3).result()
