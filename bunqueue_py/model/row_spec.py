@@ -1,12 +1,18 @@
-"""`RowSpec`, which is never sent to the owner of a shared file."""
+"""What the engines know about the rows of a map."""
 
 from __future__ import annotations
 
+from bunqueue_py.errors import ValidationError
 from bunqueue_py.model.options import JobSpec
 
 
+class BatchTooLargeError(ValidationError):
+    """The jobs would be accepted in several smaller calls, which a map then makes."""
+
+
 class RowSpec(JobSpec):
-    """A row of a map. Engines encode its data as leniently as a result."""
+    """Engines encode the data of this class as leniently as a result. A plain `JobSpec` with the
+    same data is checked as strictly as for `push`."""
 
     __slots__ = ("position",)
 

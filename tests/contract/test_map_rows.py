@@ -111,6 +111,34 @@ def test_a_refused_row_names_its_position_and_a_remedy(mapped):
         assert "jobs[" not in str(caught.value)
 
 
+def test_an_empty_cell_that_group_by_refuses_names_its_row(tasks):
+    @tasks.task(group_by="shop")
+    def sync(shop): ...
+
+    with pytest.raises(TypeError, match=r"^row 1 of the map.*group_by"):
+        list(sync.map(["birch", math.nan]))
+
+
+@pytest.mark.not_on("memory file shared", reason="only PostgreSQL limits the bytes of one call")
+def test_rows_that_are_too_large_for_one_call_are_added_in_parts(mapped, monkeypatch, caplog):
+    monkeypatch.setattr("bunqueue_py.engines.postgres.push.MAX_CALL_BYTES", 1000)
+    rows = ["x" * 300] * 9
+    assert mapped(rows) == rows
+    assert caplog.text.count("window=") == 1
+
+
+def test_a_hidden_cell_stays_hidden_where_pandas_has_cut_it(tasks, pd):
+    @tasks.task
+    def check(row):
+        raise ValueError(f"bad row: {row}")
+
+    with tasks.workers():
+        list(check.map([pd.Series({"iban": "NO93" + "8" * 60})], return_exceptions=True))
+    pages = crawl(client(tasks.manager, "look", hide={"iban"}))
+    assert "bad row" in pages
+    assert "NO93" not in pages
+
+
 def test_an_override_of_push_batch_may_read_and_change_the_rows(manager, mapped, monkeypatch):
     push_batch = manager.push_batch
 

@@ -120,7 +120,7 @@ def test_the_rows_of_random_tables_come_back_equal(round_trip):
         (np.broadcast_to(0.0, 10**12), "max_data_bytes"),
         (pd.DataFrame(), "records"),
         (pd.Series(["a"], dtype="category"), "to_dict"),
-        (pd.Series({("a", "b"): 1}), "tolist"),
+        (pd.Series({("a", "b"): 1}), "reset_index"),
         (pd.Interval(0, 1), "astype"),
     ],
 )
