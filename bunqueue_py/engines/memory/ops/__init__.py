@@ -5,9 +5,10 @@ its first change (`locking.changing`), makes its changes, releases the lock, and
 storage if there is one. The operations are documented in `engines.operations`.
 
 - A job's life cycle: `push`, `admit`, `pull`, `start`; then `ack`, `fail` or `requeue`; then
-  `finish`. `expiry` acts if a deadline passes.
+  `finish`. `expiry` acts if a deadline passes, and `stall_detection` if a run falls silent.
 - Calls from users: `change` for single jobs, `control` for queues, `dead_letters`, `flows`,
-  `schedule`, `query`, `search`, `wait`, `outbox`. Calls from workers: `workers`.
+  `schedule`, `query`, `search`, `wait`, `outbox`.
+- Calls from workers: `workers`, `job_locks`, `job_logs`.
 - Dependencies: `dependents` records the end of a job, `dependencies` updates its dependents.
 - Storage: `marks` marks changes to be written, `persist` passes them to the writer, and `restore`
   reads them after a restart. `archive` and `payloads` read what is only in the file.
