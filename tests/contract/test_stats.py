@@ -1,5 +1,6 @@
 """`stats()` and `queue.metrics()` count correctly, also over restarts."""
 
+from dataclasses import replace
 from datetime import datetime, timedelta, timezone
 from pathlib import Path
 from typing import Any
@@ -19,6 +20,7 @@ from bunqueue_py import (
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import break_off, next_wake, pass_time, watch_lock
 from tests.support.internals import memory_engine
+from tests.support.waiting import TIMEOUT
 
 
 def run(manager: QueueManager, queue: str = "q", n: int = 1, *, fail: bool = False) -> None:
@@ -426,3 +428,32 @@ def test_pulls_and_acks_of_workers_are_measured_too() -> None:
     assert times["push"].count == 2, "only the first of every 32 calls is timed"
     assert times["pull"].count >= 1
     assert times["ack"].count >= 1
+
+
+def test_the_pulls_of_all_queues_have_one_total_and_one_rate(h):
+    manager = h.manager
+    for _ in range(3):
+        for name in "abc":
+            manager.push_batch(name, [("n", None)] * 2)
+            for job in manager.pull_batch(name, 5):
+                manager.ack(job)
+            assert manager.pull(name) is None
+        h.advance(seconds=1)
+    stats = manager.stats()
+    assert (stats.pulled, stats.pull_rate) == (18, pytest.approx(6 * (1 - 0.7**3)))
+    assert stats == replace(stats, pulled=None, pull_rate=None)
+    metrics = manager.metrics.render_prometheus()
+    assert "\nbunqueue_jobs_pulled_total 18\n" in metrics
+    assert "\nbunqueue_pull_rate 3.94" in metrics
+    h.queue("a").obliterate()
+    h.advance(seconds=2)
+    later = manager.stats()
+    assert (later.pulled, later.pull_rate) == (18, pytest.approx(stats.pull_rate * 0.7**2))
+
+
+@pytest.mark.threads
+def test_each_attempt_of_a_worker_counts_as_a_pull(queue):
+    queue.add_bulk([JobSpec("n", backoff=0)] * 5)
+    with Worker(queue, lambda job: 1 / (job.attempt - 1), prefetch=1):
+        queue.wait_until_empty(timeout=TIMEOUT)
+    assert queue.manager.stats().pulled == 10

@@ -126,6 +126,10 @@ class Commands:
         except bq.StorageError as error:
             return str(error)
 
+    def pulls(self):
+        pulled = getattr(self.manager.stats(), "pulled", "no such field")
+        return [pulled, "bunqueue_pull_rate" in self.manager.metrics.render_prometheus()]
+
     def next_start(self):
         return started.get(timeout=TIMEOUT)
 

@@ -305,3 +305,17 @@ def test_retrying_jobs_are_listed_and_cancelled_under_an_older_owner(
         page = press(client(manager), address, "Cancel all", "Cancel permanently")
         assert "Cancelled 1 job." in page
         assert (job.refresh().state, reminder.refresh().state) == ("failed", "delayed")
+
+
+def test_only_a_current_owner_counts_pulls_and_nobody_warns(
+    start, packages, released_package, capfd
+):
+    owner, connected = map(start, packages)
+    connected.call("work")
+    owner.call("result", owner.call("enqueue", "echo", "text"))
+    seen = owner.call("pulls"), connected.call("pulls")
+    if packages[0] == released_package:
+        assert seen == (["no such field", False], [None, False])
+    else:
+        assert seen == ([1, True], ["no such field", False])
+    assert capfd.readouterr().err == ""
