@@ -35,13 +35,15 @@ _LOCK_ERRORS = ("55P03", "40P01")
 """Lock timeout and deadlock."""
 _INDEX = re.compile(r"^create (?:unique )?index concurrently (\w+)[^;]*;", re.MULTILINE)
 
-_SETTINGS = (
-    # a queue's statistics are always out of date, so its plans must not depend on them
-    "set plan_cache_mode = force_generic_plan set enable_seqscan = off "
-    "set enable_bitmapscan = off set jit = off "
-    # so that an abandoned call does not wait for ever
-    "set lock_timeout = 5000"
-)
+FUNCTION_SETTINGS = {
+    # A queue's statistics are always out of date, so its plans must not depend on them.
+    "plan_cache_mode": "force_generic_plan",
+    "enable_seqscan": "off",
+    "enable_bitmapscan": "off",
+    "jit": "off",
+    "lock_timeout": "5000",  # Otherwise an abandoned call could wait for ever.
+}
+_SETTINGS = " ".join(f"set {name} = {value}" for name, value in FUNCTION_SETTINGS.items())
 
 _OBJECTS = """
 select oid, case relkind when 'S' then 'sequence' else 'table' end kind, oid::regclass::text name,

@@ -9,7 +9,8 @@ storage if there is one. The operations are documented in `engines.operations`.
 - Calls from users: `change` for single jobs, `control` for queues, `dead_letters`, `flows`,
   `schedule`, `query`, `search`, `wait`, `outbox`.
 - Calls from workers: `workers`, `job_locks`, `job_logs`.
-- Dependencies: `dependents` records the end of a job, `dependencies` updates its dependents.
+- Dependencies: `dependents` records the end of a job, `dependencies` updates its dependents, and
+  `dependency_timeout` ends long waits.
 - Storage: `marks` marks changes to be written, `persist` passes them to the writer, and `restore`
   reads them after a restart. `archive` and `payloads` read what is only in the file.
 - Support: `queues`, `locking`, `rebuild` (repairs a shard), `notify` (events), `cleanup`,

@@ -1,7 +1,8 @@
 -- Helpers for all other functions. Python calls only the functions without a leading underscore,
--- and `upgrade.py` gives those their search path and planner settings. In all files, `j` is a job,
--- `q` a queue and `l` a lane. Do not rename a parameter: `create or replace function` refuses to
--- change its name.
+-- and `upgrade.py` gives those their search path and planner settings. The one exception is
+-- `_FAIL_LONG_WAITS` in `maintenance.py`, which applies those settings itself. In all files,
+-- `j` is a job, `q` a queue and `l` a lane. Do not rename a parameter:
+-- `create or replace function` refuses to change its name.
 
 create or replace function _now() returns bigint language sql stable as $$
   select coalesce(
