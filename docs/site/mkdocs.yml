@@ -138,6 +138,7 @@ nav:
       - repository/CHANGELOG.md
   - Internals:
       - internals/README.md
+      - internals/design.md
       - internals/state_machine.md
       - internals/locking.md
       - internals/storage.md

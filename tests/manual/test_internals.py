@@ -62,6 +62,13 @@ def test_a_name_cited_with_a_file_is_defined_in_that_file(page: str) -> None:
             pytest.fail(f"{name} is not in {path}.py")
 
 
+def test_each_part_of_the_design_names_a_test_that_exists() -> None:
+    cited = re.findall(r"`(\S+)::(\w+)`", PROSE["docs/internals/design.md"])
+    assert len(cited) == 24 + 7  # the modules and the background tasks
+    for path, test in cited:
+        assert f"def {test}(" in (ROOT / path).read_text(encoding="utf-8")
+
+
 @pytest.mark.slow
 def test_every_name_on_the_pages_is_in_the_code() -> None:
     sources = [*PACKAGE.rglob("*.py"), *(ROOT / "tests").rglob("*.py"), ROOT / "pyproject.toml"]
