@@ -68,7 +68,7 @@ def keep_schedules(declared: Declarations, workers: Sequence[Worker], *, all_que
     """Stores the schedules of the workers' queues, and keeps them stored while the workers run.
     Called before the workers start. `all_queues`: the application has no other queues."""
     first = WorkerControl(workers[0])
-    if first.is_inert or first.extensions.upkeep is not None:
+    if not first.connect() or first.extensions.upkeep is not None:
         return
     upkeep = ScheduleUpkeep(declared, workers, all_queues)
     upkeep.update(at_start=True)

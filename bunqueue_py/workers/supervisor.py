@@ -60,11 +60,10 @@ def run_until_closed(
 ) -> None:
     """Runs several workers of one manager as `Worker.run` does. If one of them ends, all are
     closed. `start` starts the workers, and is called once the lifespan has opened or failed."""
-    engine = workers[0]._engine
-    if engine.executor_class is not None:
+    if workers[0]._engine.executor_class is not None:
         raise BunqueueError(workers[0]._endless_wait_message("run()"))
-    if not engine.is_inert:
-        check_process(engine)
+    if workers[0]._connect():
+        check_process(workers[0]._engine)
         # Catch signals before the workers start, because the first handler may already send one.
         with stop_requests() as requests:
             _Supervisor(workers, begin_lifespan(), requests).run(start)
