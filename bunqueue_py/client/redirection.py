@@ -77,7 +77,7 @@ def warn_of_real_queue(name: str, manager: Any) -> None:
     The warning waits for an add, because many suites never use such a queue, or mock it."""
     from bunqueue_py.storage.choice import checked_storage
 
-    if manager not in real_managers or manager.backend.executor_class is not None:
+    if manager not in real_managers or manager.backend.is_harness:
         return
     if checked_storage(manager._source) is not None:
         warnings.warn(

@@ -68,7 +68,7 @@ def _place_of(
     """The module, variable and storage of a global `Tasks`; `None` for a factory or a test."""
     from bunqueue_py.storage.choice import checked_storage, storage_key
 
-    is_in_test = tasks._overrides or manager.backend.executor_class is not None
+    is_in_test = tasks._overrides or manager.backend.is_harness
     if is_in_test or tasks._is_from_factory or (path := tasks._import_path()) is None:
         return None
     storage = checked_storage(manager._source)

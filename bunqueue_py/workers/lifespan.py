@@ -52,7 +52,7 @@ class Lifespan:
     def __init__(self, workers: Sequence[Worker], functions: Sequence[Callable[[], Any]]) -> None:
         self._workers = workers
         self._functions = tuple(functions)
-        self._is_harness = workers[0]._engine.executor_class is not None
+        self._is_harness = workers[0]._engine.is_harness
         self._running = set(workers)
         self._all_ended = _uncancellable_future()
         self._loop: SharedLoop | None = None

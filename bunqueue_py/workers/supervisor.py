@@ -60,7 +60,7 @@ def run_until_closed(
 ) -> None:
     """Runs several workers of one manager as `Worker.run` does. If one of them ends, all are
     closed. `start` starts the workers, and is called once the lifespan has opened or failed."""
-    if workers[0]._engine.executor_class is not None:
+    if workers[0]._engine.is_harness:
         raise BunqueueError(workers[0]._endless_wait_message("run()"))
     if workers[0]._connect():
         check_process(workers[0]._engine)
