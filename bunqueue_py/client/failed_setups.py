@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+import os
+import threading
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
+from math import inf
 from typing import Any
+
+from cachetools import TTLCache
 
 from bunqueue_py._util.threads import library_thread
 from bunqueue_py.engines.interface import Engine
-from bunqueue_py.errors import BunqueueError, JobNotFoundError, StorageError, WaitTimeoutError
+from bunqueue_py.errors import BunqueueError, StorageError, WaitTimeoutError
 from bunqueue_py.job import Job, current_job
 from bunqueue_py.types import JobState
 
@@ -22,20 +27,23 @@ class FailedSetups:
         self._engine = engine
         #: whether a task has a setup. Otherwise the waits skip all checks.
         self.are_possible = False
-        self.blocks: set[Callable[[], dict[str, BaseException]]] = set()
+        self._watched: set[Callable[[], dict[str, BaseException]]] = set()
+        #: the jobs that a recent check has read. Thousands of waits may share one large pipeline.
+        self._unaffected: TTLCache[str, None] = TTLCache(inf, ttl=5)
+        self._checking = threading.RLock()
 
     @contextmanager
     def watching(self, errors: Callable[[], dict[str, BaseException]]) -> Iterator[None]:
         """`errors` returns the errors of a block's stopped workers, by queue."""
         self.are_possible = True
-        self.blocks.add(errors)
+        self._watched.add(errors)
         try:
             yield
         finally:
-            self.blocks.remove(errors)
+            self._watched.remove(errors)
 
     def errors(self) -> dict[str, BaseException]:
-        return {queue: error for block in self.blocks.copy() for queue, error in block().items()}
+        return {queue: error for block in self._watched.copy() for queue, error in block().items()}
 
     def can_end_wait(self) -> bool:
         """A handler keeps waiting, because the error would fail all jobs of its queue in turn."""
@@ -45,44 +53,61 @@ class FailedSetups:
         """Raises if one of the jobs needs a queue whose only worker has stopped."""
         if not (errors := self.errors()):
             return
-        with suppress(StorageError, JobNotFoundError):  # The wait itself deals with these.
-            workers = self._engine().worker_infos()
-            stopped = set(errors).difference(*(each.queues for each in workers if not each.stale))
-            for job in self._with_dependencies(job_ids) if stopped else ():
-                if (
-                    job.queue in stopped
-                    and job.state is not JobState.ACTIVE
-                    and not job.finished_at
-                ):
-                    error = errors[job.queue]
-                    raise BunqueueError(
-                        f"job {job.name!r} cannot run, because the worker of queue {job.queue!r} "
-                        f"has stopped with {type(error).__name__}: {error}"
-                    ) from error
+        with suppress(StorageError), self._checking:  # The wait itself deals with an outage.
+            job = self._find_stranded(set(job_ids), self._unserved(errors))
+            if job is not None:
+                error = errors[job.queue]
+                raise BunqueueError(
+                    f"job {job.name!r} cannot run, because the worker of queue {job.queue!r} has "
+                    f"stopped with {type(error).__name__}: {error}"
+                ) from error
 
-    def _with_dependencies(self, job_ids: Iterable[str]) -> Iterator[Job]:
-        for job in self._engine().get_many(list(job_ids)):
-            yield from job.flow().jobs() if job.state is JobState.WAITING_CHILDREN else [job]
+    def _unserved(self, queues: Iterable[str]) -> set[str]:
+        workers = self._engine().worker_infos()
+        # A thread that a handler has started is a daemon, and must keep waiting like the handler.
+        is_daemon = threading.current_thread().daemon and library_thread() is None
+        if is_daemon and any(worker.active and worker.pid == os.getpid() for worker in workers):
+            return set()
+        return set(queues).difference(*(worker.queues for worker in workers if not worker.stale))
+
+    def _find_stranded(self, job_ids: set[str], queues: set[str]) -> Job | None:
+        """A job that waits in one of the queues, among these jobs and all their dependencies."""
+        read: dict[str, None] = {}
+        while queues and (
+            new := [i for i in job_ids if i not in read and i not in self._unaffected]
+        ):
+            read |= dict.fromkeys(new)
+            job_ids = set()
+            for job in self._engine().get_many(new):
+                if job.state is not JobState.ACTIVE and job.finished_at is None:
+                    if job.queue in queues:
+                        return job
+                    job_ids.update(job.depends_on, job.children_ids)
+        self._unaffected.update(read)
+        return None
 
     def wait(self, job_id: str) -> Any:
         """Waits for the job's result, and calls `check` meanwhile."""
         while True:
             self.check([job_id])
             with suppress(WaitTimeoutError):
-                return self._engine().wait_for_result(job_id, CHECK_EVERY_MS)
+                with suppress(StorageError):
+                    return self._engine().wait_for_result(job_id, CHECK_EVERY_MS)
+                # That wait has ended in an outage, whereas this call waits for the storage.
+                return self._engine().wait_for_result(job_id, 0)
 
     async def wait_async(self, job_id: str) -> Any:
-        """Keeps one wait open. Each timeout would work out its reason, which is too costly for the
-        event loop in a large `gather`."""
+        """Uses one long wait. A wait that times out works out why its job is not done, and in a
+        large `gather` that would block the event loop."""
         import asyncio
 
         wait = asyncio.ensure_future(self._engine().wait_for_result_async(job_id, None))
+        pause_ms = FIRST_CHECK_MS if self.errors() else CHECK_EVERY_MS
         try:
-            await asyncio.wait([wait], timeout=FIRST_CHECK_MS / 1000)
-            while not wait.done():
+            while not (await asyncio.wait([wait], timeout=pause_ms / 1000))[0]:
+                pause_ms = CHECK_EVERY_MS
                 if self.errors():
                     await self._engine().off_loop(lambda: self.check([job_id]))
-                await asyncio.wait([wait], timeout=CHECK_EVERY_MS / 1000)
             return wait.result()
         finally:
             wait.cancel()

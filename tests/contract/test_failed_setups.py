@@ -5,10 +5,19 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
-from bunqueue_py import BunqueueError, Queue, Recycle, WaitTimeoutError, Worker, as_completed
+from bunqueue_py import (
+    BunqueueError,
+    Queue,
+    Recycle,
+    StorageError,
+    WaitTimeoutError,
+    Worker,
+    as_completed,
+)
 from tests.support.setup_tasks import in_process, on_loop, on_thread, reloading, review, tasks
 from tests.support.waiting import TIMEOUT, until
 
@@ -82,6 +91,35 @@ def test_waits_that_began_before_an_async_block_raise_too():
     assert [type(error) for error in asyncio.run(main())] == [BunqueueError] * 2
 
 
+def test_a_wait_still_raises_after_an_outage(manager, monkeypatch):
+    wait_for_result = manager.backend.wait_for_result
+
+    def wait_with_outages(job_id, timeout_ms):
+        assert timeout_ms is not None
+        if timeout_ms:
+            raise StorageError("the server is down")
+        other.close()
+        return wait_for_result(job_id, 0)
+
+    monkeypatch.setattr(manager.backend, "wait_for_result", wait_with_outages)
+    other = Worker(Queue("threads", manager), print)
+    with other, tasks.workers("threads"), pytest.raises(BunqueueError, match="has stopped"):
+        on_thread.after(3600, 1).result()
+
+
+def test_waits_that_share_a_pipeline_read_it_once(manager, monkeypatch):
+    monkeypatch.setattr(manager._failed_setups, "_unaffected", {})  # Its entries never expire.
+    shared = manager.push("q", depends_on=[manager.push("q") for _ in range(10)])
+    jobs = [manager.push("q", depends_on=[shared]) for _ in range(10)]
+    get_many = Mock(wraps=manager.backend.get_many)
+    with tasks.workers("threads"), monkeypatch.context() as patch:
+        patch.setattr(manager.backend, "get_many", get_many)
+        until(lambda: manager._failed_setups.errors() and not manager.workers.list(), "the stop")
+        for job in jobs:
+            manager._failed_setups.check([job.id])
+    assert sum(len(call.args[0]) for call in get_many.call_args_list) == 21
+
+
 def test_waits_with_a_timeout_time_out():
     with tasks.workers("threads") as workers:
         until_stopped(workers)
@@ -98,10 +136,11 @@ def assert_waits_for_a_later_worker(job):
             assert waiting.result(TIMEOUT) == "done"
 
 
-def test_a_handler_keeps_waiting():
+@pytest.mark.parametrize("row", ["directly", "in a pool"])
+def test_a_handler_keeps_waiting(row):
     with tasks.workers("threads", "orders") as workers:
         until_stopped(workers)
-        assert_waits_for_a_later_worker(review.delay(1))
+        assert_waits_for_a_later_worker(review.delay(row))
 
 
 def test_a_wait_goes_on_while_another_worker_serves_the_queue(manager):
