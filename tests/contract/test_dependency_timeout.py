@@ -91,3 +91,11 @@ def test_a_drain_of_the_harness_still_ends(h):
 def test_an_invalid_limit_is_refused_by_name(value):
     with pytest.raises(ValidationError, match="dependency_timeout"):
         ManagerConfig(dependency_timeout=value)
+
+
+@pytest.mark.not_on("memory file shared", reason="only PostgreSQL plans queries")
+def test_the_query_keeps_no_plan_that_was_made_for_an_empty_table(h):
+    h.advance(seconds=111)
+    prepared = h.manager.backend.db.value("select json_agg(statement) from pg_prepared_statements")
+    assert any("sum_tallies" in each for each in prepared)
+    assert not any("_settle_waiting" in each for each in prepared)
