@@ -12,6 +12,7 @@ from typing import Any
 from cachetools import TTLCache
 
 from bunqueue_py._util.threads import library_thread
+from bunqueue_py.clock import elapsed
 from bunqueue_py.engines.interface import Engine
 from bunqueue_py.errors import BunqueueError, StorageError, WaitTimeoutError
 from bunqueue_py.job import Job, current_job
@@ -29,7 +30,7 @@ class FailedSetups:
         self.are_possible = False
         self._watched: set[Callable[[], dict[str, BaseException]]] = set()
         #: the jobs that a recent check has read. Thousands of waits may share one large pipeline.
-        self._unaffected: TTLCache[str, None] = TTLCache(inf, ttl=5)
+        self._unaffected: TTLCache[str, None] = TTLCache(inf, 5, elapsed.monotonic)
         self._checking = threading.RLock()
 
     @contextmanager
@@ -72,18 +73,17 @@ class FailedSetups:
 
     def _find_stranded(self, job_ids: set[str], queues: set[str]) -> Job | None:
         """A job that waits in one of the queues, among these jobs and all their dependencies."""
-        read: dict[str, None] = {}
-        while queues and (
-            new := [i for i in job_ids if i not in read and i not in self._unaffected]
-        ):
-            read |= dict.fromkeys(new)
+        read: set[str] = set()
+        while queues and (new := [each for each in job_ids - read if each not in self._unaffected]):
+            read.update(new)
             job_ids = set()
             for job in self._engine().get_many(new):
-                if job.state is not JobState.ACTIVE and job.finished_at is None:
-                    if job.queue in queues:
-                        return job
+                is_waiting = job.state is not JobState.ACTIVE and job.finished_at is None
+                if is_waiting and job.queue in queues:
+                    return job
+                if job.state is JobState.WAITING_CHILDREN:
                     job_ids.update(job.depends_on, job.children_ids)
-        self._unaffected.update(read)
+        self._unaffected.update(dict.fromkeys(read))
         return None
 
     def wait(self, job_id: str) -> Any:
