@@ -1,6 +1,7 @@
-"""What the package finds out about the code that calls it, for its warnings."""
+"""What the package finds out about the code that calls it."""
 
 import sys
+from traceback import walk_stack
 
 
 def level_of_application() -> int:
@@ -11,6 +12,12 @@ def level_of_application() -> int:
         level += 1
         frame = frame.f_back
     return level
+
+
+def is_importing() -> bool:
+    """Returns whether the calling thread is importing a module."""
+    files = (frame.f_code.co_filename for frame, _ in walk_stack(sys._getframe()))
+    return "<frozen importlib._bootstrap>" in files
 
 
 def in_django_test() -> bool:

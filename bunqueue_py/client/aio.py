@@ -121,6 +121,7 @@ class AsyncCalls:
     ) -> list[Job]:
         """See `QueueManager.pull_batch`."""
         manager = self._manager
+        await manager._connect_async()
         at_once = timeout_to_ms(timeout) == 0 and not manager.backend.uses_network
         if at_once or not manager.backend.runs_threads:
             # without background threads, nothing would ever end the wait

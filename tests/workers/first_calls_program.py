@@ -5,9 +5,12 @@ The environment variable KIND is `default`, `join`, or the address of a database
 
 import asyncio
 import os
+import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from importlib import import_module
+from pathlib import Path
 
 import bunqueue_py as bq
 
@@ -75,13 +78,33 @@ async def pulls_while_the_loop_runs():
 
 
 async def mapped():
-    return [result async for result in double.amap([1], timeout=TIMEOUT)]
+    assert [result async for result in double.amap([1], timeout=TIMEOUT)] == [2]
 
 
-def adds_in_a_fork():
+def connects_off_the_loop(coroutine):
+    choose_engine = manager._choose_engine
+
+    def check_thread(*arguments):
+        assert threading.current_thread() is not threading.main_thread()
+        return choose_engine(*arguments)
+
+    manager._choose_engine = check_thread
+    asyncio.run(coroutine)
+    return True
+
+
+def imports_an_inert_worker():
+    Path("late.py").write_text("import bunqueue_py\nw = bunqueue_py.Worker('late', print).start()")
+    sys.path.append(os.getcwd())
+    return not import_module("late").w.is_running
+
+
+def works_in_a_fork(call):
+    if not hasattr(os, "fork"):
+        return True
     if not (pid := os.fork()):
         with suppress(BaseException):
-            queue.add("job")
+            call()
             os._exit(0)
         os._exit(1)
     return os.waitpid(pid, 0)[1] == 0
@@ -104,7 +127,8 @@ CALLS = {
     "wait_for": lambda: manager.wait_for(bq.current_job().data) == 4,
     "aio.wait_for": lambda: asyncio.run(aio.wait_for(bq.current_job().data)) == 4,
     "map": lambda: list(double.map([1], timeout=TIMEOUT, checkpoint="answers.db")) == [2],
-    "amap": lambda: asyncio.run(mapped()) == [2],
+    "amap": lambda: connects_off_the_loop(mapped()),
+    "aio.pull at once": lambda: connects_off_the_loop(aio.pull("empty")),
     "subscribe": lambda: hears(hub.subscribe),
     "QueueEvents": lambda: hears(lambda listener: bq.QueueEvents(queue).on("*", listener)),
     "workers": workers.list,
@@ -120,7 +144,9 @@ CALLS = {
     "tasks.workers": runs_tasks,
     "a module's Worker": lambda: queue.add("job") and not worker_of_module.start().is_running,
     "eight threads": lambda: all(ThreadPoolExecutor(8).map(queue.add, "abcdefgh")),
-    "fork": lambda: not hasattr(os, "fork") or adds_in_a_fork(),
+    "fork": lambda: works_in_a_fork(manager.counts),
+    "close in a fork": lambda: works_in_a_fork(manager.close),
+    "import": imports_an_inert_worker,
     "close": is_refused_after_close,
     "close after a call": lambda: queue.add("job") and is_refused_after_close(),
 }
