@@ -186,7 +186,7 @@ def test_the_code_of_the_docs_of_a_release_runs(folder: Path, tmp_path: Path) ->
 )
 def test_the_tests_in_the_docs_of_a_release_pass(folder: Path, tmp_path: Path) -> None:
     pages = [str(page) for page in PAGES_WITH_TESTS if folder in page.parents]
-    run("-m", "pytest", "-q", "-p", "no:cacheprovider", "-c", os.devnull, *pages)
+    run("-m", "pytest", "-q", "-p", "no:cacheprovider", "-c", os.devnull, *pages, cwd=tmp_path)
 
 
 @pytest.mark.slow
@@ -197,7 +197,7 @@ def test_the_suite_in_the_docs_of_a_release_passes(suite: Path, tmp_path: Path) 
     assert not (tmp_path / "jobs.db").exists()
 
 
-def run(*arguments: str, cwd: Path | None = None) -> None:
+def run(*arguments: str, cwd: Path) -> None:
     environment = {key: value for key, value in os.environ.items() if "PYTEST" not in key}
     environment["PYTEST_DISABLE_PLUGIN_AUTOLOAD"] = "1"  # Loading plugins takes half of the time.
     environment["PYTHONIOENCODING"] = "utf-8"  # On Windows, pipes have another default encoding.

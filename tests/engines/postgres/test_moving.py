@@ -7,6 +7,7 @@ import subprocess
 import sys
 from contextlib import closing, contextmanager
 from datetime import timedelta
+from pathlib import Path
 
 import psycopg
 import pytest
@@ -27,6 +28,7 @@ from bunqueue_py import (
     Worker,
     steps,
 )
+from bunqueue_py.clock import SystemClock
 from bunqueue_py.engines.postgres.move import move
 from bunqueue_py.testing import Harness, VirtualClock
 from tests.engines.postgres import tools
@@ -106,6 +108,14 @@ def test_a_file_written_by_a_release_can_be_moved(folder, name, tmp_path, storag
         move(path, storage, VirtualClock(program.LATER))
         told = program.story_of(storage, program.models().tasks, program.models().run_jobs)
         assert_same(told, STORIES[folder][name])
+    elif Path(f"{path}.answers").exists():  # The batch resumes with its checkpoint and moved jobs.
+        move(path, storage, SystemClock())
+        program, calls = program_of(folder), []
+        with QueueManager(storage) as manager:
+            tasks, answers = program.batch_of(manager, path, calls.append)
+            with tasks.workers():
+                assert [answer["row"] for answer in answers] == program.ROWS
+        assert sorted(map(program.ROWS.index, calls)) == STORIES[folder][name]["calls"]
     else:
         move_and_compare(path, storage, RELEASE.LATER)
 
