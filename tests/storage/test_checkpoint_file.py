@@ -268,13 +268,17 @@ def test_results_reach_the_main_file_during_a_slow_row(manager, standing_clock, 
     tasks = Tasks(manager)
     first_is_saved = threading.Event()
 
+    def has_grown(size):
+        standing_clock.advance(0.001)  # Otherwise a wait that the map has just begun never ends.
+        return path.stat().st_size > size
+
     @tasks.task
     def ask(n):
         if n == 1:
             assert first_is_saved.wait(TIMEOUT)
             size = path.stat().st_size
             standing_clock.advance(3)
-            until(lambda: path.stat().st_size > size, "the sync")
+            until(lambda: has_grown(size), "the sync")
         return "x" * 50_000
 
     with tasks.workers(prefetch=1):
