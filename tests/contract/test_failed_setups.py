@@ -150,6 +150,19 @@ def test_a_wait_goes_on_while_another_worker_serves_the_queue(manager):
         assert_waits_for_a_later_worker(on_thread.delay(1))
 
 
+def test_a_wait_ignores_a_dependency_that_the_job_no_longer_needs(manager):
+    dependency = on_thread.delay(1)
+    job = manager.push("q", depends_on=[dependency])
+    manager.ack(manager.pull("threads"))
+    dependency.retry()
+    with tasks.workers("threads") as workers, ThreadPoolExecutor() as pool:
+        until_stopped(workers)
+        waiting = pool.submit(job.result)
+        time.sleep(0.1)  # This is the time of ten checks.
+        manager.ack(manager.pull("q"), result="done")
+        assert waiting.result(TIMEOUT) == "done"
+
+
 def test_a_wait_goes_on_outside_of_a_block():
     with tasks.workers("threads") as workers:
         until_stopped(workers)

@@ -6,6 +6,7 @@ import json
 import math
 import sqlite3
 import sys
+import threading
 from contextlib import closing
 from html import unescape
 
@@ -201,3 +202,28 @@ def test_only_with_json_does_a_webhook_omit_arrays_and_series(pd, serializer):
                 assert body["data"] == ["array", str(value)]
             else:
                 assert (body["dataOmitted"], body.get("data")) == (True, None)
+
+
+def test_amap_does_not_encode_stored_rows_on_the_event_loop(path):
+    threads = set()
+
+    class Recording(JsonSerializer):
+        def dumps(self, value):
+            if value == {"row": "text"}:
+                threads.add(threading.current_thread())
+            return super().dumps(value)
+
+    async def collect(results):
+        return [result async for result in results]
+
+    with QueueManager(path, config=ManagerConfig(serializer=Recording())) as manager:
+        tasks = Tasks(manager)
+
+        @tasks.task
+        def length(row):
+            return len(row)
+
+        with tasks.workers():
+            assert asyncio.run(collect(length.amap(["text"], timeout=TIMEOUT))) == [4]
+    assert threads
+    assert threading.current_thread() not in threads
