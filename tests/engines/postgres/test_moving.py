@@ -32,7 +32,7 @@ from bunqueue_py.clock import SystemClock
 from bunqueue_py.engines.postgres.move import move
 from bunqueue_py.testing import Harness, VirtualClock
 from tests.engines.postgres import tools
-from tests.released.releases import FILES, STORIES, assert_same, copied, program_of
+from tests.released.releases import FILES, STORIES, TABLE_FILES, assert_same, copied, program_of
 from tests.support.commands import files
 from tests.support.internals import memory_engine
 from tests.support.sqlite_files import kill_with_a_journal
@@ -108,6 +108,9 @@ def test_a_file_written_by_a_release_can_be_moved(folder, name, tmp_path, storag
         move(path, storage, VirtualClock(program.LATER))
         told = program.story_of(storage, program.models().tasks, program.models().run_jobs)
         assert_same(told, STORIES[folder][name])
+    elif name in TABLE_FILES:  # Only the program that wrote these files can compare their rows.
+        move(path, storage, SystemClock())
+        assert_same(program_of(folder).story(path, storage), STORIES[folder][name])
     elif Path(f"{path}.answers").exists():  # The batch resumes with its checkpoint and moved jobs.
         move(path, storage, SystemClock())
         program, calls = program_of(folder), []
