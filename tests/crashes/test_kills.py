@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.crashes.checkpoint_rounds import run_rounds as run_checkpoint_rounds
+from tests.crashes.control_rounds import run_rounds as run_control_rounds
 from tests.crashes.failure_rounds import run_rounds as run_failure_rounds
 from tests.crashes.flow_rounds import Found, play_big_flow, play_flows
 from tests.crashes.model_rounds import run_rounds as run_model_rounds
@@ -150,3 +151,9 @@ def test_each_pipeline_is_whole_or_absent_and_has_the_right_result_despite_kills
 @pytest.mark.posix
 def test_a_job_starts_its_pipeline_once_whatever_is_killed(slow_rounds):
     assert run_pipeline_rounds("file", slow_rounds(2, 50), seed=1, added_by="steps")["pipelines"]
+
+
+@pytest.mark.slow
+@pytest.mark.posix
+def test_controls_beside_prefetching_workers_lose_no_job_despite_kills(slow_rounds):
+    run_control_rounds(slow_rounds(1, 30), seed=1)
