@@ -1,7 +1,7 @@
 """Runs thousands of async jobs at once in one worker, and prints what happened as JSON.
 
-Arguments: `memory`, `file`, `shared` or `command`; `finish` or `hang`; the number of jobs; and
-their timeout in seconds. Run it in an empty folder. `MANY_JOBS_AT` replaces the file.
+Arguments: `memory`, `file`, `shared` or `command`; `finish`, `hang` or `progress`; the number of
+jobs; and their timeout in seconds. Run it in an empty folder. `MANY_JOBS_AT` replaces the file.
 """
 
 import asyncio
@@ -22,7 +22,22 @@ REPORT = Path("report.json")
 
 started = []
 durations = []
+reported = []
 all_started = asyncio.Event()
+all_reported = asyncio.Event()
+reporting = asyncio.Lock()
+
+
+async def report_progress(job):
+    """Makes two quick reports. The run then lasts until every job has made its reports."""
+    async with reporting:  # The calls block, so let the loop do other work between two jobs.
+        job.update_progress(1, "first")
+        job.update_progress(2, "second")
+        await asyncio.sleep(0)
+    reported.append(job.data)
+    if len(reported) == JOBS:
+        all_reported.set()
+    await all_reported.wait()
 
 
 async def handle(job):
@@ -32,6 +47,8 @@ async def handle(job):
         all_started.set()
     try:
         await all_started.wait()
+        if ENDING == "progress":
+            await report_progress(job)
         await asyncio.sleep(3_600 if ENDING == "hang" else 1)
         return job.data
     finally:
@@ -47,6 +64,8 @@ async def main(stack):
     if SETUP == "shared":
         manager = stack.enter_context(QueueManager(path, share="join"))
     queue = Queue("q", manager)
+    if ENDING == "progress":
+        manager.events.subscribe(lambda event: None, types="progress")
     jobs = queue.add_bulk([JobSpec("call", n, timeout=TIMEOUT, attempts=1) for n in range(JOBS)])
     began = time.monotonic()
     if SETUP == "command":

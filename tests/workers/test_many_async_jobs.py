@@ -27,7 +27,8 @@ def setup(request, monkeypatch):
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("ending", "timeout", "completed"), [("finish", 120, JOBS), ("hang", 8, 0)]
+    ("ending", "timeout", "completed"),
+    [("finish", 120, JOBS), ("hang", 8, 0), ("progress", 170, JOBS)],
 )
 def test_each_job_runs_once_and_its_handler_ends(tmp_path, setup, ending, timeout, completed):
     command = [sys.executable, PROGRAM, setup, ending, str(JOBS), str(timeout)]
