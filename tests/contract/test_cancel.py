@@ -20,7 +20,7 @@ from bunqueue_py import (
     steps,
 )
 from bunqueue_py.testing import Harness
-from tests.support.waiting import TIMEOUT, until
+from tests.support.waiting import TIMEOUT, Gate, until
 
 
 @pytest.mark.parametrize("state", ["waiting", "prioritized", "delayed", "waiting-children"])
@@ -134,3 +134,29 @@ def test_no_job_escapes_a_cancel_that_races_with_its_claim(manager: QueueManager
                 until(run.cancelled.is_set, "the run learns of the cancellation")
                 assert not manager.ack(run).applied
             assert (job.refresh().state, job.failed_reason) == ("failed", "cancelled")
+
+
+@pytest.mark.threads
+def test_a_retry_resumes_after_the_steps_and_can_overlap_the_cancelled_run(queue: Queue) -> None:
+    gate, runs, prepared = Gate(), [], []
+
+    def handler(job: Job) -> int:
+        runs.append(job)
+        number = len(runs)
+        steps.run("prepare", lambda: prepared.append(number))
+        gate(job)
+        return number
+
+    with Worker(queue, handler, concurrency=2, group_concurrency=1):
+        try:
+            job = queue.add("n", group="acme")
+            gate.await_begun()
+            assert job.cancel()
+            assert job.retry()
+            gate.await_begun()  # The first run is still waiting at the gate.
+            until(runs[0].cancelled.is_set, "the first run is told to stop")
+            assert not runs[1].cancelled.is_set()
+        finally:
+            gate.open.set()
+        assert job.result(timeout=TIMEOUT) == 2
+    assert prepared == [1]
