@@ -103,7 +103,7 @@ def test_only_the_current_run_may_write_to_the_log(
     job.log("in time")
     looked_up = manager.get_job(job.id)
     assert looked_up is not None
-    with pytest.raises(LockError, match="missing or was never issued"):
+    with pytest.raises(LockError, match=r"missing.* was never issued"):
         looked_up.log("from outside")
     manager.add_log(job.id, "by its token", token=job.token)
     manager.ack(job)
