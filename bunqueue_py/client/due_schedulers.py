@@ -1,0 +1,49 @@
+"""The part of `wait_until_empty` that waits for the jobs of due schedulers. Without it, a short
+program could find its queue empty and exit before the maintenance thread has added those jobs."""
+
+from __future__ import annotations
+
+from bunqueue_py.client.polling import next_pause_ms
+from bunqueue_py.engines.interface import Engine
+from bunqueue_py.engines.runtime.waiters import Waiter
+from bunqueue_py.errors import StorageError
+from bunqueue_py.model.fail_fast import fail_fast
+
+LONGEST_WAIT_MS = 5_000
+
+
+class DueSchedulers:
+    """The schedulers of a queue that are due when a wait with that timeout begins."""
+
+    def __init__(self, engine: Engine, queue: str, timeout_ms: int | None) -> None:
+        self._engine = engine
+        self._queue = queue
+        self._timeout_ms = timeout_ms
+        self._limit_ms = LONGEST_WAIT_MS if timeout_ms is None else min(LONGEST_WAIT_MS, timeout_ms)
+        self._began_ms = engine.clock.timeline_ms()
+        self._is_over = timeout_ms == 0 or not engine.runs_threads
+
+    def _waited_ms(self) -> int:
+        return self._engine.clock.timeline_ms() - self._began_ms
+
+    def _is_late(self) -> bool:
+        return self._waited_ms() >= self._limit_ms
+
+    def are_awaited(self) -> bool:
+        """Whether one of the schedulers has not added its job yet, and there is time left."""
+        self._is_over = self._is_over or self._is_late() or not self._ask_engine()
+        return not self._is_over
+
+    def _ask_engine(self) -> bool:
+        try:
+            with fail_fast(self._is_late):
+                return self._engine.has_due_scheduler(self._queue, self._waited_ms())
+        except StorageError:  # An older owner lacks the operation, or the storage is unavailable.
+            return False
+
+    def wait(self) -> int | None:
+        """Blocks while they `are_awaited`, and returns what is left of the timeout."""
+        while self.are_awaited():
+            self._engine.clock.wait(Waiter().lock, next_pause_ms(self._waited_ms(), self._limit_ms))
+        # Unlike a timeout of 0, one of 1 ms also ends the wait during an outage.
+        return self._timeout_ms and max(1, self._timeout_ms - self._waited_ms())

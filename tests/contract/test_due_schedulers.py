@@ -1,0 +1,83 @@
+"""`wait_until_empty` waits for the jobs of the schedulers that were due when it was called."""
+
+import asyncio
+import threading
+
+import pytest
+
+from bunqueue_py import WaitTimeoutError, Worker
+from bunqueue_py.client import due_schedulers
+from bunqueue_py.engines.runtime.loop import MaintenanceLoop
+from tests.support.waiting import TIMEOUT
+
+pytestmark = pytest.mark.threads
+
+
+@pytest.fixture(params=["plain", "aio"])
+def wait(request):
+    if request.param == "plain":
+        return lambda queue, timeout: queue.wait_until_empty(timeout)
+    return lambda queue, timeout: asyncio.run(queue.aio.wait_until_empty(timeout))
+
+
+@pytest.fixture
+def held(manager, monkeypatch):
+    """No scheduler fires until this event is set. Another queue has a scheduler that is due."""
+    may_run, is_held = threading.Event(), threading.Event()
+    run_pass = MaintenanceLoop.run_pass
+
+    def late_pass(loop):
+        if loop._name == "scheduler":
+            is_held.set()
+            may_run.wait(TIMEOUT)
+        return run_pass(loop)
+
+    monkeypatch.setattr(MaintenanceLoop, "run_pass", late_pass)
+    monkeypatch.setattr(due_schedulers, "LONGEST_WAIT_MS", 10_000 * TIMEOUT)
+    manager.schedulers.upsert("other", "due", every=3600, immediately=True)
+    assert is_held.wait(TIMEOUT)
+    yield may_run
+    for scheduler in manager.schedulers.list():
+        manager.schedulers.remove(scheduler.queue, scheduler.id)
+    may_run.set()
+
+
+def test_the_wait_includes_the_job_of_a_due_scheduler(queue, held, wait):
+    ran = []
+    queue.schedulers.upsert("sync", every=3600, immediately=True)
+    timer = threading.Timer(0.1, held.set)
+    with Worker(queue, ran.append):
+        timer.start()
+        wait(queue, TIMEOUT)
+        assert len(ran) == 1
+    timer.join()
+
+
+def test_the_wait_for_a_scheduler_ends_at_the_timeout_or_its_own_limit(
+    queue, held, wait, monkeypatch
+):
+    queue.schedulers.upsert("sync", every=3600, immediately=True)
+    wait(queue, 0)
+    wait(queue, 0.02)
+    monkeypatch.setattr(due_schedulers, "LONGEST_WAIT_MS", 20)
+    wait(queue, None)
+    assert queue.schedulers.get("sync").runs == 0
+    queue.add("n")
+    with pytest.raises(WaitTimeoutError):
+        wait(queue, 0.02)
+    queue.drain()
+
+
+def test_other_schedulers_are_not_awaited(queue, held, wait):
+    queue.schedulers.upsert("later", every=3600)
+    queue.schedulers.upsert("needs a worker", every=3600, immediately=True, skip_if_no_worker=True)
+    queue.schedulers.upsert("paused", every=3600, immediately=True)
+    queue.schedulers.pause("paused")
+    wait(queue, None)
+    assert queue.schedulers.get("needs a worker").skipped == 0
+
+
+def test_a_scheduler_that_became_due_after_the_wait_began_does_not_count(manager, queue, held):
+    queue.schedulers.upsert("sync", every=3600, immediately=True)
+    assert manager.backend.has_due_scheduler("q", 0)
+    assert not manager.backend.has_due_scheduler("q", 1000 * TIMEOUT)
