@@ -5,7 +5,7 @@ from contextlib import ExitStack, contextmanager
 
 import pytest
 
-from bunqueue_py import JobSpec, JobStateError, LockError, Queue, QueueManager, Worker
+from bunqueue_py import BatchOptions, JobSpec, JobStateError, LockError, Queue, QueueManager, Worker
 from bunqueue_py.testing import Harness
 from tests.support.checks import check
 from tests.support.clocks import StandingClock
@@ -105,6 +105,18 @@ def test_a_waiting_job_whose_priority_is_raised_overtakes_prefetched_jobs(h):
     assert run_with_control(h, control)[1] == [0, "urgent", 1, 2, 3, 4, 5]
 
 
+def test_a_change_that_cannot_affect_the_prefetched_jobs_leaves_them_alone(h):
+    def control(queue, jobs):
+        queue.add("n", delay=60).change_priority(1)
+        waiting = queue.add("n", priority=2)
+        waiting.change_priority(1)
+        waiting.update_data("new")
+        waiting.remove()
+        assert queue.counts().active == JOBS
+
+    run_with_control(h, control)
+
+
 def test_the_running_job_is_not_taken_back(h):
     def control(queue, jobs):
         for change in (jobs[0].remove, jobs[0].discard, lambda: jobs[0].change_priority(1)):
@@ -112,6 +124,7 @@ def test_the_running_job_is_not_taken_back(h):
                 change()
         with pytest.raises(LockError):
             jobs[0].update_data("new")
+        assert queue.counts().active == JOBS
 
     assert run_with_control(h, control)[1] == list(range(JOBS))
 
@@ -205,22 +218,40 @@ def test_the_prefetched_jobs_of_a_connected_process_are_left_alone(path):
 
 
 @pytest.mark.threads
-@pytest.mark.parametrize("prefetch", [1, JOBS])
+@pytest.mark.parametrize(
+    ("is_async", "options"),
+    [
+        (False, {"prefetch": 1}),
+        (False, {"prefetch": JOBS}),
+        (False, {"batch": BatchOptions(2, 0)}),
+        (True, {}),
+        (True, {"batch": BatchOptions(2, 0)}),
+    ],
+)
 def test_a_workers_pause_applies_to_a_claim_that_is_under_way(
-    manager, queue, monkeypatch, prefetch
+    manager, queue, monkeypatch, is_async, options
 ):
-    claim, claimed, is_paused = manager.backend.claim, threading.Event(), threading.Event()
+    claim, claim_async = manager.backend.claim, manager.backend.claim_async
+    claimed, is_paused, ran = threading.Event(), threading.Event(), []
 
-    def slow_claim(*arguments):
-        jobs = claim(*arguments)
+    def after_pause(jobs):
         claimed.set()
         assert is_paused.wait(TIMEOUT)
         return jobs
 
-    monkeypatch.setattr(manager.backend, "claim", slow_claim)
+    async def slow_claim_async(*arguments):
+        return after_pause(await claim_async(*arguments))
+
+    def handler(given):
+        ran.extend(job.data for job in (given if "batch" in options else [given]))
+
+    async def async_handler(given):
+        handler(given)
+
+    monkeypatch.setattr(manager.backend, "claim", lambda *a, **k: after_pause(claim(*a, **k)))
+    monkeypatch.setattr(manager.backend, "claim_async", slow_claim_async)
     queue.add_bulk([("n", n) for n in range(JOBS)])
-    ran = []
-    with Worker(queue, lambda job: ran.append(job.data), prefetch=prefetch) as worker:
+    with Worker(queue, async_handler if is_async else handler, **options) as worker:
         assert claimed.wait(TIMEOUT)
         worker.pause()
         is_paused.set()
