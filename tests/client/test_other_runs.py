@@ -80,6 +80,20 @@ def test_finished_jobs_and_jobs_with_steps_stay(manager, suspend):
     assert rows_after_a_start(manager) == ["completes", "sleeps"]
 
 
+@pytest.mark.parametrize("is_automatic", [False, True])
+def test_a_retried_row_stays_until_it_has_completed(manager, suspend, is_automatic):
+    queue = Queue("q", manager)
+    queue.dlq.configure(auto_retry=is_automatic, retry_interval=0.001)
+    suspend(manager, ["retried", "waits"], attempts=1)
+    manager.fail(manager.pull(queue), "the server is down")
+    if not is_automatic:
+        queue.dlq.retry_all()
+    until(lambda: len(queue) == 2, "the retry")
+    assert rows_after_a_start(manager) == ["retried"]
+    manager.ack(manager.pull(queue), "the answer of any run")
+    assert rows_after_a_start(manager) == []
+
+
 def test_rows_stay_while_a_worker_serves_their_queue(manager, suspend):
     suspend(manager, ["a"], delay=3600)
     with Worker(Queue("q", manager), print):
