@@ -252,6 +252,11 @@ def before_statement(monkeypatch, beginning, call):
     monkeypatch.setattr(sqlite3, "connect", lambda *a, **k: connect(*a, **k, factory=Connection))
 
 
+def test_a_sync_also_flushes_the_drives_cache_on_macos(path):
+    with closing(Checkpoint(str(path), "json")) as file:
+        assert file._run("PRAGMA checkpoint_fullfsync").fetchone() == (1,)
+
+
 def test_a_folder_without_shared_memory_gets_advice(path, monkeypatch):
     def fail():
         error = sqlite3.OperationalError("disk I/O error")
