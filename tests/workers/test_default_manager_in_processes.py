@@ -59,6 +59,7 @@ from bunqueue_py import *
 configure("jobs.db", share=True)
 
 def handle(job):
+    assert repr(get_default_manager()) == "<QueueManager not connected, open>"
     Worker(Queue("other"), print).close()
     get_default_manager().events.close()
     get_default_manager().close()
