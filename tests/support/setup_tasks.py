@@ -4,6 +4,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from bunqueue_py import Tasks
+from tests.support.waiting import until
 
 tasks = Tasks(attempts=1)
 
@@ -43,3 +44,19 @@ def load_as_planned():
 @tasks.task(queue="reloading", setup=load_as_planned, executor="process")
 def reloading(row):
     return row
+
+
+def load_the_only_copy():
+    """Fails in every process but the first, once the first has run a job."""
+    try:
+        Path("copy").mkdir()
+    except FileExistsError:
+        until(Path("has run").exists, "the first process works")
+        with Path("failures").open("a") as failures:
+            failures.write("x")
+        raise MemoryError("no room for a second copy") from None
+
+
+@tasks.task(queue="crowded", setup=load_the_only_copy, executor="process")
+def crowded():
+    Path("has run").touch()
