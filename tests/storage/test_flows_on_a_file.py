@@ -13,7 +13,7 @@ from bunqueue_py import (
     StorageError,
     UnrecoverableError,
 )
-from bunqueue_py.model.links import INLINE_EDGES
+from bunqueue_py.model.links import EDGES_A_ROW, IGNORE, INLINE_EDGES, Links
 
 WIDTH = INLINE_EDGES + 1
 
@@ -54,3 +54,26 @@ def test_a_flow_looks_for_an_uncommitted_job_only_when_it_is_used(path):
             flow.counts()
         app.commit()
         assert flow.counts().waiting == 1
+
+
+def test_the_row_of_an_edge_is_found_without_searching_all_edges():
+    comparisons = []
+
+    class Id(str):
+        __hash__ = str.__hash__
+
+        def __eq__(self, other):
+            comparisons.append(other)
+            return super().__eq__(other)
+
+    links = Links()
+    for added in (range(300), range(300, 600), ()):
+        for number in added:
+            links.add(Id(number), IGNORE, child=False)
+        if not added:
+            links.drop("0")
+        chunks = list(links.chunks())
+        comparisons.clear()
+        found = [links.chunk_with(job_id) for job_id in links.edges]
+        assert not comparisons
+        assert found == [(n // EDGES_A_ROW, chunks[n // EDGES_A_ROW]) for n in range(len(found))]
