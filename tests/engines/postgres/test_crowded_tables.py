@@ -114,3 +114,14 @@ def test_schedulers_of_all_queues_are_found_by_a_range_of_ids(manager, sql, sche
     ((report,),) = sql(f"explain (analyze, buffers, format json) {query}").fetchone()
     sql(f"delete from {table}")
     assert report["Plan"]["Shared Hit Blocks"] + report["Plan"]["Shared Read Blocks"] < 10
+
+
+def test_an_ignored_failure_does_not_read_the_edges_of_earlier_ones(opened, rows_read, sql, schema):
+    with opened(background=False) as manager:
+        root = manager.push("root")
+        inputs = manager.push_batch("q", [JobSpec("input", depends_on=[root]) for _ in range(MANY)])
+        last = manager.push("last", depends_on=inputs, on_dependency_failure="ignore")
+        root.cancel()
+        assert last.refresh().state == "waiting"
+    query = "select idx_tup_read from pg_stat_user_indexes where indexrelid = %s::regclass"
+    assert sql(query, [f"{schema}.edge_unmet"]).fetchone()[0] < 20 * MANY
