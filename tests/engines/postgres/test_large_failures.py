@@ -104,14 +104,15 @@ def test_the_heartbeats_of_other_jobs_do_not_wait_for_a_failure(
         with slow_dependents(manager, root) as dependents:
             worker.start()
             gate.await_begun()
-            until(blocked_calls, "the failure is under way")
+            until(lambda: blocked_calls(0.5), "the failure is under way")
             for _ in range(2):
                 before = beat_ms(healthy)
                 until(lambda before=before: beat_ms(healthy) > before, "a heartbeat")
         until(lambda: manager.get_state(dependents[-1]) == "failed", "the failure")
         gate.open.set()
         worker.close()
-        assert (healthy.refresh().state, root.refresh().attempts_made) == ("completed", 1)
+        assert (healthy.refresh().state, healthy.refresh().attempts_made) == ("completed", 0)
+        assert root.refresh().attempts_made == 1
 
 
 def test_a_heartbeat_renews_the_lock_of_a_job_that_is_adding_a_child(manager, sql, schema, beat_ms):
