@@ -5,15 +5,16 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable
 from functools import partial
+from threading import current_thread
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from bunqueue_py._util.durations import timeout_to_ms
 from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.client.queue import Queue
+from bunqueue_py.clock import elapsed
 from bunqueue_py.job import Job
 from bunqueue_py.model.checks import name_of_queue
 from bunqueue_py.testing import hints
-from bunqueue_py.testing.stepping import EndlessWaitError, is_loop_idle
+from bunqueue_py.testing.stepping import EndlessWaitError
 from bunqueue_py.types import Duration
 
 if TYPE_CHECKING:
@@ -23,9 +24,11 @@ T = TypeVar("T")
 
 MAX_WAITING_PULLS = 100_000
 """A loop counts as endless if more pulls than this have let time pass."""
-MAX_IDLE_PULLS = 1_000
-"""The same for pulls in a row that time out on a queue without jobs or schedulers."""
-POLL_S = 0.001
+MAX_WAITING_PULLS_ON_POSTGRES = 5_000
+MAX_TIMEOUTS = 1_000
+"""The same for timeouts in a row, if the queue is paused or has neither jobs nor schedulers."""
+OTHER_TASKS_S = 0.2
+"""How long an `aio` pull lets the other tasks of its event loop add a job, in real time."""
 
 
 class PullingManager(QueueManager):
@@ -33,71 +36,74 @@ class PullingManager(QueueManager):
 
     _simulation: Simulation
     _waiting_pulls = 0
-    _idle_pulls = 0
+    _timeouts = 0
 
     def pull(self, queue: Queue | str, timeout: Duration | None = 0, **options: Any) -> Job | None:
-        pull = partial(super().pull, queue, timeout, **options)
-        return self._pull_in_virtual_time(name_of_queue(queue), timeout, pull)
+        return self._pull(queue, timeout, partial(super().pull, queue, timeout, **options))
 
     def pull_batch(
         self, queue: Queue | str, max_jobs: int, timeout: Duration | None = 0, **options: Any
     ) -> list[Job]:
         pull = partial(super().pull_batch, queue, max_jobs, timeout, **options)
-        return self._pull_in_virtual_time(name_of_queue(queue), timeout, pull)
+        return self._pull(queue, timeout, pull)
 
-    def _pull_in_virtual_time(
-        self, queue: str, timeout: Duration | None, pull: Callable[[], T]
-    ) -> T:
+    def _pull(self, queue: Queue | str, timeout: Duration | None, pull: Callable[[], T]) -> T:
+        simulation = self._simulation
+        if timeout and simulation.is_called_by_test() and not simulation.in_handler:
+            return self._pull_in_virtual_time(name_of_queue(queue), pull)
+        try:
+            return pull()
+        except EndlessWaitError:
+            raise hints.no_job_error(simulation, name_of_queue(queue)) from None
+
+    def _pull_in_virtual_time(self, queue: str, pull: Callable[[], T]) -> T:
         clock = self._simulation.clock
         began_ms = clock.timeline_ms()
-        clock.moves_in_waits = timeout is not None
+        clock.pulling_thread = current_thread()
         try:
             jobs = pull()
-        except EndlessWaitError:
-            raise hints.no_job_error(self._simulation, queue) from None
         finally:
-            clock.moves_in_waits = False
-        if jobs:
-            self._idle_pulls = 0
-        if clock.timeline_ms() > began_ms:
-            self._count_waiting_pull(queue)
+            clock.pulling_thread = None
+        self._timeouts = 0 if jobs else self._timeouts + 1
+        self._waiting_pulls += clock.timeline_ms() > began_ms
+        if self._is_endless(queue):
+            self._waiting_pulls = self._timeouts = 0
+            raise hints.endless_pulls_error(self._simulation, queue)
         return jobs
 
-    def _count_waiting_pull(self, queue: str) -> None:
-        self._waiting_pulls += 1
-        if self._engine.is_empty(queue) and not self._engine.list_schedules(queue, False):
-            self._idle_pulls += 1
-        if self._waiting_pulls > MAX_WAITING_PULLS or self._idle_pulls > MAX_IDLE_PULLS:
-            self._waiting_pulls = self._idle_pulls = 0
-            raise hints.endless_pulls_error(self._simulation, queue)
+    def _is_endless(self, queue: str) -> bool:
+        engine = self._engine
+        limit = MAX_WAITING_PULLS_ON_POSTGRES if engine.uses_network else MAX_WAITING_PULLS
+        if self._timeouts and not self._timeouts % MAX_TIMEOUTS:
+            is_unused = engine.is_empty(queue) and not engine.list_schedules(queue, False)
+            if is_unused or engine.is_paused(queue):
+                return True
+        return self._waiting_pulls > limit
 
     async def _pull_async(
         self, queue: Queue | str, max_jobs: int, timeout: Duration | None, **options: Any
     ) -> list[Job]:
         simulation = self._simulation
-        pull = partial(self.pull_batch, queue, max_jobs, timeout, **options)
-        has_job = partial(simulation.engine.has_job, name_of_queue(queue))
-        timeout_ms = timeout_to_ms(timeout)
-        if not timeout_ms or has_job():
-            return pull()
-        await simulation.while_awaiting(partial(simulation.run_while_waiting, has_job))
-        await self._let_other_tasks_act(has_job, timeout_ms)
+        pull = partial(super().pull_batch, queue, max_jobs, timeout, **options)
+        if not (timeout and simulation.is_called_by_test()):
+            return self._pull(queue, timeout, pull)
+        name = name_of_queue(queue)
+        has_job = partial(simulation.engine.has_job, name)
+        if not (has_job() or simulation.off_loop.callers_loops):
+            simulation.run_while_waiting(has_job)  # Plain handlers expect the test's thread.
+        if has_job() and (jobs := super().pull_batch(queue, max_jobs, 0, **options)):
+            self._timeouts = 0
+            return jobs
+        await self._let_other_tasks_act(has_job)
+        timed_pull = partial(self._pull_in_virtual_time, name, pull)
         # The handlers that run while time passes may need this event loop.
         needs_loop = simulation.uses_app_loop or simulation.off_loop.callers_loops
-        return await simulation.off_loop(pull) if needs_loop and not has_job() else pull()
+        return await simulation.off_loop(timed_pull) if needs_loop else timed_pull()
 
-    async def _let_other_tasks_act(self, has_job: Callable[[], bool], timeout_ms: int) -> None:
-        """Waits in real time for a job, as long as a task of the event loop could add one."""
-        loop = asyncio.get_running_loop()
-        deadline = loop.time() + timeout_ms / 1000
-        pulling = self._simulation.pulling_tasks
-        pulling.append(task := asyncio.current_task())
-        try:
-            await asyncio.sleep(0)  # Otherwise one consumer would keep the others from running.
-            while not has_job() and loop.time() < deadline:
-                # Each other task in this loop has one pending call, which adds no job.
-                if len(asyncio.all_tasks()) < 2 or is_loop_idle(loop, pulling, len(pulling) - 1):
-                    return
-                await asyncio.sleep(POLL_S)
-        finally:
-            pulling.remove(task)
+    async def _let_other_tasks_act(self, has_job: Callable[[], bool]) -> None:
+        """Spins instead of sleeping, because a test may have frozen the event loop's clock. A loop
+        that waits out a long delay spends the real time only on its first pull."""
+        deadline = elapsed.monotonic() + (0 if self._timeouts else OTHER_TASKS_S)
+        await asyncio.sleep(0)
+        while len(asyncio.all_tasks()) > 1 and elapsed.monotonic() < deadline and not has_job():
+            await asyncio.sleep(0)

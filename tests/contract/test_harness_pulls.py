@@ -1,12 +1,15 @@
 """On the harness, a pull with a timeout lets virtual time pass."""
 
 import asyncio
+import threading
+from concurrent.futures import ThreadPoolExecutor
 from datetime import timedelta
 
 import pytest
 
 from bunqueue_py import Backoff, BunqueueError, Queue, Tasks
 from bunqueue_py.testing import Harness, pulls
+from tests.support.waiting import TIMEOUT
 
 PULLS = {
     "pull": lambda manager, timeout: manager.pull("q", timeout),
@@ -83,6 +86,34 @@ def test_the_waits_of_a_handler_that_runs_during_a_pull_move_no_clock(h):
         h.queue("q").add("n", delay=1).result(timeout=5)
 
 
+def test_the_pull_of_a_handler_or_another_thread_moves_no_clock(h, pull):
+    began = h.now
+    h.worker("other", lambda job: pull(h.manager, 60))
+    job = h.queue("other").add("n", attempts=1)
+    h.run_until_idle()
+    assert "can never end" in job.refresh().error
+    with ThreadPoolExecutor() as pool, pytest.raises(BunqueueError, match="can never end"):
+        pool.submit(pull, h.manager, 60).result()
+    assert h.now == began
+
+
+def test_an_async_pull_runs_ready_jobs_on_the_tests_thread():
+    with Harness(app_loop=True, waits_run_jobs=True) as h:
+        h.worker("other", lambda job: h.queue("q").add("n", threading.get_ident()).id)
+        h.queue("other").add("n")
+        assert asyncio.run(h.manager.aio.pull("q", 5)).data == threading.get_ident()
+
+
+def test_a_loop_on_a_paused_queue_gets_an_error_that_says_so(h, monkeypatch):
+    monkeypatch.setattr(pulls, "MAX_TIMEOUTS", 3)
+    queue = h.queue("q")
+    queue.add("n")
+    queue.pause()
+    with pytest.raises(BunqueueError, match=r"(?s)does not seem to end.*paused"):
+        for _ in range(3):
+            h.manager.pull(queue, 1)
+
+
 def test_a_pull_with_waits_run_jobs_runs_only_the_jobs_that_it_needs(pull):
     with Harness(waits_run_jobs=True) as h:
         pages, began = h.queue("pages"), h.now
@@ -99,8 +130,9 @@ def test_a_pull_with_waits_run_jobs_runs_only_the_jobs_that_it_needs(pull):
 
 @pytest.mark.parametrize("has_scheduler", [False, True])
 def test_an_endless_consumer_gets_an_error(h, monkeypatch, has_scheduler):
-    monkeypatch.setattr(pulls, "MAX_IDLE_PULLS", 5)
+    monkeypatch.setattr(pulls, "MAX_TIMEOUTS", 6)
     monkeypatch.setattr(pulls, "MAX_WAITING_PULLS", 20)
+    monkeypatch.setattr(pulls, "MAX_WAITING_PULLS_ON_POSTGRES", 20)
     if has_scheduler:
         h.queue("q").schedulers.upsert("often", every=1)
     began = h.now
@@ -111,7 +143,9 @@ def test_an_endless_consumer_gets_an_error(h, monkeypatch, has_scheduler):
     assert seconds_since(h, began) == (21 if has_scheduler else 6)
 
 
-def test_an_async_pull_gets_the_job_of_another_coroutine_before_time_passes(h):
+def test_an_async_pull_gets_the_job_of_another_coroutine_before_time_passes(h, monkeypatch):
+    monkeypatch.setattr(pulls, "OTHER_TASKS_S", TIMEOUT)
+
     async def add_later():
         await asyncio.sleep(0.01)
         return h.queue("q").add("n")
@@ -124,7 +158,7 @@ def test_an_async_pull_gets_the_job_of_another_coroutine_before_time_passes(h):
     assert (pulled, h.now) == (added, began)
 
 
-def test_two_async_consumers_do_not_wait_for_each_other_in_real_time(h):
+def test_two_async_consumers_wait_for_no_other_task_for_long(h):
     async def consume(queue):
         job = queue.add("n", backoff=Backoff.fixed(6000))
         h.manager.fail(await h.manager.aio.pull(queue), "busy")
@@ -134,7 +168,10 @@ def test_two_async_consumers_do_not_wait_for_each_other_in_real_time(h):
         return job.result(0)
 
     async def main():
-        return await asyncio.gather(*(consume(Queue(name, h.manager)) for name in "ab"))
+        sleeper = asyncio.create_task(asyncio.sleep(3600))
+        results = await asyncio.gather(*(consume(Queue(name, h.manager)) for name in "ab"))
+        sleeper.cancel()
+        return results
 
     assert asyncio.run(main()) == ["done", "done"]
 
