@@ -6,6 +6,9 @@ import sqlite3
 import subprocess
 import sys
 from contextlib import closing
+from datetime import date, time, timedelta, timezone
+from decimal import Decimal
+from zoneinfo import ZoneInfo
 
 import pytest
 
@@ -20,6 +23,7 @@ from bunqueue_py import (
 
 np = pytest.importorskip("numpy")
 pd = pytest.importorskip("pandas")
+tz = pytest.importorskip("dateutil.tz")
 
 ARRAY = b' ["array","dtype","<i2","shape",["tuple",1,2],"data",["bytes","AQACAA=="]]'
 
@@ -47,6 +51,16 @@ def round_trip(manager):
             pd.Series([1.5], pd.Index(["a"], dtype=object), name=7),
             b' ["series","dtypes",["list","float64","object"],"names",["list",7,null],'
             b'"index",["list","a"],"values",["list",1.5]]',
+        ),
+        (
+            pd.Series([2], pd.MultiIndex.from_arrays([["a"]])),
+            b' ["series","dtypes",["list","int64","object"],"names",["list",null,null],'
+            b'"index",["list",["tuple","a"]],"values",["list",2]]',
+        ),
+        (
+            pd.DataFrame({"label": ["a", "a"]}).value_counts(),
+            b' ["series","dtypes",["list","int64","object"],"names",["list","count",null,"label"],'
+            b'"index",["list",["tuple","a"]],"values",["list",2]]',
         ),
     ],
 )
@@ -129,6 +143,107 @@ def test_other_values_are_refused_with_a_remedy(round_trip, value, remedy):
         round_trip(value)
 
 
+TIMES = pd.DatetimeIndex(["2030-01-02 03:04:05", None, "2030-07-01"])
+IN_UTC = TIMES.tz_localize("UTC")
+UNITS = ("s", "ms", "us", "ns")
+NUMBERS = "bool int8 uint64 float32 float64 object Sparse[int] Sparse[float] Sparse[bool]".split()
+NULLABLE = "Int8 UInt64 Float32 Float64 boolean".split()
+ZONES = ["Europe/Berlin", ZoneInfo("Asia/Tokyo"), timezone(timedelta(hours=-5.5)), tz.tzlocal()]
+NAMELESS_ZONES = [tz.tzutc(), tz.tzoffset(None, 60), tz.gettz("Europe/Berlin"), tz.tzstr("EST5EDT")]
+
+ACCEPTED = [
+    *(pd.Series([1, 0], dtype=dtype) for dtype in NUMBERS),
+    *(pd.Series([1, None], dtype=dtype) for dtype in NULLABLE),
+    *(pd.Series(["a", None], dtype=dtype) for dtype in (object, "str", "string")),
+    *(pd.Series(TIMES.as_unit(unit)) for unit in UNITS),
+    *(pd.Series((TIMES - TIMES[0]).as_unit(unit)) for unit in UNITS),
+    *(pd.Series(IN_UTC.tz_convert(zone)) for zone in ZONES),
+    pd.Series(pd.to_timedelta([106_751], unit="D")),
+    pd.Series([("a",), ("b", "c")]),
+    pd.Series([[1], [2]]),
+]
+REFUSED = [
+    *(pd.Series(IN_UTC.tz_convert(zone)) for zone in NAMELESS_ZONES),
+    pd.Series(IN_UTC.tz_convert(timezone(timedelta(hours=2), "CEST"))),
+    pd.Series(TIMES.to_period("D")),
+    pd.Series(pd.interval_range(0, 2)),
+    pd.Series(pd.to_datetime([1])),
+    pd.Series(np.array([5 * 10**13, 0], "m8[s]")),
+    pd.Series([1, 0], dtype=pd.SparseDtype(int, 1)),
+    pd.Series(["a"], dtype="category"),
+    pd.Series([1j]),
+]
+
+
+def places_of(column):
+    """The column as the values of a Series, and as its index."""
+    index = pd.Index(column.array, dtype=column.dtype, name="label", tupleize_cols=False)
+    return [column, pd.Series(range(len(column)), index)]
+
+
+def assert_comes_back(round_trip, column):
+    for series in (*places_of(column), *places_of(column[:0])):
+        (copy,) = round_trip({"nested": [series]})["nested"]
+        assert described(copy) == described(series)
+
+
+def described(series):
+    """Uses the names of dtypes, because a time zone may come back from another library."""
+    return [(each.name, str(each.dtype), repr(each.tolist())) for each in (series, series.index)]
+
+
+def assert_is_refused(manager, column):
+    for series in places_of(column):
+        with pytest.raises(SerializationError, match="Cannot store"):
+            manager.backend.encode(series)
+
+
+@pytest.mark.parametrize("column", ACCEPTED, ids=lambda column: str(column.dtype))
+def test_a_dtype_comes_back_as_values_and_as_index(round_trip, column):
+    assert_comes_back(round_trip, column)
+
+
+@pytest.mark.parametrize("column", REFUSED, ids=lambda column: str(column.dtype))
+def test_a_dtype_that_would_not_come_back_is_refused_when_it_is_stored(manager, column):
+    assert_is_refused(manager, column)
+
+
+def test_the_dtypes_of_arrow_come_back_or_are_refused(manager, round_trip):
+    pa = pytest.importorskip("pyarrow")
+
+    def column(value):
+        return pd.Series(pd.arrays.ArrowExtensionArray(pa.array([value, None])))
+
+    for value in (True, 2**62 + 1, 0.1, b"a", date(2030, 1, 2), time(3), IN_UTC[0], timedelta(1)):
+        assert_comes_back(round_trip, column(value))
+    for value in (Decimal("1.5"), [1], {"a": 1}):
+        assert_is_refused(manager, column(value))
+
+
+@pytest.mark.parametrize("name", ["label", 0, None])
+@pytest.mark.parametrize(
+    "labels", [["a", "b"], [1.5, np.nan], pd.array([2**62 + 1, None]), [(1, 2), (3, 4)]], ids=str
+)
+def test_a_multiindex_of_one_level_comes_back(round_trip, labels, name):
+    series = pd.Series([1, 2], pd.MultiIndex.from_arrays([labels], names=[name]))
+    pd.testing.assert_series_equal(round_trip(series), series, check_exact=True)
+
+
+@pytest.mark.parametrize(
+    "index",
+    [
+        pd.MultiIndex.from_arrays([pd.Categorical(["a"])]),
+        pd.MultiIndex.from_arrays([IN_UTC[:1].tz_convert(tz.tzutc())]),
+        pd.MultiIndex.from_arrays([["a"]], names=[pd.Period("2030")]),
+        pd.MultiIndex.from_arrays([[]], names=["label"]),
+        pd.Index([([1],)], tupleize_cols=False),
+        pd.RangeIndex(10, 0, -5),
+    ],
+)
+def test_an_index_that_changes_its_dtype_or_name_keeps_its_labels(round_trip, index):
+    assert round_trip(pd.Series(1, index)).index.tolist() == index.tolist()
+
+
 WEIGHTS = np.ones(2)
 
 
@@ -157,6 +272,18 @@ def test_the_digests_depend_neither_on_the_process_nor_on_the_version_of_pandas(
         "33106967b8be",
         "d37c8ba5a04d",
     ]
+
+
+def test_the_name_of_a_level_stays_out_of_the_digest(path):
+    pydantic = pytest.importorskip("pydantic")
+    # A row with such a model is identified by its stored bytes.
+    page = pydantic.create_model("Page", __module__="pages", url=(pydantic.AnyUrl, ...))
+    serializer = JsonSerializer()
+    serializer.register(page)
+    counts = pd.DataFrame({'a "b"': [1, 1]}).value_counts()
+    unnamed = pd.Series([1], pd.Index([1], name="label"))
+    rows = [counts, [page(url="https://example.org"), counts, counts.rename(None), unnamed]]
+    assert digests(path, rows, serializer) == ["2ecefa0ea164", "542dc15c1971"]
 
 
 def test_arrays_that_the_application_encodes_keep_their_digests(path):
