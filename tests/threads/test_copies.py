@@ -1,0 +1,146 @@
+"""A collection that is read without a lock must be copied atomically; see locking.md.
+
+Each case returns two functions: one reads a collection, and the other changes it meanwhile.
+"""
+
+import sys
+import threading
+import time
+from collections import deque
+from types import SimpleNamespace
+from unittest.mock import Mock
+
+import pytest
+
+from bunqueue_py.engines.memory.ops import dependents, journaling, query
+from bunqueue_py.engines.memory.registries.dependencies import Dependencies
+from bunqueue_py.engines.memory.webhooks import DeliveryQueue
+from bunqueue_py.workers.executors.acks import PendingAcks
+from bunqueue_py.workers.executors.async_calls import RunningCalls
+from bunqueue_py.workers.executors.base import Slot
+from bunqueue_py.workers.executors.threads import ThreadExecutor
+
+pytestmark = pytest.mark.skipif(
+    getattr(sys, "_is_gil_enabled", lambda: True)(), reason="the GIL makes most copies atomic"
+)
+
+SIZE = 2000
+SECONDS = 0.5
+
+
+def changing_deque(items):
+    items.extend([(None, None)] * SIZE)
+    return lambda: items.append(items.popleft())
+
+
+def changing_dict(items, value=None):
+    items.update(dict.fromkeys(map(str, range(SIZE)), value))
+    return lambda: items.pop("new") if "new" in items else items.update(new=value)
+
+
+def new_acks(*slots):
+    return PendingAcks(slots, ack=None, after_ack=None, ack_and_claim=None, schedule_retry=None)
+
+
+def record_with(edges):
+    return SimpleNamespace(id="job", extras=SimpleNamespace(links=SimpleNamespace(edges=edges)))
+
+
+def prefetched_jobs():
+    slot = Slot(None)
+    executor = SimpleNamespace(
+        _isolated=deque(), slots=[slot], _started_jobs=list, _acks=new_acks()
+    )
+    return lambda: ThreadExecutor._held_jobs(executor), changing_deque(slot.prefetched)
+
+
+def joint_acks():
+    acks = new_acks()
+    return acks.jobs, changing_deque(acks.joint)
+
+
+def acks_of_all_slots():
+    acks = new_acks("slot")
+    return acks.jobs, changing_deque(acks.held["slot"])
+
+
+def acks_of_one_slot():
+    acks = new_acks("slot")
+    return lambda: acks.jobs_of("slot"), changing_deque(acks.held["slot"])
+
+
+def unfinished_jobs_of_a_call():
+    call = Mock(unfinished={})
+    return lambda: RunningCalls().add(call), changing_dict(call.unfinished)
+
+
+def shards_that_the_journal_lacks():
+    behind = set(range(SIZE))
+    shards = SimpleNamespace(shards=[None] * (SIZE + 1), holding=lambda *_: True)
+    arguments = SimpleNamespace(shards=shards), SimpleNamespace(behind=behind)
+    return (
+        lambda: journaling.try_to_journal(*arguments),
+        lambda: behind.remove(SIZE) if SIZE in behind else behind.add(SIZE),
+    )
+
+
+def dependents_of_a_job():
+    registry = Dependencies()
+    ids = registry.dependents["job"] = {}
+    return lambda: registry.waiting_for("job"), changing_dict(ids)
+
+
+def dependents_in_a_shard():
+    state, ids = SimpleNamespace(index={}), {}
+    return lambda: dependents._dependents_in_shard(state, None, ids), changing_dict(ids)
+
+
+def edges_for_a_retry():
+    edges = {}
+    return lambda: dependents.in_retry_order([record_with(edges)]), changing_dict(edges)
+
+
+def edges_below_a_job():
+    edges = {}
+    state = SimpleNamespace(index={"job": record_with(edges)})
+    return lambda: query.ids_below(state, "job"), changing_dict(edges)
+
+
+def held_back_webhooks():
+    outbox = DeliveryQueue(Mock(), None, None, None, threaded=False)
+    return lambda: len(outbox), changing_dict(outbox._held_back, deque())
+
+
+@pytest.mark.parametrize(
+    "case",
+    [
+        prefetched_jobs,
+        joint_acks,
+        acks_of_all_slots,
+        acks_of_one_slot,
+        unfinished_jobs_of_a_call,
+        shards_that_the_journal_lacks,
+        dependents_of_a_job,
+        dependents_in_a_shard,
+        edges_for_a_retry,
+        edges_below_a_job,
+        held_back_webhooks,
+    ],
+)
+def test_a_collection_can_be_read_while_another_thread_changes_it(case):
+    read, change = case()
+    done = threading.Event()
+
+    def keep_changing():
+        while not done.is_set():
+            change()
+
+    thread = threading.Thread(target=keep_changing)
+    thread.start()
+    try:
+        deadline = time.monotonic() + SECONDS
+        while time.monotonic() < deadline:
+            read()
+    finally:
+        done.set()
+        thread.join()
