@@ -12,7 +12,7 @@ _when: ContextVar[Callable[[], bool]] = ContextVar("bunqueue_py hurry", default=
 @contextmanager
 def fail_fast(when: Callable[[], bool] = lambda: True) -> Iterator[None]:
     """Once `when()` is true, calls in the block raise `StorageError` if the server is
-    unreachable."""
+    unreachable, or has not answered within a few seconds."""
     before = _when.set(when)
     try:
         yield

@@ -2,6 +2,8 @@
 
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
+from itertools import chain, repeat
+from unittest.mock import DEFAULT, Mock
 
 import psycopg
 import pytest
@@ -41,6 +43,13 @@ def beat_ms(sql, schema):
     return lambda job: sql(f"select beat_ms from {schema}.job where id = %s", [job.id]).fetchone()[
         0
     ]
+
+
+def fail_once_in_an_outage(manager, monkeypatch):
+    effects = chain([StorageError("the server is away")], repeat(DEFAULT))
+    fail = Mock(wraps=manager.backend.fail, side_effect=effects)
+    monkeypatch.setattr(manager.backend, "fail", fail)
+    return fail
 
 
 @pytest.mark.parametrize("cause", ["fail", "cancel", "timeout", "ttl"])
@@ -84,14 +93,8 @@ def test_the_heartbeats_of_other_jobs_do_not_wait_for_a_failure(
         gate(job)
 
     with QueueManager(PostgresStorage(address, schema=schema, timeout=300)) as manager:
-        fail, errors = manager.backend.fail, [StorageError("the server is away")] * is_resent
-
-        def fail_unless_away(*arguments, **options):
-            if errors:
-                raise errors.pop()
-            return fail(*arguments, **options)
-
-        monkeypatch.setattr(manager.backend, "fail", fail_unless_away)
+        if is_resent:
+            fail_once_in_an_outage(manager, monkeypatch)
         healthy, root = manager.push("work"), manager.push("work", name="root", attempts=1)
         worker = Worker(
             "work",
@@ -113,6 +116,23 @@ def test_the_heartbeats_of_other_jobs_do_not_wait_for_a_failure(
         worker.close()
         assert (healthy.refresh().state, healthy.refresh().attempts_made) == ("completed", 0)
         assert root.refresh().attempts_made == 1
+
+
+def test_a_resent_outcome_waits_for_its_commit_under_another_isolation_level(
+    address, schema, slow_dependents, blocked_calls, monkeypatch
+):
+    monkeypatch.setattr(database, "FAIL_FAST_S", 0.1)
+    options = "options=-cdefault_transaction_isolation%3Dserializable"
+    strict = f"{address}{'&' if '?' in address else '?'}{options}"
+    with QueueManager(PostgresStorage(strict, schema=schema)) as manager:
+        fail = fail_once_in_an_outage(manager, monkeypatch)
+        root = manager.push("work", attempts=1)
+        with slow_dependents(manager, root) as dependents:
+            worker = Worker("work", lambda job: 1 / 0, manager=manager).start()
+            until(lambda: blocked_calls(1), "the resent failure is under way")
+        until(lambda: manager.get_state(dependents[-1]) == "failed", "the failure")
+        worker.close()
+        assert fail.call_count == 2
 
 
 def test_a_heartbeat_renews_the_lock_of_a_job_that_is_adding_a_child(manager, sql, schema, beat_ms):
