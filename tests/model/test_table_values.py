@@ -54,7 +54,7 @@ def round_trip(manager):
         ),
         (
             pd.Series([2], pd.MultiIndex.from_arrays([["a"]])),
-            b' ["series","dtypes",["list","int64","object"],"names",["list",null,null],'
+            b' ["series","dtypes",["list","int64","object"],"names",["list",null,null,null],'
             b'"index",["list",["tuple","a"]],"values",["list",2]]',
         ),
         (
@@ -272,6 +272,11 @@ def test_the_digests_depend_neither_on_the_process_nor_on_the_version_of_pandas(
         "33106967b8be",
         "d37c8ba5a04d",
     ]
+
+
+def test_a_flat_index_of_tuples_stays_flat(round_trip):
+    series = pd.Series([1, 2], pd.Index([(1,), (None,)], tupleize_cols=False))
+    pd.testing.assert_series_equal(round_trip(series), series, check_exact=True)
 
 
 def test_the_name_of_a_level_stays_out_of_the_digest(path):
