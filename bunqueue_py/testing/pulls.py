@@ -52,9 +52,12 @@ class PullingManager(QueueManager):
         if timeout and simulation.is_called_by_test() and not simulation.in_handler:
             return self._pull_in_virtual_time(name_of_queue(queue), pull)
         try:
-            return pull()
+            jobs = pull()
         except EndlessWaitError:
             raise hints.no_job_error(simulation, name_of_queue(queue)) from None
+        if jobs:
+            self._timeouts = 0
+        return jobs
 
     def _pull_in_virtual_time(self, queue: str, pull: Callable[[], T]) -> T:
         clock = self._simulation.clock
@@ -91,8 +94,7 @@ class PullingManager(QueueManager):
         has_job = partial(simulation.engine.has_job, name)
         if not (has_job() or simulation.off_loop.callers_loops):
             simulation.run_while_waiting(has_job)  # Plain handlers expect the test's thread.
-        if has_job() and (jobs := super().pull_batch(queue, max_jobs, 0, **options)):
-            self._timeouts = 0
+        if has_job() and (jobs := self.pull_batch(queue, max_jobs, 0, **options)):
             return jobs
         await self._let_other_tasks_act(has_job)
         timed_pull = partial(self._pull_in_virtual_time, name, pull)
