@@ -6,7 +6,7 @@ from typing_extensions import Unpack
 
 from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.job import SearchResult
-from bunqueue_py.model.options import checked_queue_name
+from bunqueue_py.model.checks import checked_queue_name
 from bunqueue_py.model.search import SearchTerms, job_filter
 from bunqueue_py.types import JobState
 

@@ -9,8 +9,7 @@ from typing import Any, Protocol, runtime_checkable
 from bunqueue_py._util.log_calls import log
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.job import Job
-from bunqueue_py.model.checks import name_of_queue
-from bunqueue_py.model.options import checked_name
+from bunqueue_py.model.checks import checked_name, name_of_queue
 from bunqueue_py.tasks.task import Task
 
 _log = logging.getLogger("bunqueue_py.manager")

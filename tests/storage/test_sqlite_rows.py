@@ -12,6 +12,7 @@ import pytest
 
 from bunqueue_py import Backoff, FailureReason, StorageError, ValidationError
 from bunqueue_py.model.codec import read_options
+from bunqueue_py.model.deduplication import EXTEND, DedupPolicy
 from bunqueue_py.model.failure import Failure
 from bunqueue_py.model.import_path import ByPath, checked_importable, import_path
 from bunqueue_py.model.job import (
@@ -24,7 +25,7 @@ from bunqueue_py.model.job import (
     new_delivery,
 )
 from bunqueue_py.model.links import MET, Links
-from bunqueue_py.model.options import EXTEND, DedupPolicy, Keep, Options
+from bunqueue_py.model.options import Keep, Options
 from bunqueue_py.model.rows import (
     DATA,
     EXTRAS,

@@ -10,6 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from bunqueue_py import Backoff, FailureReason
+from bunqueue_py.model.deduplication import EXTEND, REPLACE, SKIP, AnyDedupPolicy, DedupPolicy
 from bunqueue_py.model.failure import Failure
 from bunqueue_py.model.job import (
     COMPLETED,
@@ -20,15 +21,7 @@ from bunqueue_py.model.job import (
     JobExtras,
     JobRecord,
 )
-from bunqueue_py.model.options import (
-    EXTEND,
-    REPLACE,
-    SKIP,
-    AnyDedupPolicy,
-    DedupPolicy,
-    Keep,
-    Options,
-)
+from bunqueue_py.model.options import Keep, Options
 from bunqueue_py.model.rows import (
     DATA,
     INLINE_BYTES,
