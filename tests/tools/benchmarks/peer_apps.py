@@ -56,6 +56,22 @@ def unfinished():
     return tasks.pending_count() + tasks.scheduled_count()
 """
 
+# The two settings of the scheduler are those that flexiq's manual recommends for throughput.
+FLEXIQ = """
+os.environ["FLEXIQ_LOG_LEVEL"] = "WARNING"  # The worker command has no option for the level.
+import flexiq
+
+tasks = flexiq.Queue(
+    ADDRESS, workers=CONCURRENCY, scheduler_poll_interval_ms=10, scheduler_batch_size=64
+)
+add = tasks.task(max_retries=9, retry_backoff=5, timeout=20)(send).delay
+tasks.on_failure(report)
+
+def unfinished():
+    counts = tasks.stats()
+    return counts["pending"] + counts["running"]
+"""
+
 CELERY = """
 import celery
 
@@ -186,6 +202,7 @@ WITH_HUEY = Side(
     "huey.bin.huey_consumer app.tasks --quiet --workers {concurrency}",
     3_000,
 )
+WITH_FLEXIQ = Side("flexiq", "SQLite", FLEXIQ, "flexiq.cli worker --app app:tasks", 600)
 WITH_CELERY = Side(
     "Celery",
     "Redis",

@@ -20,7 +20,7 @@ TIMEOUT_S = 120
 
 # These variables are removed from a child's environment. The other queues prefer them to their
 # arguments, so a variable could point a benchmark at a server that is in real use.
-PEER_VARIABLES = ("CELERY_", "RQ_", "PGQUEUER_", "PROCRASTINATE_")
+PEER_VARIABLES = ("CELERY_", "FLEXIQ_", "RQ_", "PGQUEUER_", "PROCRASTINATE_")
 
 
 class Command(NamedTuple):
