@@ -20,6 +20,7 @@ from bunqueue_py import (
     SerializationError,
     Tasks,
 )
+from bunqueue_py.tasks.digests import _LEVEL_NAME
 
 np = pytest.importorskip("numpy")
 pd = pytest.importorskip("pandas")
@@ -289,6 +290,13 @@ def test_the_name_of_a_level_stays_out_of_the_digest(path):
     unnamed = pd.Series([1], pd.Index([1], name="label"))
     rows = [counts, [page(url="https://example.org"), counts, counts.rename(None), unnamed]]
     assert digests(path, rows, serializer) == ["2ecefa0ea164", "542dc15c1971"]
+
+
+@pytest.mark.parametrize("name", ["count", ("a", 1), date(2030, 1, 2)], ids=str)
+def test_only_the_name_of_a_level_is_taken_out_of_encoded_rows(manager, name):
+    counts = pd.DataFrame({"label": [1]}).value_counts().rename(name)
+    encoded = manager.backend.encode([counts, ([1, None, 5], "index", [0])])
+    assert _LEVEL_NAME.sub(rb"\1", encoded) == encoded.replace(b',"label"', b"")
 
 
 def test_arrays_that_the_application_encodes_keep_their_digests(path):
