@@ -452,15 +452,16 @@ def test_the_owner_ends_the_threads_of_idle_connections(
 
 
 def growth(call: Callable[[], Any]) -> int:
-    """By how many bytes the memory of this process grows when the call is made a second time."""
+    """By how many bytes the memory of this process grows each time that the call is repeated. The
+    smaller of two measurements leaves out what is allocated only once, such as a new thread."""
     tracemalloc.start()
     try:
         sizes = []
-        for _ in range(2):
+        for _ in range(3):
             call()
             gc.collect()
             sizes.append(tracemalloc.get_traced_memory()[0])
-        return sizes[1] - sizes[0]
+        return min(sizes[1] - sizes[0], sizes[2] - sizes[1])
     finally:
         tracemalloc.stop()
 
