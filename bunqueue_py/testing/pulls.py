@@ -25,8 +25,10 @@ T = TypeVar("T")
 MAX_WAITING_PULLS = 100_000
 """A loop counts as endless if more pulls than this have let time pass."""
 MAX_WAITING_PULLS_ON_POSTGRES = 5_000
+"""Each pull queries the server there, so the usual limit would take over half an hour to reach."""
 MAX_TIMEOUTS = 1_000
-"""The same for timeouts in a row, if the queue is paused or has neither jobs nor schedulers."""
+"""A loop also counts as endless after this many timeouts in a row, if its queue is paused or has
+neither jobs nor schedulers."""
 OTHER_TASKS_S = 0.2
 """How long an `aio` pull lets the other tasks of its event loop add a job, in real time."""
 
