@@ -5,8 +5,9 @@ import threading
 
 import pytest
 
-from bunqueue_py import WaitTimeoutError, Worker
+from bunqueue_py import Queue, QueueManager, WaitTimeoutError, Worker
 from bunqueue_py.client import due_schedulers
+from bunqueue_py.clock import SystemClock
 from bunqueue_py.engines.runtime.loop import MaintenanceLoop
 from tests.support.waiting import TIMEOUT
 
@@ -81,3 +82,34 @@ def test_a_scheduler_that_became_due_after_the_wait_began_does_not_count(manager
     queue.schedulers.upsert("sync", every=3600, immediately=True)
     assert manager.backend.has_due_scheduler("q", 0)
     assert not manager.backend.has_due_scheduler("q", 1000 * TIMEOUT)
+
+
+class OversleepingClock(SystemClock):
+    """A long sleep of the maintenance thread lasts until another thread ends it."""
+
+    def __init__(self):
+        super().__init__()
+        self.is_asleep = threading.Event()
+        self.frozen_wall_ms = 1_800_000_001_000  # one second past the hour
+        self.wall_ms = lambda: self.frozen_wall_ms
+
+    def wait(self, lock, timeout_ms):
+        is_short = timeout_ms is not None and timeout_ms < 100
+        if is_short or "scheduler" not in threading.current_thread().name:
+            return super().wait(lock, timeout_ms)
+        if lock.acquire(timeout=0.05):
+            return True
+        self.is_asleep.set()
+        return lock.acquire()
+
+
+@pytest.mark.differs_on("postgres", "Clock", reason="the server has one clock")
+def test_the_wait_includes_a_cron_job_that_a_jump_of_the_wall_clock_has_made_due(wait):
+    clock, ran = OversleepingClock(), []
+    with QueueManager(clock=clock) as manager, Worker(Queue("q", manager), ran.append):
+        queue = Queue("q", manager)
+        queue.schedulers.upsert("sync", cron="0 * * * *")
+        assert clock.is_asleep.wait(TIMEOUT)
+        clock.frozen_wall_ms += 3_610_000
+        wait(queue, TIMEOUT)
+        assert len(ran) == 1

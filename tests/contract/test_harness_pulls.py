@@ -143,8 +143,15 @@ def test_an_endless_consumer_gets_an_error(h, monkeypatch, has_scheduler):
     assert seconds_since(h, began) == (21 if has_scheduler else 6)
 
 
-def test_an_async_pull_gets_the_job_of_another_coroutine_before_time_passes(h, monkeypatch):
+@pytest.mark.parametrize("has_pulled_before", [False, True])
+def test_an_async_pull_gets_the_job_of_another_coroutine_before_time_passes(
+    h, monkeypatch, has_pulled_before
+):
     monkeypatch.setattr(pulls, "OTHER_TASKS_S", TIMEOUT)
+    if has_pulled_before:  # A timeout turns off the wait for other tasks, and a job turns it on.
+        assert h.manager.pull("q", 1) is None
+        h.queue("q").add("n")
+        h.manager.ack(h.manager.pull("q"))
 
     async def add_later():
         await asyncio.sleep(0.01)

@@ -15,11 +15,13 @@ from bunqueue_py import (
     JobNotFoundError,
     JobSpec,
     ManagerConfig,
+    PostgresStorage,
     Queue,
     QueueManager,
     Repeat,
     Worker,
 )
+from bunqueue_py.client import due_schedulers
 from tests.support.checks import check
 from tests.support.waiting import TIMEOUT, Gate, until
 from tests.support.webhook_server import HookServer
@@ -303,3 +305,12 @@ def test_a_queue_is_idle_only_while_no_machine_takes_its_jobs(machine, clock):
     b.pull("q")
     clean_up(a, clock)
     assert reasons == ["queue_idle", "queue_active"]
+
+
+def test_a_manager_without_duties_does_not_wait_for_a_due_scheduler(address, schema, monkeypatch):
+    monkeypatch.setattr(due_schedulers, "next_pause_ms", lambda *_: pytest.fail("the call waits"))
+    with QueueManager(PostgresStorage(address, schema=schema, duties=False)) as manager:
+        queue = Queue("q", manager)
+        queue.schedulers.upsert("sync", every=3600, immediately=True)
+        queue.wait_until_empty()
+        assert queue.schedulers.get("sync").runs == 0
