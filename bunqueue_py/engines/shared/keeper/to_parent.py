@@ -182,4 +182,4 @@ class ParentsSerializer:
         return self._parent.ask(messages.DecodeResult(data), math.nan)
 
     def dumps(self, value: Any) -> bytes:
-        raise AssertionError("a keeper encodes no values")
+        raise NotImplementedError("a keeper encodes no values")
