@@ -2,8 +2,19 @@
 
 import pytest
 
-from bunqueue_py import JobSpec, ManagerConfig, PostgresStorage, QueueManager, StorageError, Worker
+from bunqueue_py import (
+    CronError,
+    JobSpec,
+    ManagerClosedError,
+    ManagerConfig,
+    PostgresStorage,
+    Queue,
+    QueueManager,
+    StorageError,
+    Worker,
+)
 from bunqueue_py.clock import SystemClock
+from bunqueue_py.engines.postgres import schedules
 from bunqueue_py.testing import VirtualClock
 from tests.support.waiting import TIMEOUT, Gate, until
 from tests.support.webhook_server import HookServer
@@ -176,3 +187,50 @@ def test_a_scheduled_time_counts_as_missed_only_if_no_process_was_running(
             query = f"select planned_ms > {schema}._now() from {schema}.schedule"
             until(lambda: sql(query).fetchone()[0], "the next time is planned")
         assert manager.counts("q").waiting == fired
+
+
+def test_a_scheduler_that_one_machine_cannot_compute_stays_due_and_delays_no_other(
+    manager, clock, monkeypatch
+):
+    plan_firing = schedules.plan_firing
+
+    def without_cron(definition, *args):
+        if definition.limit == 7:
+            raise CronError("the extra 'cron' is missing")
+        return plan_firing(definition, *args)
+
+    Queue("broken", manager).schedulers.upsert("first", every=60, limit=7)
+    Queue("q", manager).schedulers.upsert("second", every=60)
+    clock.advance(seconds=60)
+    with monkeypatch.context() as patch:
+        patch.setattr(schedules, "plan_firing", without_cron)
+        manager.run_pending()
+        assert (manager.counts("broken").waiting, manager.counts("q").waiting) == (0, 1)
+        assert has_problem(manager, "scheduler 'first' of queue 'broken' does not run here")
+    clock.advance(seconds=30)
+    manager.run_pending()
+    assert manager.counts("broken").waiting == 1
+    assert not has_problem(manager, "does not run here")
+
+
+def test_an_add_is_retried_on_a_new_connection_if_the_server_has_become_a_replica(
+    manager, refuse, sql, schema
+):
+    sql(f"create sequence {schema}.tries")
+    refuse("job", f"nextval('{schema}.tries') = 1", "25006")
+    job = manager.push("q")
+    assert manager.pull_batch("q", 2) == [job]
+
+
+def test_a_manager_that_is_interrupted_while_it_opens_is_closed(storage, monkeypatch):
+    managers = []
+
+    def interrupt(manager):
+        managers.append(manager)
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr("bunqueue_py.client.manager.AtExit", interrupt)
+    with pytest.raises(KeyboardInterrupt):
+        QueueManager(storage)
+    with pytest.raises(ManagerClosedError):
+        managers[0].push("q")

@@ -310,6 +310,31 @@ def test_jobs_waiting_in_an_outbox_are_moved_too(run, path, url):
         assert manager.pull("q").id == job.id
 
 
+def test_jobs_in_an_outbox_that_belong_to_another_file_are_not_moved(run, path, url):
+    first, second = QueueManager(path), QueueManager(path.with_name("other.db"))
+    with closing(sqlite3.connect(path.with_name("shop.db"))) as connection:
+        with first, second:
+            for manager, data in ((first, "moves"), (second, "stays")):
+                with manager.joining(connection):
+                    manager.push("q", data)
+        connection.commit()
+    assert run("move", path, url)[0] == 0
+    with QueueManager(url) as manager:
+        assert [job.data for job in manager.get_jobs("q")] == ["moves"]
+
+
+def test_nothing_is_moved_while_an_outbox_is_locked(run, path, url):
+    with closing(sqlite3.connect(path.with_name("shop.db"))) as connection:
+        with QueueManager(path) as manager, manager.joining(connection):
+            job = manager.push("q", 1)
+        connection.commit()
+        connection.execute("BEGIN EXCLUSIVE")
+        assert "nothing was moved: jobs in the outbox" in run("move", path, url)[2]
+    assert run("move", path, url)[0] == 0
+    with QueueManager(url) as manager:
+        assert manager.pull("q").id == job.id
+
+
 def test_a_large_move_handles_an_unknown_serializer_and_jobs_that_are_only_on_disk(
     run, path, url, slow_rounds
 ):

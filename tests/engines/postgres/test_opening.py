@@ -23,6 +23,7 @@ from bunqueue_py import (
     Worker,
 )
 from bunqueue_py.engines.postgres import connection
+from bunqueue_py.engines.postgres.connection import Address
 from tests.engines.postgres.proxy import Proxy
 from tests.support.postgres_server import Server, needs_programs
 from tests.support.waiting import TIMEOUT, Gate, until
@@ -79,6 +80,12 @@ def test_a_wrong_address_or_password_raises_a_single_error(server, refused):
     refused(as_ann(server) + "&sslmode=maybe", "sslmode")
     for unescaped in (f"{PASSWORD}%", f"a/{PASSWORD}", f"{PASSWORD}/a", f"1/{PASSWORD}"):
         refused(as_ann(server, unescaped), "write @ as %40", ValidationError)
+
+
+def test_the_options_of_a_connection_hide_the_password_from_error_reports(server):
+    options = Address(as_ann(server)).options
+    assert options["password"] == PASSWORD
+    assert PASSWORD not in repr(options)
 
 
 def test_the_real_mistake_in_an_address_is_named(server, refused):

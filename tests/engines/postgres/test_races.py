@@ -1,5 +1,7 @@
 """Two transactions in a forced order. A call that waits for the open one raises `StorageError`."""
 
+import asyncio
+import threading
 from concurrent.futures import ThreadPoolExecutor
 
 import psycopg
@@ -12,10 +14,12 @@ from bunqueue_py import (
     PostgresStorage,
     Queue,
     QueueManager,
+    Repeat,
 )
+from bunqueue_py.engines.postgres import acks, schedules, wait
 from tests.support.checks import check
 from tests.support.postgres_server import held_up_by
-from tests.support.waiting import until
+from tests.support.waiting import TIMEOUT, until
 
 pytestmark = pytest.mark.slow
 
@@ -203,3 +207,73 @@ def test_under_a_concurrency_limit_a_run_starts_after_the_previous_run_finished(
         manager.ack(first)
         other.commit()
         assert second.result().started_at >= first.refresh().finished_at
+
+
+def before_next_call(monkeypatch, target, name, action):
+    original = getattr(target, name)
+
+    def call(*args):
+        monkeypatch.setattr(target, name, original)
+        action()
+        return original(*args)
+
+    monkeypatch.setattr(target, name, call)
+
+
+@pytest.mark.parametrize("order", [1, -1])
+def test_concurrent_changes_of_a_scheduler_both_take_effect(manager, monkeypatch, order):
+    schedulers = Queue("q", manager).schedulers
+    schedulers.upsert("s", every=60)
+    changes = [lambda: schedulers.upsert("s", every=60, limit=5), lambda: schedulers.pause("s")]
+    winner, loser = changes[::order]
+    before_next_call(monkeypatch, schedules.Stored, "store", winner)
+    loser()
+    stored = schedulers.get("s")
+    assert (stored.limit, stored.paused) == (5, True)
+
+
+def test_a_repeating_job_that_is_removed_during_its_ack_does_not_repeat(manager, monkeypatch):
+    job = manager.push("q", repeat=Repeat(every=60))
+    run = manager.pull("q")
+    before_next_call(monkeypatch, acks, "get_job", lambda: (job.cancel(), job.remove()))
+    assert not manager.ack(run).applied
+    assert manager.get_jobs("q") == []
+
+
+def test_a_coroutine_that_is_cancelled_during_its_claim_requeues_the_job(storage, monkeypatch):
+    has_claimed, may_return = threading.Event(), threading.Event()
+
+    def slow_claim(*args):
+        claimed = claim(*args)
+        has_claimed.set()
+        may_return.wait(TIMEOUT)
+        return claimed
+
+    async def cancel_pull():
+        pull = asyncio.ensure_future(manager.aio.pull("q", TIMEOUT, lock_duration=3600))
+        assert await asyncio.to_thread(has_claimed.wait, TIMEOUT)
+        pull.cancel()
+        await asyncio.wait([pull])
+        may_return.set()
+
+    claim = wait._claim
+    monkeypatch.setattr(wait, "_claim", slow_claim)
+    with QueueManager(storage) as manager:
+        job = manager.push("q", attempts=1)
+        asyncio.run(cancel_pull())
+        until(lambda: job.refresh().state == "waiting", "the job is requeued")
+        assert job.attempts_made == 0
+
+
+def test_a_coroutine_that_is_cancelled_just_after_its_claim_requeues_the_job(storage, monkeypatch):
+    async def cancelled_at_the_end(*args):
+        assert await wait_async(*args)
+        raise asyncio.CancelledError
+
+    wait_async = wait._wait_async
+    monkeypatch.setattr(wait, "_wait_async", cancelled_at_the_end)
+    with QueueManager(storage) as manager:
+        job = manager.push("q", attempts=1)
+        with pytest.raises(asyncio.CancelledError):
+            asyncio.run(manager.aio.pull("q", TIMEOUT, lock_duration=3600))
+        until(lambda: job.refresh().state == "waiting", "the job is requeued")

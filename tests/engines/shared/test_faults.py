@@ -22,6 +22,7 @@ from typing import Any
 import pytest
 
 from bunqueue_py import (
+    JobSpec,
     JsonSerializer,
     ManagerConfig,
     Queue,
@@ -35,6 +36,7 @@ from bunqueue_py import (
 )
 from bunqueue_py.engines.shared import engine, links, server, sockets
 from bunqueue_py.engines.shared.channel import OwnerSilent
+from bunqueue_py.storage.sqlite.ownership import read_owner
 from tests.engines.shared.programs import OWNER, Program, address_file, impatient, problems, program
 from tests.support import ROOT
 from tests.support.faulty_disk import Disk
@@ -120,6 +122,33 @@ def test_a_file_mounted_without_its_folder_opens_but_is_not_healthy(tmp_path: Pa
     assert done.stderr.count("mount the folder") == 1
 
 
+# -- Ctrl-C in the constructor ---------------------------------------------------------------------
+
+
+def interrupt_opening(path: Path) -> None:
+    def interrupt(manager: QueueManager) -> None:
+        raise KeyboardInterrupt
+
+    with pytest.MonkeyPatch.context() as patch, pytest.raises(KeyboardInterrupt):
+        patch.setattr("bunqueue_py.client.manager.AtExit", interrupt)
+        QueueManager(path, share=True)
+
+
+def test_an_owner_that_is_interrupted_while_it_opens_frees_the_file(path: Path) -> None:
+    interrupt_opening(path)
+    assert not address_file(path).exists()
+    QueueManager(path).close()
+
+
+def test_a_manager_that_is_interrupted_while_it_connects_leaves_the_owner(
+    owner: QueueManager, path: Path
+) -> None:
+    interrupt_opening(path)
+    until(lambda: not read_owner(f"{path}.lock").peers, "the owner counts no connected process")
+    owner.close()
+    QueueManager(path).close()
+
+
 # -- no owner --------------------------------------------------------------------------------------
 
 
@@ -190,6 +219,30 @@ def test_health_is_not_ok_without_a_responsive_owner(
         until(lambda: "has finished loading" in problems(manager), "the owner is missed")
 
 
+@pytest.mark.posix
+def test_an_add_that_a_frozen_owner_never_answers_goes_to_the_next_owner(
+    other: Program, path: Path
+) -> None:
+    with QueueManager(path, share=True) as manager:
+        manager.counts("q")  # This opens the connection on which the add is sent.
+        with other.frozen():
+            with impatient(manager), pytest.raises(StorageError, match="as soon as"):
+                manager.push("q")
+            other.kill()
+        assert manager.counts("q").waiting == 1
+
+
+def test_close_reports_that_a_frozen_owner_may_not_have_written_the_last_changes(
+    other: Program, path: Path
+) -> None:
+    with QueueManager(path, share="join") as manager:
+        manager.push("q")
+        with other.frozen(), impatient(manager), pytest.raises(StorageError) as caught:
+            manager.close()
+    assert "may not be on disk" in str(caught.value)
+    assert caught.value.accepted
+
+
 def test_a_call_that_is_refused_after_its_caller_gave_up_is_logged(
     other: Program, path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -255,6 +308,18 @@ def test_changes_are_refused_while_the_disk_fails_and_the_journal_is_full(
     disk.mend()
     joined.flush()
     assert joined.pull("q") == job
+
+
+def test_a_partly_refused_batch_reports_that_its_accepted_jobs_are_only_in_memory(
+    disk: Disk, joined: QueueManager
+) -> None:
+    disk.fail()
+    too_much_for_the_journal = [JobSpec("job", "x" * 100_000)] * 100
+    with pytest.raises(StorageError, match="only in the owner's memory") as caught:
+        joined.push_batch("q", [*too_much_for_the_journal, JobSpec("job", depends_on=["unknown"])])
+    disk.mend()
+    assert caught.value.accepted
+    assert joined.counts("q").waiting == 100
 
 
 def test_a_claim_that_cannot_be_logged_is_undone(

@@ -1,5 +1,7 @@
 """The requests and notices between processes: their types, their names, and unknown operations."""
 
+from enum import Enum
+
 import pytest
 
 from bunqueue_py import QueueManager, StorageError
@@ -87,3 +89,12 @@ def test_the_refusal_names_the_operation_although_its_argument_has_an_unknown_cl
     ok, error = calls.codec.unpack(*calls.link.call(request, waits=0))
     assert not ok
     assert "does not have the operation 'rename'" in str(error)
+
+
+def test_options_that_json_would_change_have_the_same_effect_as_in_the_owner(h):
+    def member(value):
+        return Enum("Choice", {"ONE": value}, type=type(value)).ONE
+
+    options = {"tags": [member("mail")], "priority": member(3), "delay": member(1.5)}
+    sent, local = (manager.push("q", **options) for manager in (h.join(), h.manager))
+    assert (sent.tags, sent.priority, sent.run_at) == (local.tags, 3, local.run_at)

@@ -21,6 +21,7 @@ from bunqueue_py import (
     JobNotFoundError,
     JobSpec,
     JobState,
+    LockError,
     ManagerConfig,
     Queue,
     QueueManager,
@@ -41,8 +42,9 @@ from bunqueue_py.model.no_waiting import without_waiting
 from bunqueue_py.model.settings import DlqSettings, StallSettings
 from bunqueue_py.storage.sqlite.writer import Writer
 from bunqueue_py.testing import VirtualClock
+from tests.support.fake_workers import FakeStatus, join
 from tests.support.internals import memory_engine
-from tests.support.waiting import until
+from tests.support.waiting import TIMEOUT, until
 
 
 class Survivor(QueueManager):
@@ -120,6 +122,20 @@ class Sharers:
                 shutil.copy(f"{old}{ending}", f"{path}{ending}")
         dead, self.owner = self.owner, NextOwner(path, self.clock, self.survivors, config)
         dead.close()
+
+    def die_after_next_reply(self) -> None:
+        """The owner answers the next call of `joined`, and is replaced before the calling thread
+        handles the reply."""
+        link = self.joined._engine.calls.link
+        call = link.call
+
+        def dies(message: Any, *, waits: float) -> Any:
+            link.call = call
+            reply = call(message, waits=waits)
+            self.change_owner()
+            return reply
+
+        link.call = dies
 
     def die_in_next_call(
         self,
@@ -600,6 +616,77 @@ def begin_second_of_two(sharers: Sharers) -> Any:
     return job
 
 
+def test_a_job_whose_claim_the_next_owner_has_missed_is_delivered_once(sharers: Sharers) -> None:
+    job = sharers.owner.push("q", attempts=2, backoff=0)
+    sharers.die_after_next_reply()
+    assert [sharers.joined.pull("q"), sharers.second.pull("q")] == [job, None]
+
+
+def test_a_job_claimed_with_an_ack_does_not_start_if_the_next_owner_has_missed_the_claim(
+    sharers: Sharers,
+) -> None:
+    first, second = (sharers.owner.push("q", attempts=2, backoff=0) for _ in range(2))
+    acks = [(first.id, sharers.joined.pull("q").token, None)]
+    sharers.die_after_next_reply()
+    (outcome,), _, jobs = sharers.joined.backend.ack_and_claim(
+        acks, "q", 1, 30_000, "w", start_all=True
+    )
+    assert (outcome.applied, jobs) == (True, [])
+    assert [sharers.second.pull("q") for _ in range(2)] == [second, None]
+
+
+@pytest.mark.parametrize("process", ["owner", "joined"])
+def test_an_ack_with_a_claim_completes_its_job_in_a_process_that_has_just_taken_over(
+    sharers: Sharers, process: str
+) -> None:
+    """The worker has either the new engine, or the old one with a link within the process."""
+    manager = getattr(sharers, process)
+    job = manager.push("q")
+    acks = [(job.id, manager.pull("q").token, None)]
+    is_answered, finish = manager.backend.start_ack_and_claim(acks, "q", 1, 30_000, "w")
+    assert not is_answered  # The ack could wait for the disk, so the event loop must not make it.
+    (outcome,), problem, jobs = finish()
+    assert (outcome.applied, problem, jobs) == (True, None, [])
+    assert job.refresh().state == JobState.COMPLETED
+
+
+@pytest.mark.parametrize("made", [False, True])
+def test_an_unanswered_release_requeues_its_jobs_and_uses_no_attempt(
+    sharers: Sharers, made: bool
+) -> None:
+    jobs = [sharers.owner.push("q", attempts=1) for _ in range(2)]
+    engine = sharers.joined.backend
+    claimed = engine.claim("q", 2, 30_000, "w", engine.wait_handle(), timeout_ms=0)
+    sharers.commit()
+    sharers.die_in_next_call(made=made)
+    engine.release_unstarted([(job.id, job.token) for job in claimed])
+    again = sharers.second.pull_batch("q", 3)
+    assert again == jobs
+    assert [job.attempts_made for job in again] == [0, 0]
+
+
+@pytest.mark.parametrize("order", [1, -1])
+def test_an_unanswered_release_does_not_requeue_the_next_run(sharers: Sharers, order: int) -> None:
+    sharers.survivors = sharers.survivors[::order]
+    job = sharers.owner.push("q", attempts=1)
+    runs = [sharers.joined.pull("q")]
+    sharers.die_in_next_call(made=True, meanwhile=lambda: runs.append(sharers.second.pull("q")))
+    sharers.joined.backend.release_unstarted([(job.id, runs[0].token)])
+    assert sharers.owner.pull("q") is None
+    assert sharers.second.ack(runs[1]).applied
+
+
+def test_a_prefetched_job_does_not_start_if_the_owner_answers_that_it_is_cancelled(
+    sharers: Sharers,
+) -> None:
+    sharers.owner.events.subscribe(lambda event: None, types="active")  # `begin` asks only then.
+    sharers.owner.push_batch("q", [("job", 1), ("job", 2)])
+    engine = sharers.joined.backend
+    _, job = engine.claim("q", 2, 30_000, "w", engine.wait_handle(), timeout_ms=0)
+    sharers.owner.cancel(job.id)
+    assert not engine.begin(job.id, job.token)
+
+
 def test_a_prefetched_job_sends_its_active_event(sharers: Sharers) -> None:
     seen: list[Any] = []
     sharers.owner.events.subscribe(seen.append, types="active")
@@ -988,3 +1075,69 @@ def test_a_large_result_survives_a_kill_once_a_coroutine_has_it(
     asyncio.run(wait())
     sharers.change_owner()
     assert sharers.owner.get_state(job.id) == JobState.COMPLETED
+
+
+def test_a_resent_ack_does_not_complete_the_run_of_another_process(sharers: Sharers) -> None:
+    job = sharers.owner.push("q", attempts=2, backoff=0)
+    lost = sharers.joined.pull("q", lock_duration=5)
+    while (run := sharers.second.pull("q")) is None:
+        sharers.clock.advance(seconds=5)
+        sharers.owner.run_pending()
+    sharers.die_in_next_call(made=False)
+    with pytest.raises(LockError):
+        sharers.joined.ack(lost, "late")
+    assert sharers.second.ack(run, "done").applied
+    assert sharers.owner.get_result(job) == "done"
+
+
+def test_an_unanswered_batch_with_a_duplicate_is_added_once_and_reported_as_accepted(
+    sharers: Sharers,
+) -> None:
+    sharers.owner.push("q", custom_id="taken")
+    sharers.die_in_next_call(made=True)
+    with pytest.raises(StorageError, match="the batch was added") as caught:
+        sharers.joined.push_batch("q", [JobSpec("a"), JobSpec("b", custom_id="taken")])
+    assert caught.value.accepted
+    assert sharers.owner.counts("q").waiting == 2
+
+
+def test_a_coroutine_stops_waiting_for_a_job_that_was_removed_as_the_owner_died(
+    sharers: Sharers,
+) -> None:
+    job = sharers.owner.push("q")
+
+    async def wait() -> None:
+        result = asyncio.ensure_future(sharers.joined.backend.wait_for_result_async(job.id, None))
+        while job.id not in sharers.owner.backend.watched("q"):
+            await asyncio.sleep(0)
+        sharers.second.remove(job.id)
+        sharers.change_owner()
+        sharers.tell()
+        await asyncio.wait_for(result, TIMEOUT)
+
+    with pytest.raises(JobNotFoundError):
+        asyncio.run(wait())
+
+
+def test_the_job_of_a_connected_worker_whose_threads_have_died_runs_again(sharers: Sharers) -> None:
+    status = FakeStatus()
+    join(sharers.joined, status)
+    job = sharers.owner.push("q", attempts=2, backoff=0)
+    sharers.joined.pull("q", owner=status.name)
+    sharers.joined.backend.died(status)
+    assert sharers.owner.workers.list() == []
+    assert sharers.owner.pull("q") == job
+
+
+def test_a_stale_worker_keeps_its_job_while_its_keeper_extends_its_locks(sharers: Sharers) -> None:
+    status = FakeStatus()
+    status.active = 1
+    join(sharers.joined, status)
+    job = sharers.owner.push("q", attempts=1)
+    sharers.joined.pull("q", owner=status.name, lock_duration=60)
+    for _ in range(30):
+        sharers.clock.advance(seconds=10)
+        sharers.joined._engine.calls.link.peer.extend_locks(10_000)
+        sharers.owner.run_pending()
+    assert [worker.stale for worker in sharers.owner.workers.list()] == [True]
+    assert job.refresh().state == JobState.ACTIVE
