@@ -24,6 +24,7 @@ import pytest
 from bunqueue_py import (
     JobSpec,
     JsonSerializer,
+    ManagerClosedError,
     ManagerConfig,
     Queue,
     QueueManager,
@@ -36,7 +37,6 @@ from bunqueue_py import (
 )
 from bunqueue_py.engines.shared import engine, links, server, sockets
 from bunqueue_py.engines.shared.channel import OwnerSilent
-from bunqueue_py.storage.sqlite.ownership import read_owner
 from tests.engines.shared.programs import OWNER, Program, address_file, impatient, problems, program
 from tests.support import ROOT
 from tests.support.faulty_disk import Disk
@@ -125,13 +125,17 @@ def test_a_file_mounted_without_its_folder_opens_but_is_not_healthy(tmp_path: Pa
 # -- Ctrl-C in the constructor ---------------------------------------------------------------------
 
 
-def interrupt_opening(path: Path) -> None:
+def interrupt_opening(path: Path) -> QueueManager:
+    managers = []
+
     def interrupt(manager: QueueManager) -> None:
+        managers.append(manager)
         raise KeyboardInterrupt
 
     with pytest.MonkeyPatch.context() as patch, pytest.raises(KeyboardInterrupt):
         patch.setattr("bunqueue_py.client.manager.AtExit", interrupt)
         QueueManager(path, share=True)
+    return managers[0]
 
 
 def test_an_owner_that_is_interrupted_while_it_opens_frees_the_file(path: Path) -> None:
@@ -143,8 +147,8 @@ def test_an_owner_that_is_interrupted_while_it_opens_frees_the_file(path: Path) 
 def test_a_manager_that_is_interrupted_while_it_connects_leaves_the_owner(
     owner: QueueManager, path: Path
 ) -> None:
-    interrupt_opening(path)
-    until(lambda: not read_owner(f"{path}.lock").peers, "the owner counts no connected process")
+    with pytest.raises(ManagerClosedError):
+        interrupt_opening(path).push("q")
     owner.close()
     QueueManager(path).close()
 
@@ -319,7 +323,9 @@ def test_a_partly_refused_batch_reports_that_its_accepted_jobs_are_only_in_memor
         joined.push_batch("q", [*too_much_for_the_journal, JobSpec("job", depends_on=["unknown"])])
     disk.mend()
     assert caught.value.accepted
+    joined.flush()
     assert joined.counts("q").waiting == 100
+    assert joined.verify().ok
 
 
 def test_a_claim_that_cannot_be_logged_is_undone(

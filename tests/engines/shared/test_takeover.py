@@ -44,7 +44,7 @@ from bunqueue_py.storage.sqlite.writer import Writer
 from bunqueue_py.testing import VirtualClock
 from tests.support.fake_workers import FakeStatus, join
 from tests.support.internals import memory_engine
-from tests.support.waiting import TIMEOUT, until
+from tests.support.waiting import until
 
 
 class Survivor(QueueManager):
@@ -623,11 +623,19 @@ def test_a_job_whose_claim_the_next_owner_has_missed_is_delivered_once(sharers: 
 
 
 def test_a_job_claimed_with_an_ack_does_not_start_if_the_next_owner_has_missed_the_claim(
-    sharers: Sharers,
+    sharers: Sharers, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     first, second = (sharers.owner.push("q", attempts=2, backoff=0) for _ in range(2))
     acks = [(first.id, sharers.joined.pull("q").token, None)]
-    sharers.die_after_next_reply()
+    calls = sharers.joined._engine.calls
+    deliver = calls.deliver
+
+    def dies_after_the_reply(*args: Any) -> Any:
+        reply = deliver(*args)
+        sharers.change_owner()
+        return reply
+
+    monkeypatch.setattr(calls, "deliver", dies_after_the_reply)
     (outcome,), _, jobs = sharers.joined.backend.ack_and_claim(
         acks, "q", 1, 30_000, "w", start_all=True
     )
@@ -1101,22 +1109,23 @@ def test_an_unanswered_batch_with_a_duplicate_is_added_once_and_reported_as_acce
     assert sharers.owner.counts("q").waiting == 2
 
 
-def test_a_coroutine_stops_waiting_for_a_job_that_was_removed_as_the_owner_died(
+def test_an_unanswered_flow_with_a_deleted_job_is_added_once(sharers: Sharers) -> None:
+    worker = sharers.second
+    sharers.die_in_next_call(made=True, meanwhile=lambda: worker.ack(worker.pull("q")))
+    nodes = [FlowNode("q", "first", remove_on_complete=True), FlowNode("q", "second")]
+    first, second = FlowProducer(sharers.joined).chain(nodes)
+    assert (first, second.name) == (None, "second")
+    assert worker.get_jobs("q") == [second]
+
+
+def test_an_unanswered_add_child_returns_the_child_although_a_grandchild_is_deleted(
     sharers: Sharers,
 ) -> None:
-    job = sharers.owner.push("q")
-
-    async def wait() -> None:
-        result = asyncio.ensure_future(sharers.joined.backend.wait_for_result_async(job.id, None))
-        while job.id not in sharers.owner.backend.watched("q"):
-            await asyncio.sleep(0)
-        sharers.second.remove(job.id)
-        sharers.change_owner()
-        sharers.tell()
-        await asyncio.wait_for(result, TIMEOUT)
-
-    with pytest.raises(JobNotFoundError):
-        asyncio.run(wait())
+    sharers.owner.push("q")
+    parent, worker = sharers.joined.pull("q"), sharers.second
+    sharers.die_in_next_call(made=True, meanwhile=lambda: worker.ack(worker.pull("q")))
+    grandchild = FlowNode("q", "grandchild", remove_on_complete=True)
+    assert parent.add_child(FlowNode("q", "child", children=[grandchild])) == worker.pull("q")
 
 
 def test_the_job_of_a_connected_worker_whose_threads_have_died_runs_again(sharers: Sharers) -> None:
