@@ -6,8 +6,10 @@ working threads. After each, the manager is used again, and every job must be ac
 
 from __future__ import annotations
 
+import asyncio
 import ctypes
 import gc
+import itertools
 import logging
 import random
 import signal
@@ -15,7 +17,7 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Callable
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from pathlib import Path
 from queue import SimpleQueue
 from typing import Any
@@ -25,12 +27,17 @@ import pytest
 from bunqueue_py import (
     Backoff,
     Deduplication,
+    FlowNode,
     Job,
+    JobFailedError,
+    JobNotFoundError,
     JobSpec,
     ManagerClosedError,
     ManagerConfig,
     Queue,
     QueueManager,
+    Repeat,
+    Tasks,
 )
 from bunqueue_py._util.sync import LEAF, make_lock
 from bunqueue_py.engines.memory.ops import persist
@@ -784,3 +791,113 @@ def test_an_exception_during_close_uses_no_attempt_and_frees_the_file(
                 assert [job.data for job in jobs] == [0, 1, 2], hit
                 assert {job.attempts_made for job in jobs} == {0}, hit
             check(again)
+
+
+# -- what must follow an interrupted call ----------------------------------------------------------
+
+
+@pytest.fixture(
+    params=[29, pytest.param(1, marks=pytest.mark.slow)], ids=["some lines", "all lines"]
+)
+def traps(request):
+    """Traps for one line of a call after another, until the call ends without an interruption."""
+
+    def generate():
+        for line in itertools.count(1, request.param):
+            trap = Trap(line, KeyboardInterrupt)
+            yield trap
+            if trap.hit is None:
+                return
+
+    return generate()
+
+
+ENDS = {
+    "ack": (lambda manager, job: manager.ack(job, "done"), str),
+    "fail": (lambda manager, job: manager.fail(job, "no"), JobFailedError),
+    "remove": (lambda manager, job: manager.remove(job.id), JobNotFoundError),
+}
+
+
+@pytest.mark.parametrize(
+    ("name", "options"),
+    [
+        ("ack", {}),
+        ("ack", {"remove_on_complete": True}),
+        ("fail", {}),
+        ("fail", {"remove_on_fail": True}),
+        ("remove", {}),
+    ],
+    ids=str,
+)
+def test_every_waiting_caller_gets_the_outcome_of_an_interrupted_call(
+    manager, traps, name, options
+):
+    end, outcome_type = ENDS[name]
+
+    async def outcomes(trap):
+        job = manager.push("q", attempts=1, **options)
+        if name != "remove":
+            job = manager.pull("q")
+        waits = [asyncio.ensure_future(manager.aio.wait_for(job.id)) for _ in range(2)]
+        await asyncio.sleep(0)
+        with suppress(KeyboardInterrupt), trap:
+            end(manager, job)
+        check(manager)
+        if manager.get_state(job.id) in ("waiting", "active"):
+            end(manager, job)
+        manager.obliterate("q")
+        for _ in range(5):
+            await asyncio.sleep(0)
+        for wait in waits:
+            wait.cancel()
+        return set(map(type, await asyncio.gather(*waits, return_exceptions=True)))
+
+    async def sweep():
+        return [trap.hit for trap in traps if await outcomes(trap) != {outcome_type}]
+
+    # A deferred call that is interrupted is not repeated, because it may have had its effect.
+    deferred = ("(call_after)", "(<lambda>)", "(_set_in_loop)")
+    assert [hit for hit in asyncio.run(sweep()) if not str(hit).endswith(deferred)] == []
+
+
+def test_an_interrupted_step_has_one_child_when_it_is_started_again(manager, traps):
+    for trap in traps:
+        manager.push("q")
+        parent = manager.pull("q")
+        with suppress(KeyboardInterrupt), trap:
+            manager._start_step(parent, "step", FlowNode("q", "child"))
+        child_id = manager._start_step(parent, "step", FlowNode("q", "child"))
+        assert [job.id for job in manager.get_jobs("q", "waiting")] == [child_id], trap.hit
+        manager.obliterate("q", force=True)
+
+
+@pytest.mark.parametrize("remove", [False, True])
+def test_an_interrupted_ack_leaves_one_next_run_of_a_repeating_job(manager, traps, remove):
+    names = {"custom_id": "mine", "deduplication": Deduplication("key"), "group": "g"}
+    for trap in traps:
+        manager.push("q", "data", repeat=Repeat(every=60), remove_on_complete=remove, **names)
+        job = manager.pull("q")
+        with suppress(KeyboardInterrupt), trap:
+            manager.ack(job)
+        check(manager)
+        if manager.get_state(job.id) == "active":
+            manager.ack(job)
+        assert [each.data for each in manager.get_jobs("q", "delayed")] == ["data"], trap.hit
+        manager.obliterate("q")
+
+
+def test_an_interrupted_failure_leaves_one_call_of_on_failure(manager, traps):
+    @Tasks(manager, queue="q", attempts=1).task(on_failure=lambda job: None)
+    def export():
+        pass
+
+    for trap in traps:
+        export.delay()
+        job = manager.pull("q")
+        with suppress(KeyboardInterrupt), trap:
+            manager.fail(job, "no")
+        manager.fail(job, "no")
+        counts = manager.counts("q")
+        assert (counts.failed, counts.prioritized) == (1, 1), trap.hit
+        manager.obliterate("q")

@@ -11,23 +11,24 @@ from bunqueue_py.engines.memory.shard.records import JobRecord
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.model.codec import encode, row_parts
 from bunqueue_py.model.failure_calls import ON_FAILURE_TAG, name_of_failure_call
-from bunqueue_py.model.job import JobExtras
 from bunqueue_py.model.options import MAX_PRIORITY
 from bunqueue_py.model.payloads import OnDisk
 from bunqueue_py.model.rows import STARTED, row_of
 from bunqueue_py.types import JobState
 
 
-def add_failure_call(state: State, failed: JobRecord, its_extras: JobExtras, now: int) -> None:
+def add_failure_call(state: State, failed: JobRecord, call_id: str, now: int) -> None:
     """Called under the shard's lock, for a job that has just failed permanently."""
     queue = failed.queue
     options, *_ = state.options.resolve({"remove_on_complete": True}, state.wall)
     name = name_of_failure_call(failed.name)
     # The highest priority keeps the report from waiting behind the queue's backlog.
-    call = JobRecord(state.new_id(), queue, name, options, MAX_PRIORITY, failed.data)
+    call = JobRecord(call_id, queue, name, options, MAX_PRIORITY, failed.data)
     if isinstance(failed.data, OnDisk):
         assert state.storage is not None
         call.data = state.storage._reader().copy_later(failed.id, call.id, len(failed.data))
+    its_extras = failed.extras
+    assert its_extras is not None
     extras = call.need_extras()
     extras.failed_job = "".join(encode(row_parts(row_of(failed, 0)), 0))
     extras.tags = tuple(tag for tag in its_extras.tags if tag != ON_FAILURE_TAG)

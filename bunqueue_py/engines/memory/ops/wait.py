@@ -10,6 +10,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable
 from functools import partial
+from itertools import count
 from typing import TYPE_CHECKING, Any
 
 from bunqueue_py.engines.memory.ops import archive, reasons
@@ -121,8 +122,11 @@ def call_when_done(
     """Calls `callback` later, with no lock held, with what `wait_for_result` would return or raise.
     Returns a function that ends the wait."""
     watcher = Watcher(None)
+    earlier_calls = count()
 
     def read() -> None:
+        if next(earlier_calls):
+            return  # The rebuild after a Ctrl-C has resolved the watcher a second time.
         try:
             result = _read_outcome(state, job_id, watcher)
         except Exception as error:
