@@ -2,7 +2,8 @@
 
 import pytest
 
-from bunqueue_py import KeepJobs, Queue
+from bunqueue_py import JobSpec, KeepJobs, Queue
+from bunqueue_py.engines.memory.shard.queue_state import MAX_PROMOTED
 
 
 def test_a_lockless_run_without_heartbeats_times_out_in_the_first_pass(manager, clock):
@@ -49,3 +50,37 @@ def test_an_expired_job_does_not_cost_its_group_a_turn(manager, clock):
         manager.push("q", group="b", ttl=ttl)
     clock.advance(seconds=2)
     assert [job.group for job in manager.pull_batch("q", 4)] == ["a", "b", "a", "b"]
+
+
+@pytest.mark.not_on("postgres", reason="it is about the batch size of the memory engine")
+def test_a_pull_finds_a_due_job_behind_a_whole_batch_of_expired_ones(manager, clock):
+    manager.push_batch("q", [JobSpec("expired", delay=1, ttl=2)] * MAX_PROMOTED)
+    job = manager.push("q", delay=2)
+    clock.advance(seconds=3)
+    assert manager.pull("q").id == job.id
+
+
+@pytest.mark.parametrize(("keep", "at_last"), [(False, "completed"), (KeepJobs(age=20), "unknown")])
+def test_a_retried_job_outlives_the_retention_age_of_its_failure(manager, clock, keep, at_last):
+    # This job's earlier deadline keeps the outdated one from being dropped before it is due.
+    manager.push("q", delay=1, ttl=5)
+    job = manager.push("q", attempts=1, remove_on_fail=KeepJobs(age=10), remove_on_complete=keep)
+    manager.fail(manager.pull("q"), "no")
+    job.retry()
+    manager.ack(manager.pull("q"))
+    for state in ("completed", at_last):
+        clock.advance(seconds=11)
+        manager.run_pending()
+        assert manager.get_state(job.id) == state
+
+
+def test_a_rate_limited_group_that_was_emptied_runs_its_next_job(manager, queue, clock):
+    queue.groups["g"].set_rate_limit(1, per=10)
+    _, second = (manager.push("q", group="g") for _ in range(2))
+    manager.ack(manager.pull("q"))
+    second.remove()
+    manager.next_due()
+    third = manager.push("q", group="g")
+    assert manager.pull("q") is None
+    clock.advance(seconds=10)
+    assert manager.pull("q").id == third.id

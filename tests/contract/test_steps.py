@@ -189,6 +189,19 @@ def test_delay_job_in_a_step_polls(h, start, effects):
     assert (settle(h, job, seconds=10).return_value, job.attempts_made) == ("up", 0)
 
 
+def test_a_job_that_is_deleted_during_a_step_runs_no_further_step(h, effects):
+    def handler(job):
+        with pytest.raises(LockError):
+            steps.run("delete", lambda: h.manager.obliterate("q", force=True))
+        effects.act("refused")
+        effects.step("next")
+
+    h.worker("q", handler)
+    job = h.queue("q").add("n")
+    h.run_until_idle()
+    assert (h.manager.get_state(job.id), effects) == ("unknown", {"refused": 1})
+
+
 def test_a_run_that_has_lost_its_lock_stores_nothing_and_begins_no_step(h, start, effects):
     errors = []
 

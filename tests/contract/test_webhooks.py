@@ -184,6 +184,12 @@ def test_a_registered_webhook_does_not_show_its_secrets(manager: QueueManager) -
     assert "hush" not in shown
 
 
+def test_len_counts_disabled_webhooks_too(manager: QueueManager) -> None:
+    assert len(manager.webhooks) == 0
+    manager.webhooks.disable(manager.webhooks.add(URL, "job.completed"))
+    assert len(manager.webhooks) == 1
+
+
 @pytest.mark.not_on("postgres", reason="it looks into the memory engine")
 def test_enabling_and_disabling_return_whether_they_changed_anything(manager: QueueManager) -> None:
     hook = manager.webhooks.add(URL, "job.completed")

@@ -122,3 +122,14 @@ def test_the_cost_of_an_upsert_does_not_grow_with_the_number_of_schedulers(
 def test_an_upsert_costs_the_same_among_ten_thousand_as_among_a_hundred() -> None:
     few, many = costs(100, {"every": 60}), costs(10_000, {"every": 60})
     assert all(b <= a + 10 for a, b in zip(few, many, strict=True)), (few, many)
+
+
+def test_a_scheduler_that_was_paused_and_resumed_often_runs_once(manager, queue, clock):
+    queue.schedulers.upsert("first", every=9, job=JobSpec("first"))
+    queue.schedulers.upsert("second", every=10, job=JobSpec("second"))
+    for _ in range(100):
+        queue.schedulers.pause("second")
+        queue.schedulers.resume("second")
+    clock.advance(seconds=10)
+    manager.run_pending()
+    assert [job.name for job in queue.get_jobs()] == ["first", "second"]

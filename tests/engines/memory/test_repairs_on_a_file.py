@@ -1,0 +1,101 @@
+"""What a file has after an interrupted call, a failing disk, or a clock that was set back."""
+
+import sqlite3
+from contextlib import closing
+from datetime import datetime, timedelta, timezone
+from unittest.mock import patch
+
+import pytest
+
+from bunqueue_py import Deduplication, JobSpec, QueueManager, SqliteStorage, StorageError
+from bunqueue_py.engines.memory.ops import job_logs, persist, step_rows
+from bunqueue_py.engines.memory.registries.outboxes import Outboxes
+from bunqueue_py.testing import VirtualClock
+
+START = datetime(2030, 1, 1, tzinfo=timezone.utc)
+
+
+def opened(storage, clock):
+    return QueueManager(storage, clock=clock, background=False)
+
+
+def interrupt(owner, name, call):
+    with patch.object(owner, name, side_effect=KeyboardInterrupt), pytest.raises(KeyboardInterrupt):
+        call()
+
+
+@pytest.fixture
+def shop(tmp_path):
+    with closing(sqlite3.connect(tmp_path / "shop.db")) as connection:
+        connection.execute("PRAGMA synchronous = OFF")
+        yield connection
+
+
+def test_close_saves_the_log_line_and_the_signal_of_interrupted_calls(path, clock):
+    with opened(path, clock) as manager:
+        manager.push("q")
+        job = manager.pull("q")
+        interrupt(job_logs, "mark_log_line", lambda: job.log("line"))
+        interrupt(step_rows, "mark_step", lambda: job.signal("go", 7))
+    with opened(path, clock) as manager:
+        job = manager.pull("q")
+        assert [step.value for step in job.steps()] == [7]
+        assert job.logs().total == 1
+
+
+def test_a_job_that_a_regular_close_left_active_uses_no_attempt(path, clock):
+    with patch.object(persist, "_requeue_active_jobs"), opened(path, clock) as manager:
+        manager.push("q", attempts=1)
+        manager.pull("q")
+    with opened(path, clock) as manager:
+        assert manager.pull("q").attempts_made == 0
+
+
+def test_an_outbox_row_whose_receipt_was_interrupted_adds_one_job(path, clock, shop):
+    with opened(path, clock) as manager:
+        with shop, manager.joining(shop):
+            manager.push("q", 1)
+        interrupt(Outboxes, "add_receipt", manager.run_pending)
+        manager.run_pending()
+        assert [job.data for job in manager.pull_batch("q", 2)] == [1]
+
+
+def test_outbox_rows_wait_and_scheduled_runs_are_skipped_while_pushes_are_refused(
+    path, clock, shop, disk
+):
+    with opened(SqliteStorage(path, max_unflushed=1), clock) as manager:
+        manager.schedulers.upsert("q", "s", every=60, job=JobSpec("scheduled"))
+        with shop, manager.joining(shop):
+            manager.push("q", name="joined")
+        disk.fail()
+        with pytest.raises(StorageError) as raised:
+            manager.push_batch("other", [JobSpec("n", durable=True)] * 2)
+        assert raised.value.accepted
+        clock.advance(seconds=60)
+        manager.run_pending()
+        assert manager.counts("q").total == 0
+        disk.mend()
+        manager.flush()
+        clock.advance(seconds=60)
+        manager.run_pending()
+        assert sorted(job.name for job in manager.get_jobs("q")) == ["joined", "scheduled"]
+
+
+def test_a_clock_set_back_during_a_restart_lengthens_no_ttl_and_moves_no_run_at(path):
+    key = Deduplication("key", ttl=10)
+    with opened(path, VirtualClock(START)) as manager:
+        retried = manager.push("retried", ttl=10)
+        retried.discard()
+        retried.retry()
+        manager.push("q", deduplication=key)
+        dated = manager.push("q", run_at=START + timedelta(seconds=5))
+        manager.set_rate_limit("q", 1, per=3600, ttl=10)
+    clock = VirtualClock(START - timedelta(days=1))
+    with opened(path, clock) as manager:
+        assert manager.push("q", deduplication=key).duplicate
+        clock.advance(seconds=11)
+        manager.run_pending()
+        assert manager.get_job(retried.id).failed_reason == "ttl_expired"
+        assert not manager.push("q", deduplication=key).duplicate
+        assert len(manager.pull_batch("q", 3)) == 2
+        assert manager.get_job(dated.id).run_at == dated.run_at
