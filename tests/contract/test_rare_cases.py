@@ -79,7 +79,9 @@ def test_a_rate_limited_group_that_was_emptied_runs_its_next_job(manager, queue,
     _, second = (manager.push("q", group="g") for _ in range(2))
     manager.ack(manager.pull("q"))
     second.remove()
-    manager.next_due()
+    queue.groups["paused"].pause()
+    manager.push("q", group="paused")
+    manager.next_due()  # While another group has a job, this drops the timer of the empty group.
     third = manager.push("q", group="g")
     assert manager.pull("q") is None
     clock.advance(seconds=10)

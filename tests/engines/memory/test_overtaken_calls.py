@@ -208,8 +208,9 @@ def test_a_job_that_was_just_acked_is_not_lost_with_its_process(manager, before_
         (lambda schedulers: schedulers.remove("s"), []),
         (lambda schedulers: schedulers.pause("s"), []),
         (lambda schedulers: schedulers.upsert("s", every=10, job=JobSpec("new")), ["new"]),
+        (lambda schedulers: schedulers.upsert("s", every=10, skip_if_no_worker=True), []),
     ],
-    ids=["removed", "paused", "redefined"],
+    ids=["removed", "paused", "another job", "needs a worker"],
 )
 def test_a_due_scheduler_follows_a_last_change(manager, queue, clock, before_lock, change, names):
     queue.schedulers.upsert("s", every=10, job=JobSpec("old"))

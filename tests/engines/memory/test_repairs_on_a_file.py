@@ -74,6 +74,7 @@ def test_outbox_rows_wait_and_scheduled_runs_are_skipped_while_pushes_are_refuse
         clock.advance(seconds=60)
         manager.run_pending()
         assert manager.counts("q").total == 0
+        assert manager.schedulers.get("q", "s").skipped == 1
         disk.mend()
         manager.flush()
         clock.advance(seconds=60)
