@@ -460,13 +460,14 @@ def test_an_invalid_tracing_provider_is_refused() -> None:
 
 @pytest.mark.not_on("shared", reason="the constructor raises before the manager connects")
 def test_without_its_extra_tracing_raises_and_names_what_to_install(
-    monkeypatch: pytest.MonkeyPatch,
+    monkeypatch: pytest.MonkeyPatch, path: Path
 ) -> None:
     monkeypatch.delitem(sys.modules, "bunqueue_py.observe.tracing", raising=False)
     monkeypatch.delattr("bunqueue_py.observe.tracing", raising=False)
     monkeypatch.setitem(sys.modules, "opentelemetry", None)
     with pytest.raises(ImportError, match=r"pip install 'bunqueue-py\[otel\]'"):
-        QueueManager(config=ManagerConfig(tracing=True))
+        QueueManager(path, config=ManagerConfig(tracing=True))
+    QueueManager(path).close()  # The failed call has not left the file locked.
 
 
 def test_jobs_of_a_traced_batch_can_depend_on_each_other(provider: TracerProvider) -> None:
