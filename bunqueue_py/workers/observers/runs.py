@@ -67,7 +67,6 @@ class RunObserver:
     def pack_failure(self, job: Job, error: BaseException) -> Any:
         """Called in a worker process whose handler has failed; see `attached.py`. Only the parent
         learns the outcome, so this returns what the parent needs to know, as JSON values."""
-        return None
 
     def unpack_failure(self, job: Job, error: BaseException, packed: Any) -> None:
         """Called in the parent before `ended`, with the result of `pack_failure`."""

@@ -47,7 +47,7 @@ def _kill_group_with_parent(enabled: bool) -> None:
             fcntl.fcntl(parent.sentinel, fcntl.F_SETFL, os.O_ASYNC if enabled else 0)
 
 
-def exit_as_orphan() -> NoReturn:
+def exit_as_orphan() -> NoReturn:  # pragma: no cover - the process kills itself
     """Ends this worker process and its programs, because the parent has ended."""
     kill_group(os.getpid(), has_ended=False)
     os._exit(1)

@@ -199,5 +199,5 @@ def _traceback_of(frames: Sequence[tuple[str, str, str, int]]) -> TracebackType 
     return trace
 
 
-def _never_run() -> Iterator[None]:
+def _never_run() -> Iterator[None]:  # pragma: no cover - only its frames are used
     yield
