@@ -624,3 +624,46 @@ def test_a_damaged_body_with_a_correct_checksum_is_applied_or_refused(
             except StorageCorruptError:
                 refused += 1
     assert refused > 20
+
+
+def deny(*_: object) -> None:
+    raise PermissionError(errno.EACCES, "Permission denied")
+
+
+def test_an_unreadable_journal_refuses_the_opening_and_keeps_its_jobs(killed, monkeypatch) -> None:
+    with monkeypatch.context() as patch:
+        patch.setattr(journal, "open", deny, raising=False)
+        with pytest.raises(StorageError, match="cannot be read: Permission denied"):
+            QueueManager(killed)
+    assert data_in(killed) == list(range(JOBS))
+
+
+def test_a_journal_that_cannot_be_deleted_is_not_applied_twice(killed, monkeypatch, caplog) -> None:
+    with monkeypatch.context() as patch:
+        patch.setattr(journal, "remove_file", deny)
+        with QueueManager(killed, background=False) as manager:
+            manager.ack(manager.pull("q"))
+    assert "cannot be removed" in caplog.text
+    assert data_in(killed) == list(range(1, JOBS))
+
+
+def test_the_journal_is_kept_if_the_opening_cannot_commit(killed, disk, monkeypatch) -> None:
+    def register_and_fail(*arguments, register=journal.Journal.register):
+        register(*arguments)
+        disk.fails = lambda: True
+
+    with monkeypatch.context() as patch:
+        patch.setattr(journal.Journal, "register", register_and_fail)
+        with pytest.raises(StorageError, match="I/O error"):
+            QueueManager(killed)
+    disk.mend()
+    assert data_in(killed) == list(range(JOBS))
+
+
+def test_a_journal_with_a_damaged_position_is_set_aside_beside_an_earlier_one(killed) -> None:
+    content = journal_of(killed).read_bytes()
+    Path(f"{journal_of(killed)}.stale").write_bytes(b"earlier")
+    with closing(sqlite3.connect(killed)) as connection, connection:
+        connection.execute("UPDATE rest SET body = '[1, 2]' WHERE kind = 'journal'")
+    assert data_in(killed) == []
+    assert [file.read_bytes() for file in stale_files(killed)] == [b"earlier", content]

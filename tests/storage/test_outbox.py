@@ -736,3 +736,22 @@ def test_a_block_that_ends_in_another_context_warns(manager, shop, caplog):
     copy_context().run(block.__enter__)
     copy_context().run(block.__exit__, None, None, None)
     assert "Enter joining() in the function that adds the jobs" in caplog.text
+
+
+@pytest.mark.parametrize("action", ["ABORT", "ROLLBACK"])
+def test_a_failed_deletion_of_relayed_rows_raises_only_if_the_new_job_is_lost(
+    manager, strict, clock, action
+):
+    with strict, manager.joining(strict):
+        manager.push("q", 1)
+        strict.execute(
+            "CREATE TRIGGER no BEFORE DELETE ON bunqueue_outbox "
+            f"BEGIN SELECT raise({action}, 'no'); END"
+        )
+    clock.advance(seconds=1)
+    assert arrived(manager) == [1]
+    added = []
+    with suppress(StorageError), manager.joining(strict):
+        added.append(manager.push("q", 2).data)
+        strict.commit()
+    assert arrived(manager) == added == ([2] if action == "ABORT" else [])

@@ -433,3 +433,14 @@ def test_retry_all_retries_only_jobs_in_memory(path: str) -> None:
         job = archived(manager, 1)
         assert manager.retry_all("q", "completed") == 1
         assert manager.get_state(job.id) is JobState.COMPLETED
+
+
+@pytest.mark.parametrize("result", ["short", LONG], ids=["short", "long"])
+def test_an_evicted_result_can_be_read_while_its_commit_fails(path, disk, result) -> None:
+    with opened(path, keep_results=0) as manager:
+        job = manager.push("q")
+        pulled = manager.pull("q")
+        disk.fail()
+        manager.ack(pulled, result)
+        assert manager.get_result(job.id) == result
+        disk.mend()

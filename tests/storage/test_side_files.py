@@ -14,6 +14,7 @@ from bunqueue_py import QueueManager, SqliteStorage, StorageError
 from bunqueue_py.storage.sqlite.ownership import SideLock
 from tests.released.releases import HERE
 from tests.support.commands import run_command
+from tests.support.forks import run
 from tests.support.sqlite_files import managed, waiting_in
 
 pytestmark = pytest.mark.posix
@@ -141,3 +142,32 @@ def test_close_raises_a_storage_error_after_the_file_system_has_shut_down(
     with closing(sqlite3.connect(path, isolation_level=None)) as other:
         other.execute("DROP TRIGGER IF EXISTS no")
     assert len(waiting_in(path)) == has_changes
+
+
+def test_a_restore_changes_nothing_if_the_disk_is_too_full_to_keep_the_old_file(
+    path, capsys, monkeypatch
+):
+    with managed(path) as manager:
+        manager.backup(f"{path}.copy")
+        manager.push("q")
+    monkeypatch.setattr(shutil, "copyfileobj", fail_with(errno.ENOSPC))
+    assert run_command(capsys, monkeypatch, "restore", f"{path}.copy", "--at", path, "-y")[0] != 0
+    assert list(path.parent.glob("*.re[ps]*")) == []
+    assert len(waiting_in(path)) == 1
+
+
+@pytest.mark.slow
+def test_a_forked_child_does_not_keep_the_keeper_lock_of_its_dead_parent(tmp_path):
+    program = """
+        import os, time
+        from bunqueue_py.storage.sqlite.ownership import SideLock, is_locked
+
+        lock = SideLock.take("jobs.db.keeper")
+        parent = os.getpid()
+        if os.fork():
+            os._exit(0)
+        while os.getppid() == parent:
+            time.sleep(0.01)
+        print(is_locked("jobs.db.keeper"))
+    """
+    assert run(tmp_path, program) == ["False"]

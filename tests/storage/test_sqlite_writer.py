@@ -1130,6 +1130,27 @@ def test_freeing_much_space_can_stop_after_a_few_pages(
 
 
 @pytest.mark.usefixtures("small_bounds")
+def test_an_idle_writer_stops_freeing_space_for_a_new_job(bench: Bench, monkeypatch) -> None:
+    leave_unused_space(bench)
+    monkeypatch.setattr(commits, "_VACUUM_SEARCH", 10 * unused_pages(bench))
+    bench.add("first")
+    bench.writer.step()
+    bench.writer._shrink_at = float("inf")
+    bench.clock.now += 60
+    vacuums = []
+
+    def add_during_the_third_vacuum(text: str) -> None:
+        vacuums.append(text)
+        if len(vacuums) == 3:
+            bench.add("second")
+            bench.writer._coordinator.close()
+
+    monkeypatch.setattr(bench.connection, "executescript", add_during_the_third_vacuum)
+    bench.writer._run()
+    assert (len(vacuums), bench.ids()) == (3, ["first", "second"])
+
+
+@pytest.mark.usefixtures("small_bounds")
 def test_shrinking_does_not_commit_an_interrupted_transaction(bench: Bench) -> None:
     leave_unused_space(bench)
     bench.add("a")
