@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from bunqueue_py import BatchOptions, Queue, Worker
+from bunqueue_py import BatchOptions, Queue, StorageError, Worker
 from bunqueue_py.model.cancel import Holder
 from bunqueue_py.workers.executors import isolation
 from bunqueue_py.workers.executors.isolation import process_isolation
@@ -275,3 +275,31 @@ def test_a_waiting_job_gets_heartbeats(manager, monkeypatch, kind):
             until(lambda: renewed.count(job.id) >= 2, "two heartbeats")
             gate.open.set()
             job.result(TIMEOUT)
+
+
+@pytest.mark.slow
+@pytest.mark.threads
+@ONLY_IN_THE_WORKER
+@pytest.mark.parametrize("kind", ["threads", "async"])
+@pytest.mark.parametrize("obstacle", ["outage", "cancellation"])
+def test_a_job_runs_alone_only_after_its_start_is_recorded(queue, monkeypatch, kind, obstacle):
+    (job,) = stalled_twice(queue)
+    start_isolated = queue.manager.backend.start_isolated
+    was_tried = threading.Event()
+    names = []
+
+    def obstruct_once(*run):
+        if not was_tried.is_set():
+            was_tried.set()
+            if obstacle == "outage":
+                raise StorageError("an outage")
+            job.cancel()
+        return start_isolated(*run)
+
+    monkeypatch.setattr(queue.manager.backend, "start_isolated", obstruct_once)
+    with worker_of(kind, queue, lambda job: names.append(job.name), lock_duration=3_600):
+        assert was_tried.wait(TIMEOUT)
+        queue.add("later")
+        queue.wait_until_empty(TIMEOUT)
+    assert sorted(names) == (["later", "lost"] if obstacle == "outage" else ["later"])
+    assert not process_isolation.tokens

@@ -7,6 +7,7 @@ import os
 import subprocess
 import sys
 import textwrap
+import threading
 import types
 from pathlib import Path
 from typing import Any
@@ -27,6 +28,7 @@ from bunqueue_py import (
     ValidationError,
     Worker,
 )
+from bunqueue_py.workers.processes import parent as processes
 from tests.support import ROOT
 from tests.support import process_handlers as handlers
 from tests.support.internals import memory_engine
@@ -432,3 +434,50 @@ def test_a_process_is_stopped_if_its_run_ended_during_the_claim(queue, monkeypat
     with Worker(queue, handlers.slowly, executor="process"):
         queue.add("endless", TIMEOUT * 2, attempts=1, timeout=0.01)
         assert queue.add("next", 0).result(TIMEOUT) == "done"
+
+
+def ignore_cancellation(jobs):
+    job = jobs[0] if isinstance(jobs, list) else jobs
+    if job.name == "stubborn":
+        job.update_progress(100)
+        threading.Event().wait()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("batch", [None, BatchOptions(2, max_wait=0)], ids=["single", "batch"])
+def test_a_process_that_ignores_a_cancellation_is_killed(queue, monkeypatch, batch) -> None:
+    monkeypatch.setattr(processes, "CANCEL_GRACE_MS", 10)
+    job = queue.add("stubborn")
+    with Worker(queue, ignore_cancellation, executor="process", concurrency=1, batch=batch):
+        until(lambda: job.refresh().progress, "the handler runs")
+        job.cancel()
+        queue.add("next").result(TIMEOUT)
+    assert job.refresh().failed_reason == "cancelled"
+
+
+def die_within_a_message(job):
+    """On the first attempt, sends one byte and dies, while a forked child keeps the pipe open."""
+    if job.attempt == 1:
+        os.write(job._manager._process._pipe.fileno(), b"\0")
+        if os.fork() == 0:
+            threading.Event().wait(2 * TIMEOUT)
+        os._exit(1)
+    return job.attempt
+
+
+@pytest.mark.slow
+@pytest.mark.posix
+def test_a_job_is_retried_if_its_process_dies_within_a_message(queue) -> None:
+    with Worker(queue, die_within_a_message, executor="process", heartbeat_interval=0.05):
+        assert queue.add("n").result(TIMEOUT) == 2
+
+
+def tell_the_time(job):
+    return job.now
+
+
+@pytest.mark.slow
+def test_a_handler_in_a_process_can_read_the_time(queue) -> None:
+    with Worker(queue, tell_the_time, executor="process"):
+        now = queue.add("n").result(TIMEOUT)
+    assert abs(queue.manager.now - now).total_seconds() < 10 * TIMEOUT
