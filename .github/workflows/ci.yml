@@ -14,9 +14,9 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        step: [lint, readme, popular, docs, contract, engines, kills, released, sentry, pandas, slow, postgres, servers, browser, threads, tables, payloads, oldest, middle, newest, pythons, stalls, windows, package, benchmarks]
+        step: [lint, readme, popular, docs, contract, engines, kills, released, sentry, pandas, slow, postgres, servers, browser, threads, tables, payloads, oldest, middle, newest, pythons, stalls, windows, package, benchmarks, coverage]
     runs-on: ubuntu-latest
-    timeout-minutes: 30
+    timeout-minutes: ${{ matrix.step == 'coverage' && 150 || 30 }}
     steps:
       - uses: actions/checkout@v5
         with:

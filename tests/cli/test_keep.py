@@ -128,6 +128,8 @@ def test_an_owner_without_the_extra_cron_is_named():
         with pytest.raises(CronError, match=f"process {keep.pid}, which owns .* extra") as raised:
             Queue("q", manager).schedulers.upsert("nightly", cron="@daily")
         assert isinstance(raised.value, ImportError)
+        manager.close()
+        assert keep.stop() == 0
 
 
 # -- stopping --------------------------------------------------------------------------------------

@@ -235,6 +235,9 @@ def test_events_prints_one_object_per_line_until_its_reader_goes():
             process.stderr.readline()
             job = manager.push("q")
             assert process.stdout.readline().endswith(f'q  pushed  {job.id}  state="waiting"\n')
+            process.stdout.close()
+            manager.push("q")
+            assert process.wait(TIMEOUT) == 0
 
 
 def test_help_imports_no_engine_worker_or_task():

@@ -159,6 +159,8 @@ def test_the_liveness_probe_fails_only_while_this_worker_is_stuck():
         until(lambda: worker.log.count("the task waits") == 2, "the worker is busy")
         let_minutes_pass()
         until(is_alive, "a backlog does not count")
+        Path("go").touch()
+        assert worker.stop() == 0
 
 
 def test_the_liveness_probe_fails_while_a_lifespan_hangs_at_the_start():

@@ -35,6 +35,7 @@ async def started(coroutine):
     return task
 
 
+@pytest.mark.usefixtures("unmeasured")
 def test_the_module_imports_neither_asyncio_nor_the_pools():
     program = """
         import sys

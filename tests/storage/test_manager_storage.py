@@ -492,6 +492,7 @@ def test_configure_takes_precedence_over_the_variable(tmp_path: Path, storage: s
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("unmeasured")
 def test_a_python_without_sqlite_supports_only_queues_in_memory(tmp_path: Path) -> None:
     run(
         """

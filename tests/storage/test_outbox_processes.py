@@ -81,6 +81,7 @@ def work_off(folder):
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("unmeasured")
 def test_no_job_is_lost_or_duplicated_after_a_kill_at_any_step(tmp_path):
     seen = set()
     for step in count():

@@ -108,6 +108,13 @@ def busy_switching():
     sys.setswitchinterval(before)
 
 
+@pytest.fixture
+def unmeasured(monkeypatch):
+    """Keeps coverage.py out of the test's child processes, where it would import modules such as
+    `multiprocessing`, and use SQLite at the exit."""
+    monkeypatch.delenv("COVERAGE_PROCESS_CONFIG", raising=False)
+
+
 @pytest.fixture(scope="session")
 def package_of(tmp_path_factory):
     """`package_of(release)`: a folder with that release's package. Tests share the folder and must

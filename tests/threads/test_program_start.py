@@ -65,6 +65,7 @@ def test_a_script_that_adds_a_task_loads_only_what_it_needs(tmp_path):
 
 
 @pytest.mark.parametrize("where", ["None", '"jobs.db"', '"postgresql://db/shop?schema=jobs"'])
+@pytest.mark.usefixtures("unmeasured")
 def test_defining_tasks_loads_no_engine_storage_or_worker(tmp_path, where):
     program = f"""
         import sys
@@ -215,6 +216,7 @@ def test_a_fork_waits_for_the_first_use_in_another_thread(tmp_path, first_use, m
 
 
 @pytest.mark.posix
+@pytest.mark.usefixtures("unmeasured")
 def test_a_child_that_is_forked_during_a_commit_can_take_the_file_over(tmp_path):
     program = """
         import os, sqlite3, threading

@@ -57,12 +57,12 @@ def crash_in_process_pool():
         # This call keeps one process busy. After the crash, the broken pool ends that process with
         # SIGTERM and waits for it.
         processes.submit(time.sleep, 600)
-        crash = processes.submit(os._exit, 1)
+        crashing = processes.submit(crash)
         # Submit one more call, because a pool may not watch its newest process until a call wakes
         # the pool.
         with suppress(BrokenProcessPool):
             processes.submit(abs, 0)
-        return type(crash.exception()).__name__
+        return type(crashing.exception()).__name__
 
 
 @cache

@@ -1,0 +1,23 @@
+"""Lets coverage.py measure keepers. The step `coverage` links this file into its environment.
+
+coverage.py starts in a child process through a `.pth` file. A keeper runs with `python -S`, which
+skips those files, so this module removes the flag. The keepers of earlier releases retain the
+flag, because they would otherwise import the installed package instead of their own.
+"""
+
+import functools
+import subprocess
+from pathlib import Path
+
+KEEPER = Path(__file__).resolve().parents[3] / "bunqueue_py/engines/shared/keeper/program.py"
+start_process = subprocess.Popen.__init__
+
+
+@functools.wraps(start_process)
+def start_measured_process(self, args, *arguments, **options):
+    if isinstance(args, list) and args[1:3] == ["-S", str(KEEPER)]:
+        args = [args[0], *args[2:]]
+    start_process(self, args, *arguments, **options)
+
+
+subprocess.Popen.__init__ = start_measured_process
