@@ -10,6 +10,7 @@ import pytest
 from bunqueue_py import BatchOptions, Queue, StorageError, Worker
 from bunqueue_py.model.cancel import Holder
 from bunqueue_py.workers.executors import isolation
+from bunqueue_py.workers.executors.batches import ThreadBatchExecutor
 from bunqueue_py.workers.executors.isolation import process_isolation
 from tests.support.waiting import TIMEOUT, Gate, until
 
@@ -303,3 +304,19 @@ def test_a_job_runs_alone_only_after_its_start_is_recorded(queue, monkeypatch, k
         queue.wait_until_empty(TIMEOUT)
     assert sorted(names) == (["later", "lost"] if obstacle == "outage" else ["later"])
     assert not process_isolation.tokens
+
+
+@pytest.mark.slow
+@pytest.mark.threads
+@ONLY_IN_THE_WORKER
+def test_a_batch_worker_requeues_a_job_that_it_cannot_run_alone(queue, monkeypatch):
+    (job,) = stalled_twice(queue)
+    run_batch = ThreadBatchExecutor._run_batch
+
+    def fail_once(*_):
+        monkeypatch.setattr(ThreadBatchExecutor, "_run_batch", run_batch)
+        raise MemoryError
+
+    monkeypatch.setattr(ThreadBatchExecutor, "_run_batch", fail_once)
+    with Worker(queue, lambda jobs: ["done"], batch=BatchOptions(2, 0), lock_duration=3_600):
+        assert job.result(TIMEOUT) == "done"
