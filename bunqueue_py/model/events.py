@@ -179,10 +179,4 @@ def event_of(raw: RawEvent, loads: Callable[[bytes], Any]) -> JobEvent:
 
 
 def _copied(raw: RawEvent, result: Any) -> JobEvent:
-    event = event_of(raw, _gone)
-    event._result = result
-    return event
-
-
-def _gone(data: bytes) -> Any:
-    raise AssertionError("a copied event has its result")
+    return event_of(raw, lambda _: result)

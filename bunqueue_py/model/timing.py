@@ -126,12 +126,6 @@ class Timing:
     def __eq__(self, other: object) -> bool:
         return isinstance(other, Timing) and self.parts() == other.parts()
 
-    def __hash__(self) -> int:
-        return hash(tuple(self.parts()))
-
-    def __repr__(self) -> str:
-        return f"Timing{tuple(self.parts())}"
-
     @property
     def expression(self) -> CronExpression:
         """The parsed expression. Raises `CronError` if the extra `cron` is not installed,

@@ -145,7 +145,8 @@ def read_only_copy(storage: PostgresStorage) -> PostgresStorage:
     return storage
 
 
-def copy_without_upgrades(storage: PostgresStorage) -> PostgresStorage:
+def copy_without_upgrades(storage: PostgresStorage) -> PostgresStorage:  # pragma: no cover
+    """For the command `events`, which its test kills."""
     storage = copy(storage)
     storage._upgrades = False
     return storage

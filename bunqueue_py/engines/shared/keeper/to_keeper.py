@@ -109,7 +109,7 @@ class Keeper:
             return False, None
         return self._closed
 
-    def _disown(self) -> None:  # pragma: no cover - its test kills the forked child
+    def _disown(self) -> None:
         """In a forked child: closes the pipes, or the keeper would not see its parent's death."""
         self._is_inherited = True
         self._process.returncode = 0  # Otherwise `Popen` would wait for another process's child.
