@@ -60,15 +60,17 @@ def test_a_pull_finds_a_due_job_behind_a_whole_batch_of_expired_ones(manager, cl
     assert manager.pull("q").id == job.id
 
 
-@pytest.mark.parametrize(("keep", "at_last"), [(False, "completed"), (KeepJobs(age=20), "unknown")])
-def test_a_retried_job_outlives_the_retention_age_of_its_failure(manager, clock, keep, at_last):
+@pytest.mark.parametrize(
+    ("keep", "final_state"), [(False, "completed"), (KeepJobs(age=20), "unknown")]
+)
+def test_a_retried_job_outlives_the_retention_age_of_its_failure(manager, clock, keep, final_state):
     # This job's earlier deadline keeps the outdated one from being dropped before it is due.
     manager.push("q", delay=1, ttl=5)
     job = manager.push("q", attempts=1, remove_on_fail=KeepJobs(age=10), remove_on_complete=keep)
     manager.fail(manager.pull("q"), "no")
     job.retry()
     manager.ack(manager.pull("q"))
-    for state in ("completed", at_last):
+    for state in ("completed", final_state):
         clock.advance(seconds=11)
         manager.run_pending()
         assert manager.get_state(job.id) == state

@@ -807,6 +807,7 @@ def traps(request):
             trap = Trap(line, KeyboardInterrupt)
             yield trap
             if trap.hit is None:
+                assert line > 1, "the call was never interrupted"
                 return
 
     return generate()
@@ -830,9 +831,7 @@ ENDS = {
     ],
     ids=str,
 )
-def test_every_waiting_caller_gets_the_outcome_of_an_interrupted_call(
-    manager, traps, name, options
-):
+def test_waiting_callers_get_the_outcome_of_an_interrupted_change(manager, traps, name, options):
     end, outcome_type = ENDS[name]
 
     async def outcomes(trap):

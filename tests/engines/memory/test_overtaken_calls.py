@@ -142,7 +142,7 @@ def test_a_job_that_was_just_retried_is_not_deleted_for_its_age(manager, clock, 
 
 @pytest.mark.parametrize("lock_duration", [30, None])
 @pytest.mark.parametrize("call", ["heartbeat", "extend_lock"])
-def test_a_last_heartbeat_saves_a_run_until_its_next_deadline(
+def test_a_concurrent_heartbeat_saves_a_run_until_its_next_deadline(
     manager, clock, before_lock, lock_duration, call
 ):
     manager.push("q", attempts=1)
@@ -153,8 +153,10 @@ def test_a_last_heartbeat_saves_a_run_until_its_next_deadline(
         renewed.append(manager.heartbeat(job) if call == "heartbeat" else job.extend_lock(30))
 
     with before_lock("_apply_due", renew):
-        while not renewed and manager.get_state(job.id) == "active":
+        for _ in range(100):
             pass_time(manager, clock, 5)
+            if renewed:
+                break
     assert manager.get_state(job.id) == "active"
     pass_time(manager, clock, 120)
     assert manager.get_state(job.id) != "active"
@@ -212,7 +214,9 @@ def test_a_job_that_was_just_acked_is_not_lost_with_its_process(manager, before_
     ],
     ids=["removed", "paused", "another job", "needs a worker"],
 )
-def test_a_due_scheduler_follows_a_last_change(manager, queue, clock, before_lock, change, names):
+def test_a_due_scheduler_follows_a_concurrent_change(
+    manager, queue, clock, before_lock, change, names
+):
     queue.schedulers.upsert("s", every=10, job=JobSpec("old"))
     with before_lock("_fire", lambda: change(queue.schedulers)):
         pass_time(manager, clock, 11)

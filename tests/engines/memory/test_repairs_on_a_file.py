@@ -1,4 +1,4 @@
-"""What a file has after an interrupted call, a failing disk, or a clock that was set back."""
+"""A file after an interrupted call, a failing disk, or a clock that was set back."""
 
 import sqlite3
 from contextlib import closing

@@ -144,7 +144,7 @@ def test_an_owner_that_is_interrupted_while_it_opens_frees_the_file(path: Path) 
     QueueManager(path).close()
 
 
-def test_a_manager_that_is_interrupted_while_it_connects_leaves_the_owner(
+def test_a_manager_that_is_interrupted_while_it_connects_disconnects_again(
     owner: QueueManager, path: Path
 ) -> None:
     with pytest.raises(ManagerClosedError):

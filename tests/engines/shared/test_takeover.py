@@ -1088,9 +1088,11 @@ def test_a_large_result_survives_a_kill_once_a_coroutine_has_it(
 def test_a_resent_ack_does_not_complete_the_run_of_another_process(sharers: Sharers) -> None:
     job = sharers.owner.push("q", attempts=2, backoff=0)
     lost = sharers.joined.pull("q", lock_duration=5)
-    while (run := sharers.second.pull("q")) is None:
+    for _ in range(100):
         sharers.clock.advance(seconds=5)
         sharers.owner.run_pending()
+        if run := sharers.second.pull("q"):
+            break
     sharers.die_in_next_call(made=False)
     with pytest.raises(LockError):
         sharers.joined.ack(lost, "late")
