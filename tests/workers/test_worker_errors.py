@@ -91,11 +91,19 @@ def test_a_close_requeues_a_batch_although_the_next_owner_refuses_one_token(path
             assert (state, worker.unfinished) == ("waiting", [running.id])
 
 
-def test_an_async_batch_is_requeued_if_a_claim_raises_while_it_fills(queue, fail_call):
-    has_failed = fail_call(queue.manager.backend, "claim_async", 2, MemoryError())
+@pytest.mark.parametrize(
+    ("claim", "handler"),
+    [
+        ("claim", lambda jobs: [job.data * 2 for job in jobs]),
+        ("claim_async", handlers.batch_of_coroutines),
+    ],
+    ids=["threads", "async"],
+)
+def test_a_batch_is_requeued_if_a_claim_raises_while_it_fills(queue, fail_call, claim, handler):
+    has_failed = fail_call(queue.manager.backend, claim, 2, MemoryError())
     job = queue.add("n", 1)
     batch = BatchOptions(2, max_wait=TIMEOUT)
-    with Worker(queue, handlers.batch_of_coroutines, batch=batch, **LONG_LOCK):
+    with Worker(queue, handler, batch=batch, **LONG_LOCK):
         assert has_failed.wait(TIMEOUT)
         queue.add("n", 2)
         assert job.result(TIMEOUT) == 2
