@@ -6,9 +6,10 @@ import asyncio
 import sqlite3
 import threading
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 
@@ -22,8 +23,11 @@ from bunqueue_py import (
     ManagerConfig,
     QueueManager,
     ResultExpiredError,
+    StorageCorruptError,
     StorageError,
 )
+from bunqueue_py.engines.memory.shard.dirty import Dirty
+from bunqueue_py.storage.sqlite.reader import OwnerReader
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import break_off, check
 from tests.support.faulty_disk import Disk
@@ -443,4 +447,63 @@ def test_an_evicted_result_can_be_read_while_its_commit_fails(path, disk, result
         disk.fail()
         manager.ack(pulled, result)
         assert manager.get_result(job.id) == result
+        disk.mend()
+
+
+def test_a_damaged_result_does_not_refuse_a_new_dependent(path) -> None:
+    with opened(path, keep_results=0) as manager:
+        job = finish(manager, result=LONG)
+        with patch.object(OwnerReader, "read_result", side_effect=StorageCorruptError("damaged")):
+            dependent = manager.push("q", depends_on=[job.id])
+            assert manager.pull("q").id == dependent.id
+            with pytest.raises(StorageCorruptError):
+                manager.get_result(job.id)
+
+
+# -- changes that the writer does not have yet -----------------------------------------------------
+
+
+@contextmanager
+def stopped_before_saving(*, has_rows: bool = True):
+    """Interrupts a call between its change and its write. Other threads can see the same state
+    during any call."""
+
+    def release(dirty):
+        if has_rows:
+            dirty.make_rows()
+        raise KeyboardInterrupt
+
+    with (
+        patch.multiple(Dirty, release=release, release_only_row=release),
+        pytest.raises(KeyboardInterrupt),
+    ):
+        yield
+
+
+@pytest.mark.parametrize("has_rows", [False, True])
+@pytest.mark.parametrize("result", ["short", LONG], ids=["short", "long"])
+def test_an_evicted_result_can_be_read_before_it_is_saved(path, result, has_rows) -> None:
+    with opened(path, keep_results=0) as manager:
+        manager.push("q")
+        job = manager.pull("q")
+        with stopped_before_saving(has_rows=has_rows):
+            manager.ack(job, result)
+        assert manager.get_result(job.id) == result
+
+
+@pytest.mark.parametrize("fault", ["interrupt", "disk"])
+def test_a_removed_job_is_gone_although_the_file_still_has_it(path, disk, fault) -> None:
+    with opened(path, **ALL) as manager:
+        job = archived(manager, result="old")
+        if fault == "disk":
+            disk.fail()
+            job.remove()
+        else:
+            with stopped_before_saving():
+                job.remove()
+        assert job.id in on_disk(path)
+        assert manager.get_job(job.id) is None
+        with pytest.raises(JobNotFoundError):
+            job.retry()
+        assert job.id not in manager.clean("q", 0, state="completed")
         disk.mend()
