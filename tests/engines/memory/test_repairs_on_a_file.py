@@ -7,10 +7,21 @@ from unittest.mock import patch
 
 import pytest
 
-from bunqueue_py import Deduplication, JobSpec, QueueManager, SqliteStorage, StorageError
-from bunqueue_py.engines.memory.ops import job_logs, persist, step_rows
+from bunqueue_py import (
+    Deduplication,
+    FlowNode,
+    FlowProducer,
+    JobSpec,
+    QueueManager,
+    SqliteStorage,
+    StorageError,
+)
+from bunqueue_py.engines.memory.ops import admit, job_logs, persist, schedule, step_rows
 from bunqueue_py.engines.memory.registries.outboxes import Outboxes
+from bunqueue_py.engines.memory.shard.queue_state import QueueState
+from bunqueue_py.model.links import INLINE_EDGES
 from bunqueue_py.testing import VirtualClock
+from tests.support.checks import pass_time
 
 START = datetime(2030, 1, 1, tzinfo=timezone.utc)
 
@@ -100,3 +111,70 @@ def test_a_clock_set_back_during_a_restart_lengthens_no_ttl_and_moves_no_run_at(
         assert not manager.push("q", deduplication=key).duplicate
         assert len(manager.pull_batch("q", 3)) == 2
         assert manager.get_job(dated.id).run_at == dated.run_at
+
+
+@pytest.mark.parametrize(
+    "place",
+    [(admit, "begin_waiting"), (admit, "mark_edges"), (QueueState, "block")],
+    ids=lambda place: place[1],
+)
+def test_a_job_whose_push_was_interrupted_waits_for_its_many_dependencies(path, clock, place):
+    with opened(path, clock) as manager:
+        inputs = manager.push_batch("inputs", [JobSpec("n")] * (INLINE_EDGES + 1))
+        interrupt(*place, lambda: manager.push("q", depends_on=inputs))
+    with opened(path, clock) as manager:
+        for job in manager.pull_batch("inputs", len(inputs)):
+            assert manager.pull("q") is None
+            manager.ack(job)
+        assert len(manager.pull("q").depends_on) == len(inputs)
+
+
+def test_a_parent_of_many_children_remembers_the_failure_that_let_it_continue(path, clock):
+    children = [
+        FlowNode("children", "n", attempts=1, on_failure="continue_parent")
+        for _ in range(INLINE_EDGES + 1)
+    ]
+    with opened(path, clock) as manager:
+        FlowProducer(manager).add(FlowNode("q", "parent", children=children))
+        child = manager.pull("children")
+        manager.fail(child, "no")
+        child.retry()
+    with opened(path, clock) as manager:
+        parent = manager.pull("q")
+        manager.backend.wait_for_children(parent.id, parent.token)
+        assert manager.pull("q").id == parent.id
+
+
+def interrupt_a_scheduled_run(manager, clock):
+    """Interrupts a scheduler just after it has added its job, and returns the job."""
+
+    def admit_and_interrupt(*arguments):
+        admit.admit(*arguments)
+        raise KeyboardInterrupt
+
+    manager.schedulers.upsert("q", "s", every=60, prevent_overlap=True)
+    with patch.object(schedule, "admit", admit_and_interrupt), pytest.raises(KeyboardInterrupt):
+        pass_time(manager, clock, 60)
+    (job,) = manager.get_jobs("q")
+    return job
+
+
+@pytest.mark.parametrize("is_removed", [False, True])
+def test_an_interrupted_scheduler_adds_its_job_once_and_continues(path, clock, is_removed):
+    with opened(path, clock) as manager:
+        job = interrupt_a_scheduled_run(manager, clock)
+        if is_removed:
+            job.remove()
+        manager.run_pending()
+        if not is_removed:
+            manager.ack(manager.pull("q"))
+        assert manager.pull("q") is None
+        pass_time(manager, clock, 60)
+        assert manager.counts("q").waiting == 1
+
+
+def test_the_removed_job_of_an_interrupted_scheduler_does_not_return_at_a_restart(path, clock):
+    with opened(path, clock) as manager:
+        interrupt_a_scheduled_run(manager, clock).remove()
+    with opened(path, clock) as manager:
+        assert manager.pull("q") is None
