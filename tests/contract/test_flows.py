@@ -364,6 +364,16 @@ def test_an_invalid_flow_is_refused_completely(
     assert books(manager) == before
 
 
+def test_a_flow_is_refused_completely_if_a_group_is_already_full(
+    manager: QueueManager, flows: FlowProducer
+) -> None:
+    manager.push("q", group="g")
+    before = books(manager)
+    with pytest.raises(GroupFullError, match=r"children\[0\].*raise the limit"):
+        flows.add(FlowNode("q", "t", children=[FlowNode("q", "x", group="g", group_limit=1)]))
+    assert books(manager) == before
+
+
 def test_the_error_names_the_path_to_the_invalid_node(
     flows: FlowProducer,
 ) -> None:

@@ -189,6 +189,21 @@ def test_delay_job_in_a_step_polls(h, start, effects):
     assert (settle(h, job, seconds=10).return_value, job.attempts_made) == ("up", 0)
 
 
+def test_a_start_that_is_repeated_after_a_lost_reply_adds_one_child(h, monkeypatch):
+    start_step = h.manager._start_step
+
+    def start_twice(*arguments):
+        start_step(*arguments)
+        return start_step(*arguments)
+
+    monkeypatch.setattr(h.manager, "_start_step", start_twice)
+    h.worker("q", lambda job: steps.start("label", FlowNode("labels", "n")).result())
+    h.worker("labels", lambda job: job.id)
+    job = h.queue("q").add("n", attempts=1)
+    h.drain()
+    assert [child.id for child in h.manager.get_jobs("labels")] == [job.result()]
+
+
 def test_a_job_that_is_deleted_during_a_step_runs_no_further_step(h, effects):
     def handler(job):
         with pytest.raises(LockError):

@@ -123,3 +123,12 @@ def test_a_large_copy_runs_no_code_for_each_job(manager, queue, clock, monkeypat
     assert queue.find(state, tag="ada").looked_at == 1000
     assert list(queue.iter_jobs(state, tag="ada")) == []
     assert max(holds) < 200
+
+
+@pytest.mark.not_on("postgres", reason="it looks into the memory engine")
+def test_a_large_copy_leaves_out_a_job_that_was_cancelled_between_others(queue, monkeypatch):
+    monkeypatch.setattr(copies, "LARGE", 0)
+    jobs = [queue.add("job", n) for n in range(3)]
+    jobs[1].cancel()
+    found = queue.find("waiting", name="job")
+    assert (data_of(found.jobs), found.matches) == ([0, 2], 2)

@@ -1085,6 +1085,26 @@ def test_a_large_result_survives_a_kill_once_a_coroutine_has_it(
     assert sharers.owner.get_state(job.id) == JobState.COMPLETED
 
 
+@pytest.mark.parametrize("is_async", [False, True])
+def test_a_job_removed_on_completion_does_not_run_again_once_a_wait_has_returned(
+    sharers: Sharers, monkeypatch: pytest.MonkeyPatch, is_async: bool
+) -> None:
+    monkeypatch.setattr(Writer, "commit_changes", Writer.step)
+    owner = sharers.owner
+    owner.push("q")
+    job = owner.push("removed", remove_on_complete=True)
+    run = owner.pull("removed")
+    complete_without_saving(sharers)  # No later change can be journaled before this one.
+    with without_waiting():
+        owner.ack(run)
+    if is_async:
+        asyncio.run(owner.wait_for_async(job.id))
+    else:
+        job.result()
+    sharers.change_owner()
+    assert sharers.owner.get_job(job.id) is None
+
+
 def test_a_resent_ack_does_not_complete_the_run_of_another_process(sharers: Sharers) -> None:
     job = sharers.owner.push("q", attempts=2, backoff=0)
     lost = sharers.joined.pull("q", lock_duration=5)
