@@ -146,7 +146,7 @@ def read_only_copy(storage: PostgresStorage) -> PostgresStorage:
 
 
 def copy_without_upgrades(storage: PostgresStorage) -> PostgresStorage:  # pragma: no cover
-    """For the command `events`, which its test kills."""
+    # Only the command `events` calls this function, and the command's test kills the process.
     storage = copy(storage)
     storage._upgrades = False
     return storage

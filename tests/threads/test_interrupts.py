@@ -900,3 +900,20 @@ def test_an_interrupted_failure_leaves_one_call_of_on_failure(manager, traps):
         counts = manager.counts("q")
         assert (counts.failed, counts.prioritized) == (1, 1), trap.hit
         manager.obliterate("q")
+
+
+def test_an_interrupted_retry_blocks_the_job_and_keeps_its_timeline(manager, monkeypatch):
+    def interrupt(*_):
+        raise KeyboardInterrupt
+
+    dependency = manager.push("q", attempts=1)
+    job = manager.push("q", depends_on=[dependency.id])
+    manager.fail(manager.pull("q"), "no")
+    dependency.retry()
+    before = job.refresh().timeline
+    monkeypatch.setattr("bunqueue_py.engines.memory.ops.change.block_again", interrupt)
+    with pytest.raises(KeyboardInterrupt):
+        job.retry()
+    assert manager.pull_batch("q", 2) == [dependency]
+    assert len(before) == 2
+    assert job.refresh().timeline[:2] == before

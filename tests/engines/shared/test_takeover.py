@@ -1113,6 +1113,7 @@ def test_a_resent_ack_does_not_complete_the_run_of_another_process(sharers: Shar
         sharers.owner.run_pending()
         if run := sharers.second.pull("q"):
             break
+    assert run == job
     sharers.die_in_next_call(made=False)
     with pytest.raises(LockError):
         sharers.joined.ack(lost, "late")
