@@ -14,7 +14,7 @@ import time
 from pathlib import Path
 from typing import Any
 
-from bunqueue_py import FlowNode, FlowProducer, Queue, QueueManager, Worker
+from bunqueue_py import FlowNode, FlowProducer, Queue, QueueManager, StorageError, Worker
 from bunqueue_py.engines.shared import takeover
 
 QUEUE = "jobs"
@@ -44,7 +44,11 @@ def main() -> None:
         changed, removed = Queue("parked", manager).add_bulk([("job", "old")] * 2)
         changed.update_data("new")
         note("changed", changed.id)
-        removed.remove()
+        try:
+            removed.remove()
+        except StorageError as error:  # The owner has removed the job, and died before its reply.
+            if "may have taken effect" not in str(error):
+                raise
         note("removed", removed.id)
 
     with QueueManager(path, share=True) as manager:
