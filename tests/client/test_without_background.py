@@ -1,15 +1,24 @@
-"""A manager with `background=False` on the real clock."""
+"""Waits on a manager with `background=False`, outside the harness."""
 
 import pytest
 
 from bunqueue_py import QueueManager, WaitTimeoutError, as_completed
+from tests.support.clocks import StandingClock
+
+
+class ImpatientClock(StandingClock):
+    """Each wait reaches its timeout at once."""
+
+    def wait(self, lock, timeout_ms):
+        self.advance(timeout_ms / 1000)
+        return lock.acquire(False)
 
 
 def test_as_completed_yields_the_finished_jobs_and_then_times_out():
-    with QueueManager(background=False) as manager:
+    with QueueManager(clock=ImpatientClock(), background=False) as manager:
         jobs = [manager.push("q"), manager.push("q")]
         manager.ack(manager.pull("q"))
-        finished = as_completed(jobs, timeout=0.05)
+        finished = as_completed(jobs, timeout=5)
         assert next(finished) == jobs[0]
-        with pytest.raises(WaitTimeoutError):
+        with pytest.raises(WaitTimeoutError, match=f"job {jobs[1].id} did not finish"):
             next(finished)
