@@ -917,3 +917,15 @@ def test_an_interrupted_retry_blocks_the_job_and_keeps_its_timeline(manager, mon
     assert manager.pull_batch("q", 2) == [dependency]
     assert len(before) == 2
     assert job.refresh().timeline[:2] == before
+
+
+def test_the_timeline_of_an_interrupted_push_begins_with_the_wait(manager, monkeypatch):
+    def interrupt(*_):
+        raise KeyboardInterrupt
+
+    dependency = manager.push("q")
+    monkeypatch.setattr("bunqueue_py.engines.memory.ops.admit.begin_waiting", interrupt)
+    with pytest.raises(KeyboardInterrupt):
+        manager.push("q", depends_on=[dependency.id])
+    (job,) = manager.get_jobs("q", "waiting-children")
+    assert [entry.state for entry in job.timeline] == ["waiting-children"]

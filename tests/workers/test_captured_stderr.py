@@ -29,4 +29,5 @@ def test_the_host_gets_what_is_printed_while_a_process_starts(queue, monkeypatch
     monkeypatch.setattr(resource_tracker, "ensure_running", print_and_start)
     with redirect_stderr(Captured()) as host, Worker(queue, handlers.double, executor="process"):
         queue.add("n", 1).result(TIMEOUT)
+        assert sys.stderr is host
     assert "a warning" in host.getvalue()
