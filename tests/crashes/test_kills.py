@@ -20,6 +20,16 @@ from tests.crashes.share_rounds import play as play_shared
 from tests.crashes.step_rounds import run_rounds as run_step_rounds
 
 
+def seeds(count, has_seen_work):
+    """Yields `count` seeds, and up to 50 more until `has_seen_work()` is true. On a busy machine,
+    the first kills can all come before the process has finished a call."""
+    for seed in range(count + 50):
+        yield seed
+        if seed + 1 >= count and has_seen_work():
+            return
+    pytest.fail("every process was killed before it had done any work")
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize("when", ["before", "during", "after"])
 def test_a_kill_during_a_commit_neither_splits_nor_loses_a_commit(
@@ -34,7 +44,7 @@ def test_a_kill_at_any_time_loses_no_accepted_job(
     tmp_path: Path, slow_rounds: Callable[[int, int], int]
 ) -> None:
     totals = Totals()
-    for seed in range(slow_rounds(4, 500)):
+    for seed in seeds(slow_rounds(4, 500), lambda: totals.commits and totals.operations):
         folder = tmp_path / str(seed)
         folder.mkdir()
         try:
@@ -42,8 +52,6 @@ def test_a_kill_at_any_time_loses_no_accepted_job(
         except Exception as error:
             raise AssertionError(f"seed {seed}, whose files are in {folder}: {error}") from error
     print(totals.report())
-    assert totals.commits
-    assert totals.operations
 
 
 @pytest.mark.slow
@@ -52,7 +60,8 @@ def test_a_kill_leaves_each_flow_complete_or_absent(
 ) -> None:
     """The process is killed while flows are partly finished."""
     found = Found()
-    for seed in range(slow_rounds(3, 100)):
+    count = slow_rounds(3, 100)
+    for seed in seeds(count, lambda: found["committed flows"] and found["jobs with children"]):
         folder = tmp_path / str(seed)
         folder.mkdir()
         try:
@@ -60,8 +69,6 @@ def test_a_kill_leaves_each_flow_complete_or_absent(
         except Exception as error:
             raise AssertionError(f"seed {seed}, whose files are in {folder}: {error}") from error
     print(found.report())
-    assert found["committed flows"]
-    assert found["jobs with children"]
 
 
 @pytest.mark.slow
