@@ -21,13 +21,13 @@ from tests.crashes.step_rounds import run_rounds as run_step_rounds
 
 
 def seeds(count, has_seen_work):
-    """Yields `count` seeds, and up to 50 more until `has_seen_work()` is true. On a busy machine,
-    the first kills can all come before the process has finished a call."""
+    """Yields `count` seeds, and up to 50 more until `has_seen_work()` is true. Fails the test if it
+    never is. On a busy machine, the first kills can all come before a call has finished."""
     for seed in range(count + 50):
         yield seed
         if seed + 1 >= count and has_seen_work():
             return
-    pytest.fail("every process was killed before it had done any work")
+    pytest.fail(f"a required count is still 0 after {count + 50} rounds")
 
 
 @pytest.mark.slow
