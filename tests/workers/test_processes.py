@@ -481,3 +481,20 @@ def test_a_handler_in_a_process_can_read_the_time(queue) -> None:
     with Worker(queue, tell_the_time, executor="process"):
         now = queue.add("n").result(TIMEOUT)
     assert abs(queue.manager.now - now).total_seconds() < 10 * TIMEOUT
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("batch", [None, BatchOptions(2, max_wait=0)], ids=["single", "batch"])
+def test_unfinished_has_the_job_of_a_process_that_the_close_has_killed(queue, monkeypatch, batch):
+    def kill_and_pause(child, reason, kill=processes.ChildProcess.kill):
+        kill(child, reason)
+        # Let the thread that waits for the process notice the death before the close continues.
+        worker._executor.slots[0].thread.join(0.5)
+
+    job = queue.add("stubborn")
+    with Worker(queue, ignore_cancellation, executor="process", batch=batch) as worker:
+        until(lambda: job.refresh().progress, "the handler runs")
+        monkeypatch.setattr(processes.ChildProcess, "kill", kill_and_pause)
+        worker.close(force=True)
+    assert worker.unfinished == [job.id]
+    assert (job.refresh().state, job.attempts_made) == ("waiting", 0)
