@@ -131,6 +131,8 @@ def wait_in_process():
 def pool_in_process():
     in_kept_process_pool()
 """
+# Use this only if an atexit function blocks. Otherwise the limit can end while coverage.py saves
+# its data, and the second save in `os._exit` crashes the process.
 SHORT_ATEXIT = "from bunqueue_py.cli import ending\nending.ATEXIT_S = 1\n"
 RUNS_WORKERS = """
 import logging, shop
@@ -324,7 +326,8 @@ def test_the_log_names_a_job_that_has_stopped_for_the_shutdown():
     ],
 )
 def test_a_job_whose_pool_gets_the_signal_too_is_requeued(name, queue, number):
-    write_app(APP + ASYNC_TASKS + PROCESS_TASKS + SHORT_ATEXIT)
+    limit = SHORT_ATEXIT if name == "in_joined_pool" else ""
+    write_app(APP + ASYNC_TASKS + PROCESS_TASKS + limit)
     with service(*RUN, "--close-timeout", "2", "--queue", queue) as worker:
         job = start_job(worker, name, queue)
         assert worker.stop(number) == 0
@@ -367,9 +370,11 @@ gc.freeze()
 """
 
 
-@pytest.mark.parametrize("at_exit", ["", "atexit.register(pool.shutdown)"])
+@pytest.mark.parametrize(
+    "at_exit", ["", SHORT_ATEXIT + "atexit.register(pool.shutdown)"], ids=["returns", "blocks"]
+)
 def test_a_hard_exit_saves_what_was_written_to_open_files(at_exit):
-    write_app(APP + SHORT_ATEXIT + OPEN_FILES + at_exit)
+    write_app(APP + OPEN_FILES + at_exit)
     with service(*RUN, "--close-timeout", "0") as worker:
         start_job(worker, "in_thread_pool")
         assert worker.stop() == 0
