@@ -131,8 +131,8 @@ def wait_in_process():
 def pool_in_process():
     in_kept_process_pool()
 """
-# Use this only if an atexit function blocks. Otherwise the limit can end while coverage.py saves
-# its data, and the second save in `os._exit` crashes the process.
+# Use this only if an atexit function blocks. Otherwise the timeout can expire while coverage.py
+# saves its data, and the second save in `os._exit` crashes the process.
 SHORT_ATEXIT = "from bunqueue_py.cli import ending\nending.ATEXIT_S = 1\n"
 RUNS_WORKERS = """
 import logging, shop

@@ -489,7 +489,7 @@ def test_unfinished_has_the_job_of_a_process_that_the_close_has_killed(queue, mo
     def kill_and_pause(child, reason, kill=processes.ChildProcess.kill):
         kill(child, reason)
         # Let the thread that waits for the process notice the death before the close continues.
-        worker._executor.slots[0].thread.join(0.5)
+        worker._executor.slots[0].thread.join(TIMEOUT)
 
     job = queue.add("stubborn")
     with Worker(queue, ignore_cancellation, executor="process", batch=batch) as worker:
