@@ -498,3 +498,17 @@ def test_unfinished_has_the_job_of_a_process_that_the_close_has_killed(queue, mo
         worker.close(force=True)
     assert worker.unfinished == [job.id]
     assert (job.refresh().state, job.attempts_made) == ("waiting", 0)
+
+
+@pytest.mark.slow
+def test_unfinished_has_a_job_once_although_two_releases_report_success(queue, monkeypatch):
+    """The next owner of a shared file reports success for a resent release of an ended run."""
+    executor = processes.ProcessExecutor
+    job = queue.add("stubborn")
+    with Worker(queue, ignore_cancellation, executor="process") as worker:
+        until(lambda: job.refresh().progress, "the handler runs")
+        runs = worker._executor._started_jobs()
+        monkeypatch.setattr(executor, "_take_unfinished", lambda *_: runs)
+        monkeypatch.setattr(queue.manager.backend, "release", lambda *_: True)
+        worker.close(force=True)
+    assert worker.unfinished == [job.id]
