@@ -393,7 +393,9 @@ def test_a_worker_that_is_process_1_leaves_no_keeper_and_loses_no_job(ending):
         os.kill(worker, ending)
         assert (container.process.wait(TIMEOUT) == 0) == (ending == signal.SIGTERM)
     assert not runs(keeper)
-    assert (side_files() == []) == (ending == signal.SIGTERM)
+    # After SIGKILL, the keeper may or may not close the file before the kernel kills the keeper.
+    if ending == signal.SIGTERM:
+        assert side_files() == []
     with QueueManager(FILE) as manager:
         assert manager.get_job(job.id).state == "waiting"
 
