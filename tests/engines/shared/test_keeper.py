@@ -390,12 +390,12 @@ def test_a_worker_that_is_process_1_leaves_no_keeper_and_loses_no_job(ending):
         assert pid_of_handler() == 1
         with QueueManager(FILE, share="join") as manager:
             job = manager.push("q")
+        if ending == SIGKILL:  # The keeper could otherwise close the file before it is killed too.
+            os.kill(keeper, signal.SIGSTOP)
         os.kill(worker, ending)
         assert (container.process.wait(TIMEOUT) == 0) == (ending == signal.SIGTERM)
     assert not runs(keeper)
-    # After SIGKILL, the keeper may or may not close the file before the kernel kills the keeper.
-    if ending == signal.SIGTERM:
-        assert side_files() == []
+    assert (side_files() == []) == (ending == signal.SIGTERM)
     with QueueManager(FILE) as manager:
         assert manager.get_job(job.id).state == "waiting"
 
