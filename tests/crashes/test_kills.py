@@ -21,13 +21,12 @@ from tests.crashes.step_rounds import run_rounds as run_step_rounds
 
 
 def seeds(count, has_seen_work):
-    """Yields `count` seeds, and up to 50 more until `has_seen_work()` is true. Fails the test if it
-    never is. On a busy machine, the first kills can all come before a call has finished."""
+    """Yields `count` seeds, and up to 50 more until `has_seen_work()` is true. On a busy machine,
+    the first kills can all come before a call has finished."""
     for seed in range(count + 50):
         yield seed
         if seed + 1 >= count and has_seen_work():
             return
-    pytest.fail(f"a required count is still 0 after {count + 50} rounds")
 
 
 @pytest.mark.slow
@@ -52,6 +51,8 @@ def test_a_kill_at_any_time_loses_no_accepted_job(
         except Exception as error:
             raise AssertionError(f"seed {seed}, whose files are in {folder}: {error}") from error
     print(totals.report())
+    assert totals.commits
+    assert totals.operations
 
 
 @pytest.mark.slow
@@ -69,6 +70,8 @@ def test_a_kill_leaves_each_flow_complete_or_absent(
         except Exception as error:
             raise AssertionError(f"seed {seed}, whose files are in {folder}: {error}") from error
     print(found.report())
+    assert found["committed flows"]
+    assert found["jobs with children"]
 
 
 @pytest.mark.slow
