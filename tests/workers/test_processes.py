@@ -502,7 +502,8 @@ def test_unfinished_has_the_job_of_a_process_that_the_close_has_killed(queue, mo
 
 @pytest.mark.slow
 def test_unfinished_has_a_job_once_although_two_releases_report_success(queue, monkeypatch):
-    """The next owner of a shared file reports success for a resent release of an ended run."""
+    """Both `abandon` and the slot's thread release the job. After a takeover of a shared file, both
+    releases can report success. The patches simulate that, whichever thread is first."""
     executor = processes.ProcessExecutor
     job = queue.add("stubborn")
     with Worker(queue, ignore_cancellation, executor="process") as worker:

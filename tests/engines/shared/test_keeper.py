@@ -390,8 +390,10 @@ def test_a_worker_that_is_process_1_leaves_no_keeper_and_loses_no_job(ending):
         assert pid_of_handler() == 1
         with QueueManager(FILE, share="join") as manager:
             job = manager.push("q")
-        if ending == SIGKILL:  # The keeper could otherwise close the file before it is killed too.
+        if ending == SIGKILL:  # A running keeper could close the file before the kernel's SIGKILL.
             os.kill(keeper, signal.SIGSTOP)
+            status = Path(f"/proc/{keeper}/status")
+            until(lambda: "T (stopped)" in status.read_text(), "the keeper is frozen")
         os.kill(worker, ending)
         assert (container.process.wait(TIMEOUT) == 0) == (ending == signal.SIGTERM)
     assert not runs(keeper)
