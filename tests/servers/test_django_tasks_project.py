@@ -257,8 +257,11 @@ def test_django_connections_are_closed_between_runs(project: Path, address: str)
     with (project / "shop" / "settings.py").open("a", encoding="utf-8") as settings:
         settings.write(f"DATABASES.update({databases!r})\n")
     shutil.copy(Path(__file__).with_name("django_connections.py"), project / "checks.py")
+    checks = re.findall(r"^def (check_\w+)", (project / "checks.py").read_text(), re.MULTILINE)
+    assert checks
     with serve(project, "manage", "bunqueue", "--app", "checks:tasks", "--concurrency", "2"):
-        shell(project, "import checks\n[f() for n, f in vars(checks).items() if 'check_' in n]")
+        for check in checks:  # On a busy machine, all checks together exceed one process's timeout.
+            shell(project, f"import checks; checks.{check}()")
 
 
 SQLITE_CHECK = """

@@ -71,6 +71,7 @@ def serve(folder: Path, *command: str, listener: socket.socket | None = None) ->
         assert server.stop() in (0, -signal.SIGTERM), server._log.read_text()
     finally:
         server.process.kill()
+        server.process.wait(TIMEOUT)
 
 
 def ask(port: int, method: str, path: str, body: str = "") -> Any:
