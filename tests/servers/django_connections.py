@@ -84,9 +84,9 @@ def check_threads_close_their_connections_when_they_end():
     opened = SimpleQueue()
     released = threading.Event()
     with QueueManager() as manager, Worker(queue := Queue("q", manager), hang, max_hung=1):
-        for _ in range(2):
-            queue.add("job", timeout=0.5, attempts=1)
+        queue.add("job", timeout=0.5, attempts=1)
         replaced = opened.get(timeout=30)
+        queue.add("job", timeout=0.5, attempts=1)
         opened.get(timeout=30)  # Another thread has taken the slot.
         released.set()
         opened.put(replaced)

@@ -260,7 +260,7 @@ def test_django_connections_are_closed_between_runs(project: Path, address: str)
     checks = re.findall(r"^def (check_\w+)", (project / "checks.py").read_text(), re.MULTILINE)
     assert checks
     with serve(project, "manage", "bunqueue", "--app", "checks:tasks", "--concurrency", "2"):
-        for check in checks:  # On a busy machine, all checks together exceed one process's timeout.
+        for check in checks:  # On a busy machine, all checks together can exceed the timeout.
             shell(project, f"import checks; checks.{check}()")
 
 
