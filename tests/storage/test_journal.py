@@ -30,7 +30,7 @@ from bunqueue_py import (
 from bunqueue_py.engines.memory.ops.locking import journal_changes
 from bunqueue_py.engines.memory.ops.marks import mark
 from bunqueue_py.model.job import ACTIVE, COMPLETED, PENDING
-from bunqueue_py.storage.sqlite import journal, unflushed, writer
+from bunqueue_py.storage.sqlite import coordinator, journal, unflushed, writer
 from bunqueue_py.storage.sqlite.journal_records import packed, records_in
 from tests.support.faulty_disk import Disk, on_disk
 from tests.support.forks import WITHOUT_HOOKS, run
@@ -336,7 +336,12 @@ def test_no_crash_puts_a_claim_over_the_ack_of_a_durable_job(path: Path, disk: D
                 assert states.count(COMPLETED) == completed
 
 
-def test_a_durable_ack_is_not_stored_without_the_position(path: Path, disk: Disk) -> None:
+def test_a_durable_ack_is_not_stored_without_the_position(
+    path: Path, disk: Disk, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    # A retry drops the temporary trigger with its connection, so the retry must wait for `flush`.
+    monkeypatch.setattr(coordinator, "FIRST_DISK_RETRY", 3600)
+    monkeypatch.setattr(coordinator, "MAX_DISK_RETRY", 3600)
     with never_committing(path) as manager:
         job = manager.push("q", durable=True)
         pulled = manager.pull("q")
