@@ -36,7 +36,7 @@ from tests.support.faulty_disk import Disk, on_disk
 from tests.support.forks import WITHOUT_HOOKS, run
 from tests.support.internals import memory_engine
 from tests.support.journal import copy_as_killed, journal_of, never_committing, rows_after_kill
-from tests.support.waiting import until
+from tests.support.waiting import TIMEOUT, until
 from tests.threads.interruption import PACKAGE, Trap
 
 JOBS = 12
@@ -339,7 +339,8 @@ def test_no_crash_puts_a_claim_over_the_ack_of_a_durable_job(path: Path, disk: D
 def test_a_durable_ack_is_not_stored_without_the_position(
     path: Path, disk: Disk, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    # A retry drops the temporary trigger with its connection, so the retry must wait for `flush`.
+    # Delay the writer's retry until `flush`. The retry opens a new connection, which lacks the
+    # temporary trigger, and could store the ack before the test sees the error.
     monkeypatch.setattr(coordinator, "FIRST_DISK_RETRY", 3600)
     monkeypatch.setattr(coordinator, "MAX_DISK_RETRY", 3600)
     with never_committing(path) as manager:
@@ -354,7 +355,7 @@ def test_a_durable_ack_is_not_stored_without_the_position(
         assert on_disk(path) == {job.id: PENDING}
         # The writer retries on a new connection. It must create the temporary view `jobs_and_rest`
         # again there, since it writes the ack and the journal's position through that view.
-        manager.flush()
+        manager.flush(timeout=TIMEOUT)
         assert disk.connection is not failing
         assert states_in(path) == [COMPLETED]
     with closing(sqlite3.connect(path)) as connection:

@@ -390,7 +390,9 @@ def test_a_worker_that_is_process_1_leaves_no_keeper_and_loses_no_job(ending):
         assert pid_of_handler() == 1
         with QueueManager(FILE, share="join") as manager:
             job = manager.push("q")
-        if ending == SIGKILL:  # A running keeper could close the file before the kernel's SIGKILL.
+        if ending == SIGKILL:
+            # The kernel kills the keeper when process 1 ends. Freeze the keeper, or it could close
+            # the file first. `frozen` works only for a direct child.
             os.kill(keeper, signal.SIGSTOP)
             status = Path(f"/proc/{keeper}/status")
             until(lambda: "T (stopped)" in status.read_text(), "the keeper is frozen")
