@@ -392,7 +392,7 @@ def test_a_worker_that_is_process_1_leaves_no_keeper_and_loses_no_job(ending):
             job = manager.push("q")
         if ending == SIGKILL:
             # The kernel kills the keeper when process 1 ends. Freeze the keeper, or it could close
-            # the file first. `frozen` works only for a direct child.
+            # the file first. The helper `freezing.frozen` works only for a child of this process.
             os.kill(keeper, signal.SIGSTOP)
             status = Path(f"/proc/{keeper}/status")
             until(lambda: "T (stopped)" in status.read_text(), "the keeper is frozen")
