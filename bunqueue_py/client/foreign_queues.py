@@ -1,0 +1,30 @@
+"""Warns when a call gets a `Queue` of one manager, but adds the jobs to another manager."""
+
+from __future__ import annotations
+
+import os
+
+from bunqueue_py._util.setting_warnings import warn_once
+from bunqueue_py.client import redirection
+from bunqueue_py.engines.interface import Engine
+from bunqueue_py.storage.choice import checked_storage
+from bunqueue_py.storage.postgres import PostgresStorage
+
+
+def location_of(source: object, engine: Engine) -> str:
+    """Returns a text that is equal for managers that may have the same jobs."""
+    storage = checked_storage(source)
+    if isinstance(storage, PostgresStorage):
+        return f"schema {storage.schema}"  # Different addresses may lead to the same database.
+    return f"memory {id(engine)}" if storage is None else os.path.realpath(storage._path)
+
+
+def warn_of_foreign_queue(engine: Engine, queue: str) -> None:
+    # A test may use the application's `Queue` to name a queue of its harness.
+    if engine.is_harness or redirection.running_suites:
+        return
+    if not any(getattr(worker, "_queue", None) == queue for worker in engine.attached()):
+        warn_once(
+            f"the Queue {queue!r} belongs to another manager than the one that gets these jobs, so "
+            "its workers will not see them: add them with queue.manager, or give only its name"
+        )
