@@ -3,8 +3,10 @@
 import json
 import shlex
 import sys
+import threading
 from functools import partial
 from types import ModuleType
+from urllib.request import ProxyHandler, build_opener
 
 import pytest
 
@@ -116,3 +118,28 @@ def test_add_sets_tags_and_a_group_and_keeps_the_failure_call(run, owner):
     owner.get_job(job_id).cancel()
     assert owner.find_jobs("q", name="order.on_failure").matches == 1
     assert "--timeout needs --wait" in run(*"add q order --t 5".split())[2]
+
+
+@pytest.mark.parametrize(("age", "warns"), [("6M", True), ("6m", False), ("1H30M", False)])
+def test_an_age_that_may_mean_months_gets_a_warning(run, owner, age, warns):
+    Queue("q", owner).add("b")
+    _, _, err = run(*f"remove --all q --state waiting --yes --older-than {age}".split())
+    assert ("reads M as minutes" in err) == warns
+
+
+def test_hide_takes_a_list_and_a_key_with_a_comma(run, owner, monkeypatch):
+    data = {"iban": "SECRET-1", "token": "SECRET-2", "a,b": "SECRET-3", "city": "Bergen"}
+    job = Queue("q", owner).add("b", data)
+    pages = []
+
+    def serve_one_page(server):
+        answering = threading.Thread(target=server.handle_request)
+        answering.start()
+        with build_opener(ProxyHandler({})).open(f"{server.url}?page=job&id={job.id}") as page:
+            pages.append(page.read().decode())
+        answering.join()
+
+    monkeypatch.setattr("bunqueue_py.web.server.LocalServer.serve_forever", serve_one_page)
+    assert run("web", "--hide", "iban, token,", "--hide", "a,b")[0] == 0
+    assert "Bergen" in pages[0]
+    assert "SECRET" not in pages[0]
