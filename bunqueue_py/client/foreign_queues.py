@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import os
-
 from bunqueue_py._util.setting_warnings import warn_once
 from bunqueue_py.client import redirection
 from bunqueue_py.engines.interface import Engine
-from bunqueue_py.storage.choice import checked_storage
+from bunqueue_py.storage.choice import checked_storage, storage_key
 from bunqueue_py.storage.postgres import PostgresStorage
 
 
@@ -16,7 +14,7 @@ def location_of(source: object, engine: Engine) -> str:
     storage = checked_storage(source)
     if isinstance(storage, PostgresStorage):
         return f"schema {storage.schema}"  # Different addresses may lead to the same database.
-    return f"memory {id(engine)}" if storage is None else os.path.realpath(storage._path)
+    return f"memory {id(engine)}" if storage is None else str(storage_key(storage))
 
 
 def warn_of_foreign_queue(engine: Engine, queue: str) -> None:

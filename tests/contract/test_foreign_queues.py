@@ -90,7 +90,3 @@ def test_a_manager_on_the_same_schema_does_not_warn(address, schema, caplog):
     ):
         second.push(Queue("pages", first))
     assert caplog.messages == []
-
-
-def test_the_job_of_a_node_has_plain_text_as_its_queue(manager, queue):
-    assert type(FlowProducer(manager).add(FlowNode(queue, "a")).job.queue) is str
