@@ -25,6 +25,7 @@ from bunqueue_py.model.failure import (
     RemoteError,
     bounded,
     class_path,
+    delay_ms_of,
     describe,
     members_of,
     plain_attribute,
@@ -107,7 +108,7 @@ def _library_attribute(error: BaseException) -> Any:
     if issubclass(type(error), (DelayJob, RateLimited)):
         if plain_attribute(error, "_was_negative"):
             return -1
-        delay_ms = plain_attribute(error, "delay_ms")
+        delay_ms = delay_ms_of(error)
         return None if delay_ms is None else delay_ms / 1000
     if issubclass(type(error), JobInterrupted):
         return plain_attribute(error, "reason")
