@@ -115,6 +115,7 @@ class Bench:
             threaded=threaded,
             changed=self.changes.append,
         )
+        self.writer._committer.checkpoints_rarely = False  # The tests play the thread's part.
 
     def _faulty(self, connection: sqlite3.Connection) -> FaultyConnection:
         connection.execute("PRAGMA synchronous = OFF").fetchall()

@@ -35,6 +35,8 @@ CHECKPOINT_BYTES = 4 * _MIB
 CHECKPOINT_COMMITS = 80
 """A checkpoint is also made after this many commits. SQLite then overwrites the log from its
 beginning, and syncing that is faster than syncing a log that grows."""
+RARE_CHECKPOINT_BYTES = 16 * _MIB
+"""Replaces both limits if there is no writer thread, since the caller then waits for the sync."""
 LOG_BOUND_BYTES = 32 * _MIB
 """The writer empties a log that is longer than this, even if it has to wait for readers."""
 FREE_BOUND_BYTES = 16 * _MIB
@@ -82,6 +84,7 @@ class Committer:
         #: The length of the log at the last checkpoint.
         self._checked_log_bytes = 0
         self.log_bytes = 0
+        self.checkpoints_rarely = False
         self._use(connection)
 
     def _use(self, connection: Connection) -> None:
@@ -211,8 +214,10 @@ class Committer:
     @property
     def needs_checkpoint(self) -> bool:
         """Whether much has been written since the last checkpoint."""
-        is_long = self._written_bytes * self._log_per_byte >= CHECKPOINT_BYTES
-        return is_long or self._commits >= CHECKPOINT_COMMITS
+        log_bytes = self._written_bytes * self._log_per_byte
+        if self.checkpoints_rarely:
+            return log_bytes >= RARE_CHECKPOINT_BYTES
+        return log_bytes >= CHECKPOINT_BYTES or self._commits >= CHECKPOINT_COMMITS
 
     def after_commit(self) -> None:
         if self.needs_checkpoint:

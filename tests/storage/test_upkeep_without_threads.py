@@ -1,0 +1,39 @@
+"""Without threads, the callers do what the writer thread does besides its commits."""
+
+import os
+
+import pytest
+
+from bunqueue_py import Queue, QueueManager
+from bunqueue_py.storage.sqlite import coordinator
+from bunqueue_py.testing import Harness
+
+MIB = 1024 * 1024
+
+
+@pytest.fixture(params=["harness", "manager"])
+def manager(request, path):
+    if request.param == "harness":
+        with Harness(path) as h:
+            yield h.manager
+    else:
+        with QueueManager(path, background=False) as manager:
+            yield manager
+
+
+def test_the_write_ahead_log_is_bounded(manager, path):
+    for _ in range(100):
+        manager.push("q", "x" * 500_000, remove_on_complete=True)
+        manager.ack(manager.pull("q"))
+        assert os.path.getsize(f"{path}-wal") < 34 * MIB
+
+
+def test_run_pending_shortens_the_log_and_frees_space_when_idle(manager, path, monkeypatch):
+    monkeypatch.setattr(coordinator, "IDLE_AFTER", 0)
+    queue = Queue("q", manager)
+    queue.add_bulk([("scan", "x" * 500_000)] * 60)
+    queue.drain()
+    for _ in range(20):
+        manager.run_pending()
+    assert os.path.getsize(f"{path}-wal") < 5 * MIB
+    assert os.path.getsize(path) < 21 * MIB  # Up to 16 MiB of unused space are kept.
