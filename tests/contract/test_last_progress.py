@@ -130,3 +130,19 @@ def test_a_newer_report_waits_for_a_held_report_that_is_being_sent(
     monkeypatch.setattr(manager.backend, "update_progress", slow_update)
     with Worker(queue, handler):
         assert queue.add("n", attempts=1).result(TIMEOUT) == "newest"
+
+
+def test_steady_reports_are_on_time_again_after_a_late_event(h):
+    reported = {}
+
+    def handler(job):
+        job.update_progress(0, "starting")
+        for page in range(1, 9):
+            reported[str(page)] = h.now
+            job.update_progress(page, str(page))
+            h.advance(seconds=0.15)
+        job.update_progress(90, "saving")
+
+    assert run_handler(h, handler)[-2:] == ["saving", "completed"]
+    heard = {event.message: event.timestamp for event in h.events if event.type == "progress"}
+    assert [heard[page] for page in "5678"] == [reported[page] for page in "5678"]
