@@ -154,3 +154,17 @@ def test_a_heartbeat_renews_the_lock_of_a_job_that_is_adding_a_child(manager, sq
         assert manager.heartbeat_batch([parent]) == [True]
         adding.result()
     assert beat_ms(parent) != before
+
+
+@pytest.mark.parametrize("error", ["short", "long\0" + "." * 7_500], ids=len)
+def test_a_slow_failure_is_logged_once(manager, slow_dependents, blocked_calls, caplog, error):
+    root = manager.push("root", attempts=1)
+    pulled = manager.pull("root", lock_duration=600)
+    with ThreadPoolExecutor() as pool:
+        with slow_dependents(manager, root):
+            failing = pool.submit(manager.fail, pulled, error)
+            until(lambda: blocked_calls(1.1), "the failure is slow")
+        failing.result()
+    [record] = [each for each in caplog.records if getattr(each, "job_id", None) == root.id]
+    assert f"failed permanently, attempt 1 of 1: {error[:4]}" in record.getMessage()
+    assert record.failure_reason == "max_attempts_exceeded"
