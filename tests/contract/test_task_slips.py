@@ -210,9 +210,11 @@ def test_the_delay_of_a_task_as_on_failure_warns_once(tasks, is_async, caplog):
     alerting = tasks.task(alert)
     tasks.task(name="a", on_failure=alerting)(work)
     tasks.task(name="b", on_failure=lambda job: alerting.delay(job.id))(work)
+    tasks.workers().start().close()
     assert caplog.messages == []
     for name in "cd":
         tasks.task(name=name, on_failure=(alerting.aio if is_async else alerting).delay)(work)
+    tasks.workers().start().close()
     (warning,) = caplog.messages
     assert "can never enqueue 'alert'" in warning
 
@@ -220,8 +222,9 @@ def test_the_delay_of_a_task_as_on_failure_warns_once(tasks, is_async, caplog):
 def test_on_failure_may_be_a_delay_that_could_store_the_job(tasks, caplog):
     class OwnSerializer(JsonSerializer): ...
 
-    tasks.enqueuing(lambda spec: spec)
     with Harness(config=ManagerConfig(serializer=OwnSerializer())) as other:
         for each in (tasks, Tasks(other.manager)):
             each.task(on_failure=each.task(alert).delay)(work)
+            tasks.enqueuing(lambda spec: spec)
+            each.workers().start().close()
     assert caplog.messages == []

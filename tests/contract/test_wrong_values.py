@@ -2,9 +2,12 @@
 
 import asyncio
 import logging
+import sys
 import threading
 from datetime import datetime, timedelta, timezone
 from enum import Enum
+from itertools import islice
+from unittest.mock import Mock
 from uuid import UUID
 
 import pytest
@@ -43,7 +46,7 @@ def first_wait(h, backoff):
         (Backoff("exponential", 1500.0, float("inf")), 1.5, False),
         (Backoff.exponential(5, max_delay=0), 0, False),
         (Backoff("linear", 2000, 60_000), 2, True),
-        (Backoff("fixed", 5000), 0, True),
+        (Backoff("fixed", 5000, jitter=0.2), 0, True),
         (Backoff("fixed", "5", 60_000), pytest.approx(1, abs=0.5), True),
     ],
 )
@@ -54,7 +57,7 @@ def test_a_backoff_that_is_built_directly_is_normalised(h, caplog, rule, seconds
 
 class Broken(Backoff):
     def wait_ms(self, retry, error, draw):
-        raise KeyError(retry)
+        raise SystemExit(retry)
 
 
 @pytest.mark.not_on("shared postgres", reason="other processes get only the fields of a back-off")
@@ -64,7 +67,7 @@ def test_a_backoff_that_raises_gets_the_default_and_does_not_stop_the_expiry_of_
     h.manager.pull_batch(queue, 2, lock_duration=5)
     h.advance(seconds=10)
     assert [job.refresh().state for job in jobs] == ["waiting", "waiting"]
-    assert "the back-off failed on attempt 1" in caplog.text
+    assert "back-off failed on attempt 1" in caplog.text
 
 
 async def ten_minutes(attempt, error):
@@ -139,6 +142,12 @@ def test_upsert_replaces_a_scheduler_that_is_stored_under_the_name_of_an_enums_m
         assert queue.counts().total == 1
 
 
+def test_the_successor_of_a_paused_scheduler_is_paused(queue):
+    queue.schedulers.upsert("Words.REPORT", every=3600)
+    queue.schedulers.pause("Words.REPORT")
+    assert queue.schedulers.upsert(Words.REPORT, every=3600).paused
+
+
 def test_an_enums_member_is_read_by_its_value(h):
     job = h.queue("q").add("job")
     h.manager.fail(h.manager.pull("q"), Words.REPORT)
@@ -163,7 +172,9 @@ def test_a_timestamp_as_a_duration_warns_once_and_purges_nothing(h, caplog):
     assert len([each for each in warnings if "timestamp" in each]) == 1
 
 
-@pytest.mark.parametrize("never", [50 * 365.25 * 86_400, 60 * YEAR, 2 * 10**9, 2**31, 99 * YEAR])
+@pytest.mark.parametrize(
+    "never", [50 * 365.25 * 86_400, 60 * YEAR, 20_000 * 86_400, 2**31, 99 * YEAR]
+)
 def test_a_duration_that_means_never_is_no_timestamp(h, caplog, never):
     queue = h.queue("q")
     queue.add("job", ttl=never).discard()
@@ -198,8 +209,32 @@ def test_update_data_with_the_old_token_of_a_dead_letter_says_to_pass_the_id(man
     assert queue.update_data(job.id, "corrected")
 
 
-def test_an_async_push_batch_reads_its_iterable_on_the_callers_thread(tmp_path):
+@pytest.mark.parametrize("has_django", [False, True])
+def test_an_async_push_batch_reads_its_iterable_on_the_callers_thread_except_under_django(
+    tmp_path, monkeypatch, has_django
+):
     specs = (("job", threading.get_ident()) for _ in range(2))
-    with QueueManager(tmp_path / "jobs.db") as manager:
-        jobs = asyncio.run(manager.aio.push_batch("q", specs))
-        assert [job.data for job in jobs] == [threading.get_ident()] * 2
+    with QueueManager(tmp_path / "jobs.db") as manager, monkeypatch.context() as patch:
+        patch.setitem(sys.modules, "django.apps", Mock(apps=Mock(ready=has_django)))
+        patch.delitem(sys.modules, "django.db", raising=False)
+        jobs = asyncio.run(manager.aio.push_batch("q", islice(specs, 1)))
+        jobs += asyncio.run(manager.aio.push_batch("q", specs=specs))
+        assert [job.data == threading.get_ident() for job in jobs] == [not has_django] * 2
+
+
+def test_an_async_push_batch_gives_an_override_all_its_jobs_and_options(tmp_path):
+    class Counting(QueueManager):
+        def push_batch(self, queue, specs, *, factor):
+            return factor * len(list(specs))
+
+    with Counting(tmp_path / "jobs.db") as manager:
+        assert asyncio.run(manager.aio.push_batch("q", range(150_000), factor=2)) == 300_000
+
+
+def test_a_series_ends_before_a_time_that_no_storage_can_read(h):
+    queue = h.queue("q")
+    queue.add("job", repeat=Repeat(timedelta(days=36_500)))
+    for _ in range(2):
+        queue.promote_all()
+        h.manager.ack(h.manager.pull(queue))
+    assert len(queue) == 0
