@@ -8,7 +8,17 @@ from importlib.metadata import version
 
 import pytest
 
-from bunqueue_py import FlowNode, FlowProducer, ManagerConfig, Queue, QueueManager, Worker, steps
+from bunqueue_py import (
+    Backoff,
+    FlowNode,
+    FlowProducer,
+    JobSpec,
+    ManagerConfig,
+    Queue,
+    QueueManager,
+    Worker,
+    steps,
+)
 from tests.support import checks
 from tests.support.commands import PICKLE, clock_in_the_past, files, run_command
 from tests.support.waiting import TIMEOUT, until
@@ -72,6 +82,45 @@ def test_a_run_that_is_skipped_on_purpose_is_not_overdue(run, path):
             manager.run_pending()
     assert json.loads(run("schedules", "--json")[1])[0]["skipped"] == 3
     assert run("status", "--max-wait", "10min")[0] == 0
+
+
+def fail_first_run(manager, queue, retry_after, **options):
+    job = JobSpec("sync", backoff=Backoff.fixed(retry_after))
+    manager.schedulers.upsert(queue, "sync", job=job, immediately=True, **options)
+    manager.run_pending()
+    pulled = manager.pull(queue)
+    manager.fail(pulled, "502 Bad Gateway")
+    return pulled.id
+
+
+@pytest.mark.parametrize("listing", ["status", "schedules"])
+def test_the_job_that_blocks_a_schedule_is_named(run, path, listing):
+    clock = clock_in_the_past(minutes=2)
+    with QueueManager(path, clock=clock, background=False) as manager:
+        blocker = fail_first_run(manager, "stock", 3_000, every=60)
+        fail_first_run(manager, "daily", 3_000, every=86_400)
+        fail_first_run(manager, "overlapping", 3_000, every=60, prevent_overlap=False)
+        fail_first_run(manager, "paused", 3_000, every=60)
+        clock.advance(minutes=1)
+        manager.run_pending()
+        manager.schedulers.pause("paused", "sync")
+    code, _, err = run(listing)
+    (line,) = [line for line in err.splitlines() if "skips" in line]
+    assert line.startswith(f"stock: schedule 'sync' skips its runs while job {blocker} waits")
+    assert code == 0
+    assert blocker not in run(listing, "--json")[2]
+    assert blocker not in run(listing, "daily" if listing == "status" else "daily/sync")[2]
+
+
+def test_only_five_blocked_schedules_are_named(run, path):
+    clock = clock_in_the_past(minutes=2)
+    with QueueManager(path, clock=clock, background=False) as manager:
+        for n in range(7):
+            fail_first_run(manager, f"q{n}", 3_000, every=60)
+        clock.advance(minutes=1)
+        manager.run_pending()
+    err = run("status")[2]
+    assert (err.count("skips its runs"), "7 schedules are blocked in all" in err) == (5, True)
 
 
 def test_health_tells_a_closed_file_from_an_unreachable_owner(run, path):
