@@ -14,7 +14,7 @@ from bunqueue_py import ManagerClosedError, QueueManager, ValidationError
 from bunqueue_py.engines.runtime.webhooks import signature
 from bunqueue_py.model.webhooks import Target, is_public
 from bunqueue_py.testing import VirtualClock
-from tests.support.checks import webhook_sender
+from tests.support.checks import steps, webhook_sender
 from tests.support.internals import memory_engine
 from tests.support.webhook_server import URL, to
 
@@ -360,6 +360,60 @@ def test_pending_requests_of_a_disabled_or_removed_webhook_are_dropped(
         manager.webhooks.remove(gone)
         manager.run_pending()
         assert "/gone" not in posted
+
+
+@pytest.fixture
+def posted(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, str]]:
+    """The path and the queue of each request. All requests succeed."""
+    requests: list[tuple[str, str]] = []
+
+    def post(target: Target, body: bytes, headers: dict[str, str], **options: Any) -> int:
+        requests.append((target.path, json.loads(body)["queue"]))
+        return 200
+
+    monkeypatch.setattr("bunqueue_py.engines.runtime.http.post", post)
+    return requests
+
+
+def test_each_webhook_gets_its_own_events_while_others_come_and_go(
+    manager: QueueManager, posted: list[tuple[str, str]]
+) -> None:
+    manager.webhooks.remove(manager.webhooks.add(URL + "removed", "job.pushed"))
+    manager.webhooks.add(URL + "mail", "job.pushed", queue="mail")
+    manager.webhooks.add(URL + "all", "job.pushed")
+    manager.webhooks.add(URL + "failures", "job.failed")
+    manager.webhooks.disable(manager.webhooks.add(URL + "disabled", "job.pushed"))
+    manager.push("mail")
+    manager.push("other")
+    manager.run_pending()
+    assert sorted(posted) == [("/all", "mail"), ("/all", "other"), ("/mail", "mail")]
+
+
+@pytest.mark.differs_on("postgres", "Webhooks", reason="deliveries wait in a table")
+@pytest.mark.parametrize("closes", [False, True])
+def test_the_log_has_the_number_of_all_dropped_deliveries(
+    posted: list[tuple[str, str]],
+    monkeypatch: pytest.MonkeyPatch,
+    caplog: pytest.LogCaptureFixture,
+    closes: bool,
+) -> None:
+    monkeypatch.setattr("bunqueue_py.engines.memory.webhooks.MAX_DELIVERIES", 3)
+    with QueueManager(clock=VirtualClock(), background=False) as manager:
+        manager.webhooks.add(URL, "job.pushed")
+        for _ in range(20):
+            manager.push("q")
+        if not closes:
+            manager.run_pending()
+            assert "17 webhook deliveries were dropped in all" in caplog.text
+    assert len(posted) == 3
+    assert caplog.text.count("17 webhook deliveries were dropped in all") == 1
+
+
+@pytest.mark.not_on("shared postgres", reason="it counts the steps of the memory engine")
+def test_adding_a_webhook_costs_little_for_each_existing_one(manager: QueueManager) -> None:
+    for n in range(200):
+        manager.webhooks.add(f"{URL}{n}", "job.pushed")
+    assert steps(lambda: manager.webhooks.add(URL, "job.pushed")) < 10_000
 
 
 def test_a_closed_manager_refuses_changes_of_webhooks() -> None:
