@@ -158,7 +158,7 @@ class ScheduleMachine(RuleBasedStateMachine):
     def new_storage(self) -> Any:
         return SqliteStorage(f"{self.folder.name}/jobs.db") if self.on_disk else None
 
-    def open(self) -> None:
+    def open(self, *edits: Any) -> None:
         self.storage = self.new_storage()
         self.manager = QueueManager(
             self.storage,
@@ -172,6 +172,8 @@ class ScheduleMachine(RuleBasedStateMachine):
             self.hear, types=["cron_fired", "cron_skipped", "cron_missed"]
         )
         self.simulate_worker(self.manager.backend)
+        for name, times, wish in edits:
+            self.put(name, times, wish)
         self.step()
 
     def simulate_worker(self, backend: Any) -> None:
@@ -339,6 +341,27 @@ class ScheduleMachine(RuleBasedStateMachine):
             self.manager.close()
             self.come_back(ms, wall, None)
 
+    @rule(
+        name=NAMES,
+        times=st.sampled_from([PERIODS, CRONS]).flatmap(lambda kind: st.permutations(kind)),
+        ms=st.sampled_from([61_000, 3_000_000, 20_000_000, 90_000_000]),
+        immediately=st.sampled_from([False, False, False, True]),
+    )
+    def edit_across_a_downtime(self, name: str, times: Any, ms: int, immediately: bool) -> None:
+        """A schedule with `catch_up` gets other times before the first pass after a downtime."""
+        old, new = times[:2]
+        self.put(name, old, Wish(times_of(old)[0], catch_up=True))
+        self.step()
+        edit = name, new, Wish(times_of(new)[0], catch_up=True, immediately=immediately)
+        STATISTICS["edit across a downtime"] += 1
+        if self.on_disk:
+            self.manager.close()
+            self.come_back(ms, 0, None, edit)
+        else:
+            self.clock.advance(milliseconds=ms)
+            self.put(*edit)
+            self.step()
+
     @rule(ms=AWAY)
     def kill(self, ms: int) -> None:
         if self.storage is not None:
@@ -350,13 +373,13 @@ class ScheduleMachine(RuleBasedStateMachine):
             self.manager.close()
             self.come_back(ms, 0, LATE)
 
-    def come_back(self, ms: int, wall: int, grace: int | None) -> None:
+    def come_back(self, ms: int, wall: int, grace: int | None, *edits: Any) -> None:
         self.clock.advance(milliseconds=ms)
         if wall:
             moment = self.clock.now + timedelta(milliseconds=self.wall - self.now + wall)
             self.clock.set_wall_clock(moment)
         self.model.opened(self.now, self.wall, grace)
-        self.open()
+        self.open(*edits)
 
     # -- what must agree ---------------------------------------------------------------------
 
@@ -368,6 +391,10 @@ class ScheduleMachine(RuleBasedStateMachine):
         check(self.manager)
         assert self.received == self.model.events
         assert self.queue.counts().waiting == len(self.model.live)
+        planned_at = [(job.name, job.planned_at) for job in self.queue.iter_jobs("waiting")]
+        assert sorted(planned_at) == sorted(
+            (name, ms_to_datetime(self.model.planned_at[n])) for n, name in self.model.live.items()
+        )
         found: dict[str, Any] = {s.id: s for s in self.queue.schedulers.list()}
         assert found.keys() == self.model.by_id.keys()
         for name, expected in self.model.by_id.items():
@@ -379,6 +406,7 @@ class ScheduleMachine(RuleBasedStateMachine):
         waits = {job.name: job for job in self.manager.get_jobs("r", limit=1000)}
         assert waits.keys() == {series.name for series in self.series}
         for series in self.series:
+            assert waits[series.name].planned_at == ms_to_datetime(series.planned)
             if not series.is_due(self.now, self.wall):
                 job = waits[series.name]
                 assert (job.state, datetime_to_ms(job.run_at, "")) == ("delayed", series.due)

@@ -410,3 +410,7 @@ def sum_children_when_told(job):
     except Exception as error:
         answer = type(error).__name__
     (folder / f"read {answer}").touch()
+
+
+def planned_time(job):
+    return job.planned_at.isoformat()
