@@ -955,7 +955,7 @@ def write_much(bench: Bench, rounds: int, content: bytes = b"x") -> None:
     for number in range(rounds):
         bench.add(*(f"{number}-{i}" for i in range(50)), data=1000 * content)
         assert bench.writer.step()
-        bench.writer._committer.after_commit()
+        bench.writer._maintain(bench.writer._committer.after_commit)
 
 
 @pytest.mark.usefixtures("small_bounds")

@@ -1,11 +1,14 @@
 """Without threads, the callers do what the writer thread does besides its commits."""
 
+import logging
 import os
+import sqlite3
+from contextlib import closing
 
 import pytest
 
 from bunqueue_py import Queue, QueueManager
-from bunqueue_py.storage.sqlite import coordinator
+from bunqueue_py.storage.sqlite import commits, coordinator
 from bunqueue_py.testing import Harness
 
 MIB = 1024 * 1024
@@ -37,3 +40,16 @@ def test_run_pending_shortens_the_log_and_frees_space_when_idle(manager, path, m
         manager.run_pending()
     assert os.path.getsize(f"{path}-wal") < 5 * MIB
     assert os.path.getsize(path) < 21 * MIB  # Up to 16 MiB of unused space are kept.
+
+
+def test_a_log_handler_may_add_a_job_for_the_warning_about_a_long_read(manager, path, monkeypatch):
+    monkeypatch.setattr(commits, "READER_WAIT_MS", 0)
+    handler = logging.Handler()
+    handler.emit = lambda record: manager.push("alerts", record.getMessage())
+    monkeypatch.setattr(logging.getLogger("bunqueue_py.storage"), "handlers", [handler])
+    with closing(sqlite3.connect(path)) as reader:
+        reader.execute("BEGIN")
+        reader.execute("SELECT count(*) FROM jobs").fetchall()
+        for _ in range(120):
+            manager.push("q", "x" * 500_000)
+    assert "write-ahead log has grown" in manager.pull("alerts").data

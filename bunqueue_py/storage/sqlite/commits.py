@@ -85,6 +85,8 @@ class Committer:
         self._checked_log_bytes = 0
         self.log_bytes = 0
         self.checkpoints_rarely = False
+        #: The writer logs these after it has released its lock.
+        self.warnings: list[str] = []
         self._use(connection)
 
     def _use(self, connection: Connection) -> None:
@@ -243,6 +245,8 @@ class Committer:
         execute = self.connection.execute
         before = self.log_bytes
         written = self._written_bytes
+        if self.checkpoints_rarely:
+            self._written_bytes = 0  # Otherwise every call would repeat a checkpoint that fails.
         _, log, done = execute("PRAGMA wal_checkpoint(PASSIVE)").fetchone()
         self._commits = self._written_bytes = 0
         size = max(0, log) * self._page_size
@@ -279,10 +283,10 @@ class Committer:
         self._truncate_at_bytes = size + max(LOG_BOUND_BYTES, size) // 4
         if size >= max(LOG_BOUND_BYTES, 2 * self._warned_at_bytes):
             self._warned_at_bytes = size
-            _log.warning(
-                "the write-ahead log has grown to %.0f MiB, because another program has been "
-                "reading the database continuously; it shrinks when its long transactions end",
-                size / _MIB,
+            self.warnings.append(
+                f"the write-ahead log has grown to {size / _MIB:.0f} MiB, because another program "
+                "has been reading the database continuously; it shrinks when its long transactions "
+                "end"
             )
 
     def _free_space(self, pages: int, has_time: Callable[[], bool]) -> bool:

@@ -1,5 +1,6 @@
 """The failure of a job with many dependents takes long. Here, a lock on one dependent makes it."""
 
+import logging
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from itertools import chain, repeat
@@ -168,3 +169,28 @@ def test_a_slow_failure_is_logged_once(manager, slow_dependents, blocked_calls, 
     [record] = [each for each in caplog.records if getattr(each, "job_id", None) == root.id]
     assert f"failed permanently, attempt 1 of 1: {error[:4]}" in record.getMessage()
     assert record.failure_reason == "max_attempts_exceeded"
+
+
+def test_a_retry_that_fails_while_the_first_failure_is_logged_is_logged_once(manager, monkeypatch):
+    logged, retries, gate = [], [], Gate()
+    change = manager.backend.db.change
+
+    def held_change(*arguments):
+        gate(Mock())
+        return change(*arguments)
+
+    def note(record):
+        logged.append(record.getMessage())
+        if len(logged) == 1:
+            retry = manager.pull("q")
+            monkeypatch.setattr(manager.backend.db, "change", held_change)
+            retries.append(pool.submit(manager.fail, retry, "no"))
+            gate.await_begun()
+
+    monkeypatch.setattr(logging.getLogger("bunqueue_py.jobs"), "filters", [note])
+    manager.push("q", backoff=0)
+    with ThreadPoolExecutor() as pool:
+        manager.fail(manager.pull("q"), "no")
+        gate.open.set()
+        retries[0].result()
+    assert ["attempt 1" in line for line in logged] == [True, False]
