@@ -2,7 +2,8 @@
 
 The pages are written to be read in the repository, so Zensical gets a copy of them. In that copy,
 a linked file from outside docs/ is a page too, and Mermaid diagrams are drawn as text, because
-the theme would fetch Mermaid from another host.
+the theme would fetch Mermaid from another host. The reference loses its generated summaries, and
+mkdocstrings expands each entry in full.
 
 The build fails on any warning, on a page that the navigation lacks, on a link or an anchor that
 leads nowhere, and on a script, style or picture from another host.
@@ -21,6 +22,7 @@ from html.parser import HTMLParser
 from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
+import entries
 import termaid
 
 HERE = Path(__file__).resolve().parent
@@ -65,6 +67,8 @@ def copy_with_links(source: Path, folder: Path) -> None:
         return "](" + Path(os.path.relpath(folder / place_of(target), copy.parent)).as_posix()
 
     text = source.read_text(encoding="utf-8")
+    if source.parent == DOCS / "reference":
+        text = entries.directives_only(text)
     if source.suffix == ".md":
         text = DIAGRAM.sub(draw, CODE_OR_LINK.sub(relink, text))
         text = NUMBERED_ITEM.sub(indent, text)
