@@ -571,3 +571,12 @@ def test_add_lines_names_the_cause_the_line_and_the_counts(command, shop, lines,
     QueueManager("jobs.db").close()
     done = command("add", "--app", "shop:tasks", "default", "sync", "--lines", stdin=lines)
     assert (done[0], expected in done[2]) == (code, True), done
+
+
+def test_status_reads_no_scheduler_unless_a_scheduled_job_is_retried_late(run, path, monkeypatch):
+    with QueueManager(path, background=False) as manager:
+        fail_first_run(manager, "q", 30, every=3_600)
+        manager.push("q", backoff=3_000)
+        manager.fail(manager.pull("q"), "no")
+    monkeypatch.setattr("bunqueue_py.client.base_manager.BaseManager.scheduler_list", None)
+    assert run("status")[0] == 0

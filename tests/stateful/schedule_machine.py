@@ -17,6 +17,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
 from bunqueue_py import JobSpec, ManagerConfig, Queue, QueueManager, Repeat, SqliteStorage
+from bunqueue_py.engines.memory.shard.shard import CLOSED
 from bunqueue_py.testing import SeededIds, VirtualClock
 from tests.model.cron_oracle import following
 from tests.stateful.base import STATISTICS
@@ -368,7 +369,7 @@ class ScheduleMachine(RuleBasedStateMachine):
             STATISTICS["kill"] += 1
             self.manager.flush()
             for shard in memory_engine(self.manager).state.shards.shards:
-                shard.status = 2
+                shard.status = CLOSED
             self.storage._abandon()
             self.manager.close()
             self.come_back(ms, 0, LATE)
