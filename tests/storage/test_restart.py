@@ -39,7 +39,7 @@ KEYS = [
 ]
 
 
-class House:
+class RestartableApp:
     """A manager on a virtual clock that can be closed and opened again."""
 
     def __init__(self, path: Path | None) -> None:
@@ -81,10 +81,10 @@ class House:
 
 
 @pytest.fixture
-def house(tmp_path: Path) -> Iterator[House]:
-    house = House(tmp_path / "jobs.db")
-    yield house
-    house.close()
+def app(tmp_path: Path) -> Iterator[RestartableApp]:
+    app = RestartableApp(tmp_path / "jobs.db")
+    yield app
+    app.close()
 
 
 def result_of(manager: QueueManager, job: Job) -> Any:
@@ -95,10 +95,10 @@ def result_of(manager: QueueManager, job: Job) -> Any:
         return None
 
 
-def picture(house: House) -> dict[str, Any]:
+def picture(app: RestartableApp) -> dict[str, Any]:
     """What the public interface shows of the queue. Ignores the order of jobs that entered their
     state in the same millisecond, which a restart changes to the order of admission."""
-    manager, queue = house.manager, house.queue
+    manager, queue = app.manager, app.queue
     listed = {
         state: manager.get_jobs("q", states=(state,), limit=1000)
         for state in ("waiting", "prioritized", "delayed", "active", "completed", "failed")
@@ -129,13 +129,13 @@ def picture(house: House) -> dict[str, Any]:
     }
 
 
-def what_follows(house: House) -> list[Any]:
+def what_follows(app: RestartableApp) -> list[Any]:
     """The next two minutes: all runs with their times, and the outcomes of pushes."""
-    manager, queue, seen = house.manager, house.queue, []
+    manager, queue, seen = app.manager, app.queue, []
     for i in range(12):
         manager.run_pending()
         while (job := manager.pull("q")) is not None:
-            seen.append((house.clock.now, job.id, job.name, job.data, job.attempt, job.progress))
+            seen.append((app.clock.now, job.id, job.name, job.data, job.attempt, job.progress))
             if job.name == "bad" and job.attempts_made < 4:
                 manager.fail(job, ValueError("again"))
             else:
@@ -149,184 +149,184 @@ def what_follows(house: House) -> list[Any]:
             queue.resume()
             queue.groups["b"].resume()
         seen.append((queue.counts(), queue.limits.status(), queue.dlq.stats()))
-        house.clock.advance(seconds=10)
-    seen.append(picture(house))
+        app.clock.advance(seconds=10)
+    seen.append(picture(app))
     return seen
 
 
-def waiting(house: House) -> None:
+def waiting(app: RestartableApp) -> None:
     for i in range(5):
-        house.queue.add("job", i)
+        app.queue.add("job", i)
 
 
-def priorities_and_lifo(house: House) -> None:
+def priorities_and_lifo(app: RestartableApp) -> None:
     for i in range(12):
-        house.queue.add("job", i, priority=(0, 5, -3)[i % 3], lifo=i % 4 == 1)
-    house.queue.change_priority(house.queue.get_jobs()[0], 7)
-    house.queue.change_priority(house.queue.get_jobs()[3], 0, lifo=True)
+        app.queue.add("job", i, priority=(0, 5, -3)[i % 3], lifo=i % 4 == 1)
+    app.queue.change_priority(app.queue.get_jobs()[0], 7)
+    app.queue.change_priority(app.queue.get_jobs()[3], 0, lifo=True)
 
 
-def delayed_and_promoted(house: House) -> None:
-    jobs = [house.queue.add("job", i, delay=10 * (i % 4) + 5, priority=i % 2) for i in range(8)]
-    house.queue.promote(jobs[3])
-    house.queue.change_delay(jobs[4], 33)
-    house.wait(6)
-    house.queue.add("late", 1)
+def delayed_and_promoted(app: RestartableApp) -> None:
+    jobs = [app.queue.add("job", i, delay=10 * (i % 4) + 5, priority=i % 2) for i in range(8)]
+    app.queue.promote(jobs[3])
+    app.queue.change_delay(jobs[4], 33)
+    app.wait(6)
+    app.queue.add("late", 1)
 
 
-def at_a_moment(house: House) -> None:
-    house.clock.set_wall_clock(house.clock.now + timedelta(hours=5))
-    wall = house.clock.now + timedelta(hours=5)
+def at_a_moment(app: RestartableApp) -> None:
+    app.clock.set_wall_clock(app.clock.now + timedelta(hours=5))
+    wall = app.clock.now + timedelta(hours=5)
     for seconds in (30, 10, 50, -20):
-        house.queue.add("job", seconds, run_at=wall + timedelta(seconds=seconds))
-    house.queue.add("job", "by the timeline", delay=20)
+        app.queue.add("job", seconds, run_at=wall + timedelta(seconds=seconds))
+    app.queue.add("job", "by the timeline", delay=20)
 
 
-def grouped(house: House) -> None:
+def grouped(app: RestartableApp) -> None:
     for i in range(9):
-        house.queue.add("job", i, group="abc"[i % 3], priority=i % 2)
-    house.queue.add("job", "of none")
-    house.queue.groups["b"].pause()
-    house.queue.groups["c"].set_concurrency(1)
-    house.queue.groups["a"].set_rate_limit(1, per=25)
-    house.queue.groups["empty"].cool_down(100)
+        app.queue.add("job", i, group="abc"[i % 3], priority=i % 2)
+    app.queue.add("job", "of none")
+    app.queue.groups["b"].pause()
+    app.queue.groups["c"].set_concurrency(1)
+    app.queue.groups["a"].set_rate_limit(1, per=25)
+    app.queue.groups["empty"].cool_down(100)
     with pytest.raises(GroupFullError):
-        house.queue.add("job", group="a", group_limit=3)
+        app.queue.add("job", group="a", group_limit=3)
 
 
-def paused(house: House) -> None:
-    waiting(house)
-    house.queue.pause()
+def paused(app: RestartableApp) -> None:
+    waiting(app)
+    app.queue.pause()
 
 
-def limited(house: House) -> None:
-    waiting(house)
-    house.queue.limits.set_concurrency(3)
-    house.queue.limits.set_rate_limit(2, per=30)
-    house.manager.ack(house.pull())
-    house.wait(7)
-    house.manager.ack(house.pull())
+def limited(app: RestartableApp) -> None:
+    waiting(app)
+    app.queue.limits.set_concurrency(3)
+    app.queue.limits.set_rate_limit(2, per=30)
+    app.manager.ack(app.pull())
+    app.wait(7)
+    app.manager.ack(app.pull())
 
 
-def limited_for_a_while(house: House) -> None:
-    waiting(house)
-    house.queue.limits.set_rate_limit(1, per=60, ttl=20)
-    house.queue.limits.cool_down(15)
-    house.wait(3)
+def limited_for_a_while(app: RestartableApp) -> None:
+    waiting(app)
+    app.queue.limits.set_rate_limit(1, per=60, ttl=20)
+    app.queue.limits.cool_down(15)
+    app.wait(3)
 
 
-def limits_that_have_ended(house: House) -> None:
-    limited_for_a_while(house)
-    house.queue.groups["b"].cool_down(5)
-    house.wait(50)
+def limits_that_have_ended(app: RestartableApp) -> None:
+    limited_for_a_while(app)
+    app.queue.groups["b"].cool_down(5)
+    app.wait(50)
 
 
-def keys_of_live_jobs(house: House) -> None:
+def keys_of_live_jobs(app: RestartableApp) -> None:
     for i in range(2):
         for key in KEYS:
-            house.queue.add("job", i, deduplication=key, delay=30)
-        house.wait(5)
+            app.queue.add("job", i, deduplication=key, delay=30)
+        app.wait(5)
 
 
-def keys_of_jobs_that_have_ended(house: House) -> None:
+def keys_of_jobs_that_have_ended(app: RestartableApp) -> None:
     for gone in (False, True):
         for key in KEYS:
             key = Deduplication(f"{key.key}", key.ttl, key.mode, key.hold)
-            house.queue.add("job", gone, deduplication=key, remove_on_complete=gone)
-        while (job := house.manager.pull("q")) is not None:
-            house.manager.ack(job)
-        house.wait(8 if gone else 16)
+            app.queue.add("job", gone, deduplication=key, remove_on_complete=gone)
+        while (job := app.manager.pull("q")) is not None:
+            app.manager.ack(job)
+        app.wait(8 if gone else 16)
 
 
-def keys_of_jobs_that_are_gone(house: House) -> None:
+def keys_of_jobs_that_are_gone(app: RestartableApp) -> None:
     for key in KEYS:
-        house.queue.remove(house.queue.add("job", deduplication=key))
-    house.wait(5)
+        app.queue.remove(app.queue.add("job", deduplication=key))
+    app.wait(5)
     for key in KEYS:
-        house.queue.add("job", deduplication=key, delay=1)
-    house.queue.deduplication.release("skip-ttl")
+        app.queue.add("job", deduplication=key, delay=1)
+    app.queue.deduplication.release("skip-ttl")
 
 
-def custom_ids(house: House) -> None:
-    house.queue.add("one", 1, custom_id="a")
-    house.manager.ack(house.pull(), 1)
-    house.queue.add("two", 2, custom_id="b", delay=5)
-    house.queue.add("three", 3, custom_id="c", remove_on_complete=True)
-    house.manager.ack(house.pull())
-    house.queue.add("four", 4, custom_id="a", delay=5)
+def custom_ids(app: RestartableApp) -> None:
+    app.queue.add("one", 1, custom_id="a")
+    app.manager.ack(app.pull(), 1)
+    app.queue.add("two", 2, custom_id="b", delay=5)
+    app.queue.add("three", 3, custom_id="c", remove_on_complete=True)
+    app.manager.ack(app.pull())
+    app.queue.add("four", 4, custom_id="a", delay=5)
 
 
-def dead_letters(house: House) -> None:
-    house.queue.dlq.configure(True, retry_interval=20, max_retries=2, max_age=90, max_entries=3)
+def dead_letters(app: RestartableApp) -> None:
+    app.queue.dlq.configure(True, retry_interval=20, max_retries=2, max_age=90, max_entries=3)
     for i in range(5):
-        house.queue.add("bad", i, attempts=1 + i % 2, backoff=Backoff.fixed(3), stack_trace_limit=i)
+        app.queue.add("bad", i, attempts=1 + i % 2, backoff=Backoff.fixed(3), stack_trace_limit=i)
     for _ in range(5):
-        while (job := house.manager.pull("q")) is not None:
-            house.manager.fail(job, ValueError(f"{job.data}"))
-        house.wait(7)
-    house.queue.dlq.retry(house.queue.dlq.entries()[0].job)
+        while (job := app.manager.pull("q")) is not None:
+            app.manager.fail(job, ValueError(f"{job.data}"))
+        app.wait(7)
+    app.queue.dlq.retry(app.queue.dlq.entries()[0].job)
 
 
-def completed(house: House) -> None:
+def completed(app: RestartableApp) -> None:
     results = (None, 0, "small", LARGE, [None], {"a": LARGE}, "y" * 4094, "y" * 4095)
     for result in results:
-        house.queue.add("job", result)
-        house.manager.ack(house.pull(), result)
-        house.wait(1)
-    house.queue.retry(house.queue.get_jobs(("completed",))[3])
-    house.queue.clean(0, state="completed", limit=1)
+        app.queue.add("job", result)
+        app.manager.ack(app.pull(), result)
+        app.wait(1)
+    app.queue.retry(app.queue.get_jobs(("completed",))[3])
+    app.queue.clean(0, state="completed", limit=1)
 
 
-def kept_for_a_while(house: House) -> None:
+def kept_for_a_while(app: RestartableApp) -> None:
     for i in range(6):
         keep = (KeepJobs(count=2), KeepJobs(age=25), True)[i % 3]
-        house.queue.add("job", i, remove_on_complete=keep, remove_on_fail=keep, attempts=1)
-        job = house.pull()
+        app.queue.add("job", i, remove_on_complete=keep, remove_on_fail=keep, attempts=1)
+        job = app.pull()
         if i < 3:
-            house.manager.fail(job, "boom")
+            app.manager.fail(job, "boom")
         else:
-            house.manager.ack(job, i)
-        house.wait(2)
+            app.manager.ack(job, i)
+        app.wait(2)
 
 
-def retries(house: House) -> None:
+def retries(app: RestartableApp) -> None:
     for i, rule in enumerate((7, Backoff.fixed(9), Backoff.custom(three_times), timedelta(1))):
-        house.queue.add("bad", i, attempts=3, backoff=rule)
-    while (job := house.manager.pull("q")) is not None:
-        house.manager.fail(job, ValueError("first"))
+        app.queue.add("bad", i, attempts=3, backoff=rule)
+    while (job := app.manager.pull("q")) is not None:
+        app.manager.fail(job, ValueError("first"))
 
 
-def stalled(house: House) -> None:
-    house.queue.stalls.configure(True, interval=10, max_stalls=2, grace=1)
-    house.queue.add("job", 1, backoff=0, stall_timeout=20)
-    house.queue.add("job", 2, backoff=0, attempts=5)
+def stalled(app: RestartableApp) -> None:
+    app.queue.stalls.configure(True, interval=10, max_stalls=2, grace=1)
+    app.queue.add("job", 1, backoff=0, stall_timeout=20)
+    app.queue.add("job", 2, backoff=0, attempts=5)
     for _ in range(2):
-        house.manager.pull("q", lock_duration=2)
-        house.wait(3)
+        app.manager.pull("q", lock_duration=2)
+        app.wait(3)
 
 
-def payloads(house: House) -> None:
+def payloads(app: RestartableApp) -> None:
     for first in ("small", LARGE, "z" * 4094, "z" * 4095):
         for then in ("other", LARGE + "!", None):
-            job = house.queue.add("job", first)
+            job = app.queue.add("job", first)
             if then is not None:
-                house.manager.flush()
-                house.queue.update_data(job, then)
+                app.manager.flush()
+                app.queue.update_data(job, then)
 
 
-def progress_and_tags(house: House) -> None:
-    house.queue.add("bad", 1, tags=["red", "blue"], attempts=4, backoff=5, timeout=50, ttl=70)
-    job = house.pull()
+def progress_and_tags(app: RestartableApp) -> None:
+    app.queue.add("bad", 1, tags=["red", "blue"], attempts=4, backoff=5, timeout=50, ttl=70)
+    job = app.pull()
     job.update_progress(41.5, "nearly")
-    house.manager.fail(job, "boom")
-    house.queue.add("job", 2, tags=["ä"], ttl=40, delay=45)
-    house.queue.discard(house.queue.add("job", 3))
+    app.manager.fail(job, "boom")
+    app.queue.add("job", 2, tags=["ä"], ttl=40, delay=45)
+    app.queue.discard(app.queue.add("job", 3))
 
 
-def given_back(house: House) -> None:
-    waiting(house)
-    house.manager.release(house.pull(), delay=15)
-    house.manager.release(house.pull())
+def given_back(app: RestartableApp) -> None:
+    waiting(app)
+    app.manager.release(app.pull(), delay=15)
+    app.manager.release(app.pull())
 
 
 def three_times(attempt: int, error: BaseException | str) -> float:
@@ -334,7 +334,7 @@ def three_times(attempt: int, error: BaseException | str) -> float:
     return attempt * 3
 
 
-LIVES: list[Callable[[House], None]] = [
+LIVES: list[Callable[[RestartableApp], None]] = [
     waiting,
     priorities_and_lifo,
     delayed_and_promoted,
@@ -360,144 +360,152 @@ LIVES: list[Callable[[House], None]] = [
 
 
 @pytest.mark.parametrize("life", LIVES, ids=lambda life: life.__name__)
-def test_a_restart_changes_nothing_visible(house: House, life: Callable[[House], None]) -> None:
-    life(house)
-    before = picture(house)
+def test_a_restart_changes_nothing_visible(
+    app: RestartableApp, life: Callable[[RestartableApp], None]
+) -> None:
+    life(app)
+    before = picture(app)
     for _ in range(2):
-        house.restart()
-        assert picture(house) == before
+        app.restart()
+        assert picture(app) == before
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("life", LIVES, ids=lambda life: life.__name__)
 def test_a_queue_behaves_the_same_with_and_without_a_restart(
-    house: House, life: Callable[[House], None]
+    app: RestartableApp, life: Callable[[RestartableApp], None]
 ) -> None:
-    other = House(None)
-    for each in (house, other):
+    other = RestartableApp(None)
+    for each in (app, other):
         life(each)
         each.restart()
     try:
-        for after, without in zip(what_follows(house), what_follows(other), strict=True):
+        for after, without in zip(what_follows(app), what_follows(other), strict=True):
             assert after == without
     finally:
         other.close()
-    before = picture(house)
-    house.restart()
-    assert picture(house) == before
+    before = picture(app)
+    app.restart()
+    assert picture(app) == before
 
 
 # -- back-offs that are functions ------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("wait", [lambda n, e: 1, House.wait, House.__init__, print])
-def test_a_custom_back_off_is_refused_only_if_it_cannot_be_stored(house: House, wait: Any) -> None:
+@pytest.mark.parametrize(
+    "wait", [lambda n, e: 1, RestartableApp.wait, RestartableApp.__init__, print]
+)
+def test_a_custom_back_off_is_refused_only_if_it_cannot_be_stored(
+    app: RestartableApp, wait: Any
+) -> None:
     importable = "lambda" not in wait.__name__
     if importable:
-        assert not house.queue.add("job", backoff=Backoff.custom(wait)).duplicate
+        assert not app.queue.add("job", backoff=Backoff.custom(wait)).duplicate
         return
     for _ in range(2):
         with pytest.raises(ValidationError, match=r"^backoff must be a function at the top"):
-            house.queue.add("job", backoff=Backoff.custom(wait), attempts=2)
+            app.queue.add("job", backoff=Backoff.custom(wait), attempts=2)
         with pytest.raises(ValidationError, match=r"^jobs\[1\]: backoff must be a function"):
-            house.manager.push_batch("q", [("a", 1), JobSpec("b", 2, backoff=Backoff.custom(wait))])
-    assert house.queue.counts().total == 0
+            app.manager.push_batch("q", [("a", 1), JobSpec("b", 2, backoff=Backoff.custom(wait))])
+    assert app.queue.counts().total == 0
 
 
 def test_a_back_off_may_be_a_lambda_without_a_file() -> None:
-    house = House(None)
-    house.queue.add("job", backoff=Backoff.custom(lambda n, e: 1))
-    house.close()
+    app = RestartableApp(None)
+    app.queue.add("job", backoff=Backoff.custom(lambda n, e: 1))
+    app.close()
 
 
-def test_a_back_off_function_stored_by_name_is_used_after_a_restart(house: House) -> None:
-    job = house.queue.add("job", attempts=5, backoff=Backoff.custom(three_times))
+def test_a_back_off_function_stored_by_name_is_used_after_a_restart(app: RestartableApp) -> None:
+    job = app.queue.add("job", attempts=5, backoff=Backoff.custom(three_times))
     for n in (1, 2, 3):
-        house.restart()
-        house.manager.fail(house.pull(), "boom")
-        found = house.manager.get_job(job.id)
+        app.restart()
+        app.manager.fail(app.pull(), "boom")
+        found = app.manager.get_job(job.id)
         assert found is not None
-        assert found.run_at == house.clock.now + timedelta(seconds=3 * n)
-        house.restart()
-        house.wait(3 * n)
+        assert found.run_at == app.clock.now + timedelta(seconds=3 * n)
+        app.restart()
+        app.wait(3 * n)
 
 
 # -- keys that are held by jobs that are gone ------------------------------------------------------
 
 
-def rows_of(house: House, kind: str) -> list[str]:
-    house.manager.flush()
-    with closing(sqlite3.connect(f"file:{house.path}?mode=ro", uri=True)) as connection:
+def rows_of(app: RestartableApp, kind: str) -> list[str]:
+    app.manager.flush()
+    with closing(sqlite3.connect(f"file:{app.path}?mode=ro", uri=True)) as connection:
         rows = connection.execute("SELECT key FROM rest WHERE kind = ?", [kind]).fetchall()
     return [key for (key,) in rows]
 
 
-def held_rows(house: House) -> list[str]:
-    return sorted(key.partition("\0")[2] for key in rows_of(house, "held_key"))
+def held_rows(app: RestartableApp) -> list[str]:
+    return sorted(key.partition("\0")[2] for key in rows_of(app, "held_key"))
 
 
-def hold(house: House, key: str, ttl: float = 10, **options: Any) -> Job:
+def hold(app: RestartableApp, key: str, ttl: float = 10, **options: Any) -> Job:
     """Adds and removes a job whose key stays held for `ttl`."""
-    job = house.queue.add("job", deduplication=Deduplication(key, ttl, hold="ttl"), **options)
-    house.queue.remove(job)
+    job = app.queue.add("job", deduplication=Deduplication(key, ttl, hold="ttl"), **options)
+    app.queue.remove(job)
     return job
 
 
 @pytest.mark.slow
-def test_expired_held_keys_are_deleted_from_the_file_as_newer_ones_are_taken(house: House) -> None:
+def test_expired_held_keys_are_deleted_from_the_file_as_newer_ones_are_taken(
+    app: RestartableApp,
+) -> None:
     for i in range(60):
-        hold(house, f"k{i}", 1)
-        house.clock.advance(milliseconds=250)
-    assert len(held_rows(house)) <= 10
-    assert house.manager.stats().memory["deduplication_keys"] <= 10
+        hold(app, f"k{i}", 1)
+        app.clock.advance(milliseconds=250)
+    assert len(held_rows(app)) <= 10
+    assert app.manager.stats().memory["deduplication_keys"] <= 10
 
 
 def test_a_held_key_of_a_deleted_job_is_removed_from_the_file_when_it_is_reused(
-    house: House,
+    app: RestartableApp,
 ) -> None:
-    hold(house, "k")
-    assert held_rows(house) == ["k"]
-    house.wait(11)
-    house.queue.add("live", deduplication=Deduplication("k"))
-    assert held_rows(house) == []
+    hold(app, "k")
+    assert held_rows(app) == ["k"]
+    app.wait(11)
+    app.queue.add("live", deduplication=Deduplication("k"))
+    assert held_rows(app) == []
 
 
-def test_a_released_held_key_is_deleted_from_the_file(house: House) -> None:
-    hold(house, "k")
-    assert house.queue.deduplication.release("k") is True
-    assert held_rows(house) == []
-    house.restart()
-    assert house.queue.deduplication.owner("k") is None
+def test_a_released_held_key_is_deleted_from_the_file(app: RestartableApp) -> None:
+    hold(app, "k")
+    assert app.queue.deduplication.release("k") is True
+    assert held_rows(app) == []
+    app.restart()
+    assert app.queue.deduplication.owner("k") is None
 
 
-def test_a_held_key_that_expired_while_closed_is_deleted_from_the_file(house: House) -> None:
-    hold(house, "k")
-    hold(house, "longer", 100)
-    house.close()
-    house.clock.advance(seconds=50)
-    house.open()
-    assert held_rows(house) == ["longer"]
+def test_a_held_key_that_expired_while_closed_is_deleted_from_the_file(app: RestartableApp) -> None:
+    hold(app, "k")
+    hold(app, "longer", 100)
+    app.close()
+    app.clock.advance(seconds=50)
+    app.open()
+    assert held_rows(app) == ["longer"]
 
 
-def test_extending_a_held_key_of_a_deleted_job_is_stored(house: House) -> None:
-    gone = hold(house, "k", 10)
-    house.wait(8)
-    again = house.queue.add("job", deduplication=Deduplication("k", 10, "extend"))
+def test_extending_a_held_key_of_a_deleted_job_is_stored(app: RestartableApp) -> None:
+    gone = hold(app, "k", 10)
+    app.wait(8)
+    again = app.queue.add("job", deduplication=Deduplication("k", 10, "extend"))
     assert (again.id, again.duplicate) == (gone.id, True)
-    house.restart()
-    house.wait(9)
-    assert house.queue.deduplication.owner("k") == gone.id
-    house.wait(1)
-    assert house.queue.deduplication.owner("k") is None
+    app.restart()
+    app.wait(9)
+    assert app.queue.deduplication.owner("k") == gone.id
+    app.wait(1)
+    assert app.queue.deduplication.owner("k") is None
 
 
-def test_a_rebuild_keeps_only_held_keys_that_have_not_expired(house: House) -> None:
-    hold(house, "short", 5)
-    hold(house, "long", 50)
-    house.clock.advance(seconds=6)
-    break_off(house.manager)
-    assert house.queue.deduplication.owner("long") is not None
-    assert held_rows(house) == ["long"]
+def test_a_rebuild_keeps_only_held_keys_that_have_not_expired(app: RestartableApp) -> None:
+    hold(app, "short", 5)
+    hold(app, "long", 50)
+    app.clock.advance(seconds=6)
+    break_off(app.manager)
+    assert app.queue.deduplication.owner("long") is not None
+    assert held_rows(app) == ["long"]
 
 
 # -- dependencies ----------------------------------------------------------------------------------
@@ -508,35 +516,35 @@ def many(manager: QueueManager, queue: str, **options: Any) -> list[Job]:
     return manager.push_batch(queue, [JobSpec("n", **options)] * 40)
 
 
-def test_dependency_edges_of_a_deleted_job_are_removed_from_the_file(house: House) -> None:
-    job = house.queue.add("job", depends_on=many(house.manager, "first"))
-    assert rows_of(house, "edges")
+def test_dependency_edges_of_a_deleted_job_are_removed_from_the_file(app: RestartableApp) -> None:
+    job = app.queue.add("job", depends_on=many(app.manager, "first"))
+    assert rows_of(app, "edges")
     job.remove()
-    assert not rows_of(house, "edges")
+    assert not rows_of(app, "edges")
 
 
 def test_the_tombstone_of_a_dependency_is_removed_from_the_file_with_its_last_dependent(
-    house: House,
+    app: RestartableApp,
 ) -> None:
-    first = house.queue.add("first", remove_on_complete=True)
-    house.queue.add("second", depends_on=[first])
-    house.manager.ack(house.pull())
-    assert rows_of(house, "proof") == [first.id]
-    house.manager.ack(house.pull())
-    assert rows_of(house, "proof") == []
+    first = app.queue.add("first", remove_on_complete=True)
+    app.queue.add("second", depends_on=[first])
+    app.manager.ack(app.pull())
+    assert rows_of(app, "proof") == [first.id]
+    app.manager.ack(app.pull())
+    assert rows_of(app, "proof") == []
 
 
 def test_a_completed_job_whose_many_dependencies_are_gone_can_run_again_after_a_restart(
-    house: House,
+    app: RestartableApp,
 ) -> None:
-    manager = house.manager
-    job = house.queue.add("job", depends_on=many(manager, "first", remove_on_complete=True))
+    manager = app.manager
+    job = app.queue.add("job", depends_on=many(manager, "first", remove_on_complete=True))
     for first in manager.pull_batch("first", 40):
         manager.ack(first)
-    manager.ack(house.pull())
-    house.restart()
-    house.manager.retry(job.id)
-    assert house.pull().id == job.id
+    manager.ack(app.pull())
+    app.restart()
+    app.manager.retry(job.id)
+    assert app.pull().id == job.id
 
 
 def test_a_changed_dependency_edge_is_written_even_if_its_shard_has_no_other_change(
@@ -564,40 +572,40 @@ def test_a_changed_dependency_edge_is_written_even_if_its_shard_has_no_other_cha
 
 
 def test_retry_and_expiry_times_removed_by_new_settings_stay_removed_after_a_restart(
-    house: House,
+    app: RestartableApp,
 ) -> None:
-    house.queue.dlq.configure(auto_retry=True, retry_interval=60, max_age=600)
-    house.queue.discard(house.queue.add("job", 1))
-    house.queue.add("job", 2, attempts=1)
-    house.manager.fail(house.pull(), "boom")
-    assert [entry.next_retry_at is None for entry in house.queue.dlq.entries()] == [True, False]
-    house.queue.dlq.configure(auto_retry=False, max_age=None)
-    house.restart()
-    for entry in house.queue.dlq.entries():
+    app.queue.dlq.configure(auto_retry=True, retry_interval=60, max_age=600)
+    app.queue.discard(app.queue.add("job", 1))
+    app.queue.add("job", 2, attempts=1)
+    app.manager.fail(app.pull(), "boom")
+    assert [entry.next_retry_at is None for entry in app.queue.dlq.entries()] == [True, False]
+    app.queue.dlq.configure(auto_retry=False, max_age=None)
+    app.restart()
+    for entry in app.queue.dlq.entries():
         assert (entry.next_retry_at, entry.expires_at) == (None, None)
-    assert house.queue.dlq.stats().retriable == 0
+    assert app.queue.dlq.stats().retriable == 0
 
 
 # -- admission numbers -----------------------------------------------------------------------------
 
 
 def test_a_job_released_between_two_restarts_keeps_its_position(
-    house: House,
+    app: RestartableApp,
 ) -> None:
-    first, second = (house.queue.add("job", n) for n in (1, 2))
-    house.restart()
-    house.manager.release(house.pull())
-    house.restart()
-    assert [house.pull(), house.pull()] == [first, second]
+    first, second = (app.queue.add("job", n) for n in (1, 2))
+    app.restart()
+    app.manager.release(app.pull())
+    app.restart()
+    assert [app.pull(), app.pull()] == [first, second]
 
 
 # -- the order in which jobs entered their state ---------------------------------------------------
 
 
-def moved_about(house: House) -> list[int]:
+def moved_about(app: RestartableApp) -> list[int]:
     """Adds jobs that become ready in a different order than they were added. Returns their data in
     the order of becoming ready."""
-    queue, clock = house.queue, house.clock
+    queue, clock = app.queue, app.clock
     for n in range(6):
         queue.add("job", n, delay=3 if n == 1 else 0, group="g" if n > 4 else None, lifo=n == 4)
         clock.advance(seconds=1)
@@ -605,7 +613,7 @@ def moved_about(house: House) -> list[int]:
     for priority in (7, 0):
         queue.change_priority(jobs[0], priority)
         clock.advance(seconds=1)
-    house.manager.release(house.pull())  # This pulls the fifth job, which is LIFO.
+    app.manager.release(app.pull())  # This pulls the fifth job, which is LIFO.
     clock.advance(seconds=1)
     queue.add("job", 6)
     return [2, 3, 1, 5, 0, 4, 6]
@@ -613,53 +621,53 @@ def moved_about(house: House) -> list[int]:
 
 @pytest.mark.parametrize("broken_off", [False, True])
 def test_ready_jobs_are_listed_in_the_order_of_becoming_ready_after_a_restart(
-    house: House, broken_off: bool
+    app: RestartableApp, broken_off: bool
 ) -> None:
-    order = moved_about(house)
-    assert [job.data for job in house.queue.get_jobs("waiting")] == order
+    order = moved_about(app)
+    assert [job.data for job in app.queue.get_jobs("waiting")] == order
     if broken_off:
-        break_off(house.manager)
+        break_off(app.manager)
     else:
-        house.restart()
-    assert [job.data for job in house.queue.get_jobs("waiting")] == order
+        app.restart()
+    assert [job.data for job in app.queue.get_jobs("waiting")] == order
 
 
 @pytest.mark.parametrize("broken_off", [False, True])
 def test_prioritized_jobs_are_listed_in_the_order_of_becoming_ready_after_a_restart(
-    house: House, broken_off: bool
+    app: RestartableApp, broken_off: bool
 ) -> None:
-    house.queue.add("job", "first", priority=1)
-    house.clock.advance(seconds=1)
-    house.queue.add("job", "second", priority=1, lifo=True)
-    house.clock.advance(seconds=1)
-    house.queue.add("job", "third", priority=1)
+    app.queue.add("job", "first", priority=1)
+    app.clock.advance(seconds=1)
+    app.queue.add("job", "second", priority=1, lifo=True)
+    app.clock.advance(seconds=1)
+    app.queue.add("job", "third", priority=1)
     if broken_off:
-        break_off(house.manager)
+        break_off(app.manager)
     else:
-        house.restart()
-    assert [job.data for job in house.queue.get_jobs("prioritized")] == ["first", "second", "third"]
+        app.restart()
+    assert [job.data for job in app.queue.get_jobs("prioritized")] == ["first", "second", "third"]
 
 
-def test_clean_finds_the_oldest_jobs_after_a_restart(house: House) -> None:
-    order = moved_about(house)
-    house.restart()
-    gone = house.queue.clean(3, state="waiting")
+def test_clean_finds_the_oldest_jobs_after_a_restart(app: RestartableApp) -> None:
+    order = moved_about(app)
+    app.restart()
+    gone = app.queue.clean(3, state="waiting")
     assert len(gone) == 4
-    assert [job.data for job in house.queue.get_jobs("waiting")] == order[4:]
+    assert [job.data for job in app.queue.get_jobs("waiting")] == order[4:]
 
 
 @pytest.mark.slow
 def test_retry_all_revives_whole_chains_after_a_restart(tmp_path: Path) -> None:
-    house = House(tmp_path / "jobs.db")
+    app = RestartableApp(tmp_path / "jobs.db")
     for _ in range(20):
-        FlowProducer(house.manager).chain([FlowNode("q", step) for step in "abc"])
-    while job := house.manager.pull("q"):
+        FlowProducer(app.manager).chain([FlowNode("q", step) for step in "abc"])
+    while job := app.manager.pull("q"):
         if job.name == "a":
-            house.manager.ack(job)
+            app.manager.ack(job)
         else:
-            house.manager.fail(job, "down", unrecoverable=True)
-    house.manager.push("q", delay=3600)
-    house.manager.close()
-    house.open()
-    with house.manager as manager:
+            app.manager.fail(job, "down", unrecoverable=True)
+    app.manager.push("q", delay=3600)
+    app.manager.close()
+    app.open()
+    with app.manager as manager:
         assert Queue("q", manager).dlq.retry_all() == 40

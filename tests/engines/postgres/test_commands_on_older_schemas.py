@@ -4,6 +4,7 @@ import json
 from contextlib import closing
 from functools import partial
 from http.client import HTTPConnection
+from unittest.mock import Mock
 from urllib.parse import urlsplit
 
 import psycopg
@@ -92,6 +93,14 @@ def test_reading_commands_work_and_only_an_action_upgrades(run, old, tmp_path_fa
         web.read_until("upgraded")
         events.read_until("before_upgrade +resumed")
     assert definition(old) != before
+
+
+def test_events_ends_at_ctrl_c_and_has_upgraded_nothing(run, old, monkeypatch):
+    before = definition(old)
+    interrupt = Mock(side_effect=KeyboardInterrupt)
+    monkeypatch.setattr("bunqueue_py.cli.monitoring.wait_for_event", interrupt)
+    assert (run("events")[0], interrupt.call_count) == (0, 1)
+    assert definition(old) == before
 
 
 def test_upgrade_changes_the_schema_and_no_job(run, old):

@@ -8,9 +8,9 @@ the job could still run again.
 from __future__ import annotations
 
 import contextlib
+import threading
 from collections.abc import Callable
 from functools import partial
-from itertools import count
 from typing import TYPE_CHECKING, Any
 
 from bunqueue_py.engines.memory.ops import archive, reasons
@@ -122,10 +122,10 @@ def call_when_done(
     """Calls `callback` later, with no lock held, with what `wait_for_result` would return or raise.
     Returns a function that ends the wait."""
     watcher = Watcher(None)
-    earlier_calls = count()
+    first_call = threading.Lock()
 
     def read() -> None:
-        if next(earlier_calls):
+        if not first_call.acquire(blocking=False):
             return  # The rebuild after a Ctrl-C has resolved the watcher a second time.
         try:
             result = _read_outcome(state, job_id, watcher)
