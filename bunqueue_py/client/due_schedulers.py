@@ -21,7 +21,7 @@ class DueSchedulers:
         self._timeout_ms = timeout_ms
         self._limit_ms = LONGEST_WAIT_MS if timeout_ms is None else min(LONGEST_WAIT_MS, timeout_ms)
         self._began_ms = engine.clock.timeline_ms()
-        self._is_over = timeout_ms == 0 or not engine.runs_threads
+        self.is_over = timeout_ms == 0 or not engine.runs_threads
 
     def _waited_ms(self) -> int:
         return self._engine.clock.timeline_ms() - self._began_ms
@@ -29,10 +29,10 @@ class DueSchedulers:
     def _is_late(self) -> bool:
         return self._waited_ms() >= self._limit_ms
 
-    def are_awaited(self) -> bool:
-        """Whether one of the schedulers has not added its job yet, and there is time left."""
-        self._is_over = self._is_over or self._is_late() or not self._ask_engine()
-        return not self._is_over
+    def poll(self) -> None:
+        """Ends the wait if all the schedulers have added their jobs, or if no time is left."""
+        if not self.is_over and (self._is_late() or not self._ask_engine()):
+            self.is_over = True
 
     def _ask_engine(self) -> bool:
         try:
@@ -42,8 +42,12 @@ class DueSchedulers:
             return False
 
     def wait(self) -> int | None:
-        """Blocks while they `are_awaited`, and returns what is left of the timeout."""
-        while self.are_awaited():
+        """Blocks until the wait is over, and returns what is left of the timeout."""
+        self.poll()
+        while not self.is_over:
             self._engine.clock.wait(Waiter().lock, next_pause_ms(self._waited_ms(), self._limit_ms))
+            self.poll()
+        if self._timeout_ms is None or self._timeout_ms == 0:
+            return self._timeout_ms
         # Unlike a timeout of 0, one of 1 ms also ends the wait during an outage.
-        return self._timeout_ms and max(1, self._timeout_ms - self._waited_ms())
+        return max(1, self._timeout_ms - self._waited_ms())

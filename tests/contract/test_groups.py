@@ -12,6 +12,7 @@ from typing import Any
 import pytest
 
 from bunqueue_py import Backoff, GroupFullError, Job, JobSpec, Queue, QueueManager, ValidationError
+from bunqueue_py.engines.values import ClaimSpec
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import check
 from tests.support.internals import memory_engine
@@ -550,7 +551,7 @@ def test_999_blocked_groups_do_not_slow_down_the_one_unblocked_group(
                 manager.push(name, i, group="g0")
                 # Also measure `claim`, which workers use instead of `pull`.
                 for claimed in manager.backend.claim(
-                    name, 1, 30_000, "w", manager.backend.wait_handle()
+                    ClaimSpec(name, 1, 30_000, "w", prefetch=True), manager.backend.wait_handle()
                 ):
                     manager.ack(claimed)
 
@@ -569,7 +570,9 @@ def test_claiming_several_jobs_does_not_search_all_groups(
 
     def claim() -> None:
         handle = manager.backend.wait_handle()
-        assert len(manager.backend.claim("q", 4, 30_000, "w", handle)) == 4
+        assert (
+            len(manager.backend.claim(ClaimSpec("q", 4, 30_000, "w", prefetch=True), handle)) == 4
+        )
 
     queue.add_bulk([JobSpec("j", i, group=f"g{i % 10}") for i in range(20)])
     few = calls_of(claim)

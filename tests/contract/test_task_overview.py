@@ -6,6 +6,7 @@ import pytest
 
 from bunqueue_py import ManagerClosedError, Queue, QueueManager, TaskOverview, ValidationError
 from bunqueue_py.engines.rules import task_tally
+from bunqueue_py.engines.values import ClaimSpec
 
 
 @pytest.fixture(params=["manager", "closed file"])
@@ -152,7 +153,11 @@ def test_the_time_of_a_prefetched_batch_counts_once(manager, queue, clock, read)
     # Claim the jobs as a worker would. A real worker needs threads, which cannot run on the virtual
     # clock.
     engine = manager.backend
-    jobs = engine.claim(queue.name, 20, 30_000, "worker", engine.wait_handle(), timeout_ms=0)
+    jobs = engine.claim(
+        ClaimSpec(queue.name, 20, 30_000, "worker", prefetch=True),
+        engine.wait_handle(),
+        timeout_ms=0,
+    )
     clock.advance(seconds=0.02)
     for job in jobs:
         manager.ack(job)

@@ -33,6 +33,7 @@ from bunqueue_py import (
     WaitTimeoutError,
     Worker,
 )
+from bunqueue_py.engines.values import ClaimSpec
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import check, waiters
 from tests.support.clocks import StandingClock
@@ -666,7 +667,7 @@ def test_a_pull_cancelled_while_it_wakes_up_leaves_the_job_to_the_next(
 ) -> None:
     """As happens to a worker that closes."""
     handle = held.backend.wait_handle()
-    closing = Call(lambda: held.backend.claim("q", 1, 1000, "w", handle))
+    closing = Call(lambda: held.backend.claim(ClaimSpec("q", 1, 1000, "w", prefetch=True), handle))
     line_up(held, 1)
     behind = Call(lambda: held.pull("q", timeout=None))
     line_up(held, 2)

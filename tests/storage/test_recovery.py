@@ -34,6 +34,7 @@ from bunqueue_py import (
     StorageFullError,
     StorageLockedError,
 )
+from bunqueue_py.engines.values import ClaimSpec
 from bunqueue_py.model.cancel import Holder
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import SystemClock, check
@@ -145,7 +146,9 @@ def test_a_job_that_kills_its_process_again_and_again_ends_as_worker_lost(
 def claimed(manager: QueueManager, limit: int) -> list[Any]:
     """The jobs that the thread of a worker claims together; the first has started."""
     backend = manager.backend
-    return list(backend.claim("q", limit, 30_000, "worker", backend.wait_handle()))
+    return list(
+        backend.claim(ClaimSpec("q", limit, 30_000, "worker", prefetch=True), backend.wait_handle())
+    )
 
 
 def test_a_kill_uses_an_attempt_only_for_prefetched_jobs_that_had_started(bench: Bench) -> None:
@@ -249,7 +252,9 @@ def claimed_to_run_alone(bench: Bench) -> tuple[QueueManager, Any]:
     owner = Holder("worker")
     owner.on_end = lambda job_id, token, reason: None
     owner.on_progress = None
-    (job,) = manager.backend.claim("q", 1, 30_000, owner, manager.backend.wait_handle())
+    (job,) = manager.backend.claim(
+        ClaimSpec("q", 1, 30_000, owner, prefetch=True), manager.backend.wait_handle()
+    )
     manager.flush()
     return manager, job
 

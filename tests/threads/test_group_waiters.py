@@ -25,6 +25,7 @@ from bunqueue_py import (
     RateLimit,
     Worker,
 )
+from bunqueue_py.engines.values import ClaimSpec
 from bunqueue_py.testing import VirtualClock
 from tests.support.internals import memory_engine
 from tests.support.waiting import TIMEOUT, until
@@ -124,7 +125,8 @@ def test_a_slow_cancelled_pull_does_not_withhold_a_job_from_the_next_pull() -> N
 
     with QueueManager(clock=Slow(), background=False) as manager:
         handle = manager.backend.wait_handle()
-        closing = threading.Thread(target=manager.backend.claim, args=("q", 1, 1000, "w", handle))
+        claim = ClaimSpec("q", 1, 1000, "w", prefetch=True)
+        closing = threading.Thread(target=manager.backend.claim, args=(claim, handle))
         closing.start()
         until(lambda: len(line(manager)) == 1, "it stands in line")
         behind = Waiting(manager)

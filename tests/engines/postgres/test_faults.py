@@ -15,6 +15,7 @@ from bunqueue_py import (
 )
 from bunqueue_py.clock import SystemClock
 from bunqueue_py.engines.postgres import schedules
+from bunqueue_py.engines.values import ClaimSpec
 from bunqueue_py.testing import VirtualClock
 from tests.support.waiting import TIMEOUT, Gate, until
 from tests.support.webhook_server import HookServer
@@ -74,7 +75,7 @@ def test_an_ack_with_a_claim_begins_and_ends_a_fault(manager, refuse):
 
     def ack_and_claim():
         item = job.id, job.token, None
-        return manager.backend.ack_and_claim([item], "q", 1, 30_000, "w", start_all=True)
+        return manager.backend.ack_and_claim([item], ClaimSpec("q", 1, 30_000, "w"))
 
     mend = refuse("job", "new.state = 'active'")
     for call in (ack_and_claim, lambda: manager.pull("q")):
