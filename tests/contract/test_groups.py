@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from bunqueue_py import Backoff, GroupFullError, Job, JobSpec, Queue, QueueManager, ValidationError
-from bunqueue_py.engines.values import ClaimSpec
+from bunqueue_py.engines.interface import ClaimSpec
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import check
 from tests.support.internals import memory_engine

@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from bunqueue_py import JobSpec, Queue, QueueManager, RateLimit, ValidationError, Worker
-from bunqueue_py.engines.values import ClaimSpec
+from bunqueue_py.engines.interface import ClaimSpec
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import SystemClock, check
 

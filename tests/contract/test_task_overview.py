@@ -5,8 +5,8 @@ from datetime import timedelta
 import pytest
 
 from bunqueue_py import ManagerClosedError, Queue, QueueManager, TaskOverview, ValidationError
+from bunqueue_py.engines.interface import ClaimSpec
 from bunqueue_py.engines.rules import task_tally
-from bunqueue_py.engines.values import ClaimSpec
 
 
 @pytest.fixture(params=["manager", "closed file"])

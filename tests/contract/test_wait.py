@@ -33,7 +33,7 @@ from bunqueue_py import (
     WaitTimeoutError,
     Worker,
 )
-from bunqueue_py.engines.values import ClaimSpec
+from bunqueue_py.engines.interface import ClaimSpec
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import check, waiters
 from tests.support.clocks import StandingClock

@@ -25,7 +25,7 @@ from bunqueue_py import (
     Repeat,
     SerializationError,
 )
-from bunqueue_py.engines.values import ClaimSpec
+from bunqueue_py.engines.interface import ClaimSpec
 from bunqueue_py.testing import SeededIds, VirtualClock
 from tests.support.checks import break_off, check
 

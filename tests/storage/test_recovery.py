@@ -34,7 +34,7 @@ from bunqueue_py import (
     StorageFullError,
     StorageLockedError,
 )
-from bunqueue_py.engines.values import ClaimSpec
+from bunqueue_py.engines.interface import ClaimSpec
 from bunqueue_py.model.cancel import Holder
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import SystemClock, check

@@ -6,7 +6,7 @@ from contextlib import ExitStack, contextmanager
 import pytest
 
 from bunqueue_py import BatchOptions, JobSpec, JobStateError, LockError, Queue, QueueManager, Worker
-from bunqueue_py.engines.values import ClaimSpec
+from bunqueue_py.engines.interface import ClaimSpec
 from bunqueue_py.testing import Harness
 from tests.support.checks import check
 from tests.support.clocks import StandingClock
