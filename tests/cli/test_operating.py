@@ -112,6 +112,18 @@ def test_the_job_that_blocks_a_schedule_is_named(run, path, listing):
     assert blocker not in run(listing, "daily" if listing == "status" else "daily/sync")[2]
 
 
+def test_status_names_a_blocked_schedule_behind_many_earlier_retries(run, path):
+    clock = clock_in_the_past(minutes=2)
+    with QueueManager(path, clock=clock, background=False) as manager:
+        blocker = fail_first_run(manager, "stock", 3_000, every=60)
+        manager.push_batch("mail", [JobSpec("send", backoff=Backoff.fixed(600))] * 1_000)
+        for job in manager.pull_batch("mail", 1_000):
+            manager.fail(job, "no")
+        clock.advance(minutes=1)
+        manager.run_pending()
+    assert blocker in run("status")[2]
+
+
 def test_only_five_blocked_schedules_are_named(run, path):
     clock = clock_in_the_past(minutes=2)
     with QueueManager(path, clock=clock, background=False) as manager:
