@@ -440,3 +440,10 @@ def test_without_its_extra_adding_a_webhook_names_what_to_install(
     with pytest.raises(ImportError, match=r"pip install 'bunqueue-py\[webhooks\]'"):
         manager.webhooks.add(URL, "job.completed")
     assert manager.webhooks.list() == []
+
+
+def test_a_removed_webhook_no_longer_counts_as_a_listener(manager: QueueManager) -> None:
+    webhook_sender(manager)._resolve = to()
+    before = manager.stats().listeners.count
+    manager.webhooks.remove(manager.webhooks.add("https://hooks.example.com/", ["job.failed"]))
+    assert manager.stats().listeners.count == before
