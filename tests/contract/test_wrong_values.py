@@ -4,6 +4,7 @@ import asyncio
 import logging
 import sys
 import threading
+from collections import deque
 from datetime import datetime, timedelta, timezone
 from enum import Enum
 from itertools import islice
@@ -229,6 +230,15 @@ def test_an_async_push_batch_gives_an_override_all_its_jobs_and_options(tmp_path
 
     with Counting(tmp_path / "jobs.db") as manager:
         assert asyncio.run(manager.aio.push_batch("q", range(150_000), factor=2)) == 300_000
+
+
+def test_an_async_push_batch_gives_an_override_jobs_that_it_can_count(tmp_path):
+    class Counting(QueueManager):
+        def push_batch(self, queue, specs):
+            return len(specs)
+
+    with Counting(tmp_path / "jobs.db") as manager:
+        assert asyncio.run(manager.aio.push_batch("q", deque([("job", 1), ("job", 2)]))) == 2
 
 
 def test_a_series_ends_before_a_time_that_no_storage_can_read(h):

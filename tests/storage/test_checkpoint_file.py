@@ -20,6 +20,7 @@ from bunqueue_py import (
     ValidationError,
 )
 from bunqueue_py.storage.checkpoint import Checkpoint
+from tests.support.faulty_disk import before_statement
 from tests.support.waiting import TIMEOUT, until
 
 UNSTORABLE = object()
@@ -239,17 +240,6 @@ def test_a_new_file_may_begin_with_one_byte_as_on_exfat(path, monkeypatch):
 def test_a_missing_folder_is_named(tmp_path):
     with pytest.raises(StorageError, match=r'there is no folder .*"~" is not expanded'):
         run(tmp_path / "~" / "answers.db", echo, [1])
-
-
-def before_statement(monkeypatch, beginning, call):
-    class Connection(sqlite3.Connection):
-        def execute(self, statement, *args):
-            if statement.startswith(beginning):
-                call()
-            return super().execute(statement, *args)
-
-    connect = sqlite3.connect
-    monkeypatch.setattr(sqlite3, "connect", lambda *a, **k: connect(*a, **k, factory=Connection))
 
 
 def test_a_sync_also_flushes_the_drives_cache_on_macos(path):

@@ -4,12 +4,14 @@ import logging
 import os
 import sqlite3
 from contextlib import closing
+from unittest.mock import Mock
 
 import pytest
 
 from bunqueue_py import Queue, QueueManager
 from bunqueue_py.storage.sqlite import commits, coordinator
 from bunqueue_py.testing import Harness
+from tests.support.faulty_disk import before_statement
 
 MIB = 1024 * 1024
 
@@ -53,3 +55,16 @@ def test_a_log_handler_may_add_a_job_for_the_warning_about_a_long_read(manager, 
         for _ in range(120):
             manager.push("q", "x" * 500_000)
     assert "write-ahead log has grown" in manager.pull("alerts").data
+
+
+def test_a_checkpoint_that_fails_is_not_repeated_by_every_call(path, monkeypatch):
+    checkpoint = Mock()
+    before_statement(monkeypatch, "PRAGMA wal_checkpoint", checkpoint)
+    with QueueManager(path, background=False) as manager:
+        checkpoint.reset_mock()
+        checkpoint.side_effect = sqlite3.OperationalError("disk I/O error")
+        manager.push_batch("q", [("scan", "x" * 500_000)] * 40)
+        assert checkpoint.call_count == 1
+        for _ in range(10):
+            manager.push("q")
+        assert checkpoint.call_count == 1

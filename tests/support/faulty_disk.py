@@ -81,6 +81,19 @@ class Disk:
         self.fault, self.fails = None, lambda: False
 
 
+def before_statement(monkeypatch, beginning, call):
+    """On all connections that are opened later, calls `call` before each such statement."""
+
+    class Connection(sqlite3.Connection):
+        def execute(self, statement, *args):
+            if statement.startswith(beginning):
+                call()
+            return super().execute(statement, *args)
+
+    connect = sqlite3.connect
+    monkeypatch.setattr(sqlite3, "connect", lambda *a, **k: connect(*a, **k, factory=Connection))
+
+
 def on_disk(path: Any) -> dict[str, int]:
     """The states of the jobs in the file by id, read through another connection."""
     with closing(sqlite3.connect(f"file:{path}?mode=ro", uri=True)) as outside:
