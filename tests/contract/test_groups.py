@@ -12,10 +12,9 @@ from typing import Any
 import pytest
 
 from bunqueue_py import Backoff, GroupFullError, Job, JobSpec, Queue, QueueManager, ValidationError
-from bunqueue_py.engines.interface import ClaimSpec
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import check
-from tests.support.internals import memory_engine
+from tests.support.internals import claim_with_prefetch, memory_engine
 
 
 def take(manager: QueueManager, n: int = 100, **options: Any) -> list[Any]:
@@ -550,9 +549,7 @@ def test_999_blocked_groups_do_not_slow_down_the_one_unblocked_group(
                 manager.ack(job)
                 manager.push(name, i, group="g0")
                 # Also measure `claim`, which workers use instead of `pull`.
-                for claimed in manager.backend.claim(
-                    ClaimSpec(name, 1, 30_000, "w", prefetch=True), manager.backend.wait_handle()
-                ):
+                for claimed in claim_with_prefetch(manager.backend, name, 1):
                     manager.ack(claimed)
 
         return verb
@@ -570,9 +567,7 @@ def test_claiming_several_jobs_does_not_search_all_groups(
 
     def claim() -> None:
         handle = manager.backend.wait_handle()
-        assert (
-            len(manager.backend.claim(ClaimSpec("q", 4, 30_000, "w", prefetch=True), handle)) == 4
-        )
+        assert len(claim_with_prefetch(manager.backend, "q", 4, handle=handle)) == 4
 
     queue.add_bulk([JobSpec("j", i, group=f"g{i % 10}") for i in range(20)])
     few = calls_of(claim)

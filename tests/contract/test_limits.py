@@ -12,9 +12,9 @@ from typing import Any
 import pytest
 
 from bunqueue_py import JobSpec, Queue, QueueManager, RateLimit, ValidationError, Worker
-from bunqueue_py.engines.interface import ClaimSpec
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import SystemClock, check
+from tests.support.internals import claim_with_prefetch
 
 Part = Callable[[Queue], Any]
 PARTS = pytest.mark.parametrize(
@@ -454,10 +454,8 @@ def test_workers_prefetch_again_after_the_limits_have_expired(
     queue.manager.pull("q")
     clock.advance(seconds=5)
     handle = queue.manager.backend.wait_handle()
-    assert (
-        len(queue.manager.backend.claim(ClaimSpec("q", 1, 30_000, "w", prefetch=True), handle)) == 1
-    )
-    claimed = queue.manager.backend.claim(ClaimSpec("q", 5, 30_000, "w", prefetch=True), handle)
+    assert len(claim_with_prefetch(queue.manager.backend, "q", 1, handle=handle)) == 1
+    claimed = claim_with_prefetch(queue.manager.backend, "q", 5, handle=handle)
     assert len(claimed) == 5
 
 
@@ -480,16 +478,10 @@ def test_workers_do_not_prefetch_from_a_queue_with_limits(
     backend = queue.manager.backend
     fill(queue, 8)
     fill(queue, 8, "a")
-    assert (
-        len(backend.claim(ClaimSpec("q", 4, 30_000, "w", prefetch=True), backend.wait_handle()))
-        == 4
-    )
+    assert len(claim_with_prefetch(backend, "q", 4)) == 4
     limit(queue)
     for _ in range(5):
-        assert (
-            len(backend.claim(ClaimSpec("q", 4, 30_000, "w", prefetch=True), backend.wait_handle()))
-            == 1
-        )
+        assert len(claim_with_prefetch(backend, "q", 4)) == 1
 
 
 @pytest.mark.parametrize("first", ["plain", "grouped"])
@@ -501,7 +493,7 @@ def test_a_grouped_job_with_a_timeout_is_never_prefetched(queue: Queue, first: s
     queue.add("j", group="a")
     sizes = []
     while queue.counts().waiting:
-        jobs = backend.claim(ClaimSpec("q", 4, 30_000, "w", prefetch=True), backend.wait_handle())
+        jobs = claim_with_prefetch(backend, "q", 4)
         sizes.append(len(jobs))
         assert all(job._options.timeout_ms is None for job in jobs[1:])
     # Jobs with a ttl or a timeout are never prefetched.
@@ -518,7 +510,7 @@ def test_jobs_with_a_timeout_are_not_prefetched_in_place_of_an_expired_job(
         queue.add("j", group=group, timeout=5)
     clock.advance(seconds=2)
     while queue.counts().waiting:
-        jobs = backend.claim(ClaimSpec("q", 9, 30_000, "w", prefetch=True), backend.wait_handle())
+        jobs = claim_with_prefetch(backend, "q", 9)
         assert jobs
         assert all(job._options.timeout_ms is None for job in jobs[1:])
 

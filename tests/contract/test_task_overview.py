@@ -5,8 +5,8 @@ from datetime import timedelta
 import pytest
 
 from bunqueue_py import ManagerClosedError, Queue, QueueManager, TaskOverview, ValidationError
-from bunqueue_py.engines.interface import ClaimSpec
 from bunqueue_py.engines.rules import task_tally
+from tests.support.internals import claim_with_prefetch
 
 
 @pytest.fixture(params=["manager", "closed file"])
@@ -153,11 +153,7 @@ def test_the_time_of_a_prefetched_batch_counts_once(manager, queue, clock, read)
     # Claim the jobs as a worker would. A real worker needs threads, which cannot run on the virtual
     # clock.
     engine = manager.backend
-    jobs = engine.claim(
-        ClaimSpec(queue.name, 20, 30_000, "worker", prefetch=True),
-        engine.wait_handle(),
-        timeout_ms=0,
-    )
+    jobs = claim_with_prefetch(engine, queue.name, 20, holder="worker", timeout_ms=0)
     clock.advance(seconds=0.02)
     for job in jobs:
         manager.ack(job)

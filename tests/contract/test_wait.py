@@ -33,10 +33,10 @@ from bunqueue_py import (
     WaitTimeoutError,
     Worker,
 )
-from bunqueue_py.engines.interface import ClaimSpec
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import check, waiters
 from tests.support.clocks import StandingClock
+from tests.support.internals import claim_with_prefetch
 from tests.support.waiting import TIMEOUT, until
 
 pytestmark = pytest.mark.threads
@@ -667,7 +667,7 @@ def test_a_pull_cancelled_while_it_wakes_up_leaves_the_job_to_the_next(
 ) -> None:
     """As happens to a worker that closes."""
     handle = held.backend.wait_handle()
-    closing = Call(lambda: held.backend.claim(ClaimSpec("q", 1, 1000, "w", prefetch=True), handle))
+    closing = Call(lambda: claim_with_prefetch(held.backend, "q", 1, lease_ms=1000, handle=handle))
     line_up(held, 1)
     behind = Call(lambda: held.pull("q", timeout=None))
     line_up(held, 2)

@@ -25,9 +25,9 @@ from bunqueue_py import (
     Repeat,
     SerializationError,
 )
-from bunqueue_py.engines.interface import ClaimSpec
 from bunqueue_py.testing import SeededIds, VirtualClock
 from tests.support.checks import break_off, check
+from tests.support.internals import claim_with_prefetch
 
 KINDS: list[dict[str, Any]] = [
     {"timeout": 9},
@@ -227,7 +227,7 @@ def test_of_several_claimed_jobs_only_the_first_starts_at_once(
 ) -> None:
     added = manager.push_batch("q", [JobSpec("n"), JobSpec("n"), JobSpec("n", timeout=5)])
     backend = manager.backend
-    jobs = backend.claim(ClaimSpec("q", 10, 30_000, "me", prefetch=True), backend.wait_handle())
+    jobs = claim_with_prefetch(backend, "q", 10, holder="me")
     assert jobs == added[:2], "a job with a timeout must not be prefetched"
     clock.advance(seconds=3)
     assert backend.begin(jobs[1].id, jobs[1].token)
@@ -244,9 +244,7 @@ def test_a_claimed_job_that_is_released_before_it_starts_keeps_its_last_start_ti
     clock.advance(seconds=1)
     break_off(manager)
     manager.pull("q", lock_duration=1)
-    claimed = manager.backend.claim(
-        ClaimSpec("q", 10, 30_000, "me", prefetch=True), manager.backend.wait_handle()
-    )
+    claimed = claim_with_prefetch(manager.backend, "q", 10, holder="me")
     assert claimed == jobs[1:]
     unstarted = [(job.id, job.token) for job in claimed[1:]]
     manager.backend.release_unstarted(unstarted)

@@ -34,12 +34,11 @@ from bunqueue_py import (
     StorageFullError,
     StorageLockedError,
 )
-from bunqueue_py.engines.interface import ClaimSpec
 from bunqueue_py.model.cancel import Holder
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import SystemClock, check
 from tests.support.faulty_disk import Disk
-from tests.support.internals import memory_engine
+from tests.support.internals import claim_with_prefetch, memory_engine
 from tests.support.sqlite_files import as_root, crash_copy, fork, mounted, neighbour, remount
 from tests.support.storage_check import check_storage
 from tests.support.webhook_server import URL, to
@@ -146,9 +145,7 @@ def test_a_job_that_kills_its_process_again_and_again_ends_as_worker_lost(
 def claimed(manager: QueueManager, limit: int) -> list[Any]:
     """The jobs that the thread of a worker claims together; the first has started."""
     backend = manager.backend
-    return list(
-        backend.claim(ClaimSpec("q", limit, 30_000, "worker", prefetch=True), backend.wait_handle())
-    )
+    return list(claim_with_prefetch(backend, "q", limit, holder="worker"))
 
 
 def test_a_kill_uses_an_attempt_only_for_prefetched_jobs_that_had_started(bench: Bench) -> None:
@@ -252,9 +249,7 @@ def claimed_to_run_alone(bench: Bench) -> tuple[QueueManager, Any]:
     owner = Holder("worker")
     owner.on_end = lambda job_id, token, reason: None
     owner.on_progress = None
-    (job,) = manager.backend.claim(
-        ClaimSpec("q", 1, 30_000, owner, prefetch=True), manager.backend.wait_handle()
-    )
+    (job,) = claim_with_prefetch(manager.backend, "q", 1, holder=owner)
     manager.flush()
     return manager, job
 

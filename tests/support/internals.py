@@ -1,5 +1,6 @@
 """The engine behind a manager, for tests that check a data structure or inject a fault."""
 
+from bunqueue_py.engines.interface import ClaimSpec
 from bunqueue_py.engines.memory.engine import MemoryEngine
 
 
@@ -14,3 +15,11 @@ def memory_engine(manager):
 def postgres_engine(manager):
     """Returns `None` if the manager has another engine."""
     return manager.backend if hasattr(manager.backend, "db") else None
+
+
+def claim_with_prefetch(
+    engine, queue, limit, *, lease_ms=30_000, holder="w", handle=None, timeout_ms=None
+):
+    """Claims jobs as a worker's thread does: only the first job counts as started."""
+    claim = ClaimSpec(queue, limit, lease_ms, holder, prefetch=True)
+    return engine.claim(claim, handle or engine.wait_handle(), timeout_ms)

@@ -6,10 +6,10 @@ from contextlib import ExitStack, contextmanager
 import pytest
 
 from bunqueue_py import BatchOptions, JobSpec, JobStateError, LockError, Queue, QueueManager, Worker
-from bunqueue_py.engines.interface import ClaimSpec
 from bunqueue_py.testing import Harness
 from tests.support.checks import check
 from tests.support.clocks import StandingClock
+from tests.support.internals import claim_with_prefetch
 from tests.support.waiting import TIMEOUT, Gate, until
 
 JOBS = 6
@@ -175,9 +175,7 @@ def test_a_job_that_is_taken_back_as_it_starts_does_not_start(manager, queue):
     queue.add_bulk([("n", n) for n in range(2)])
     backend = manager.backend
     holder = Worker(queue, print)._executor._holder
-    _, second = backend.claim(
-        ClaimSpec("q", 2, 30_000, holder, prefetch=True), backend.wait_handle()
-    )
+    _, second = claim_with_prefetch(backend, "q", 2, holder=holder)
     assert not backend.begin(second.id, Token(second.token))
     assert second.refresh().state == "waiting"
     queue.obliterate(force=True)
