@@ -166,8 +166,10 @@ def as_json(value):
 
 
 def parameters_of(function):
+    """The public parameters that can be passed by name."""
     parameters = inspect.signature(function).parameters.items()
-    return {n: p for n, p in parameters if n != "self" and p.kind is not p.VAR_KEYWORD}
+    public = {n: p for n, p in parameters if n != "self" and not n.startswith("_")}
+    return {n: p for n, p in public.items() if p.kind is not p.VAR_KEYWORD}
 
 
 @pytest.fixture
@@ -203,7 +205,7 @@ OBJECTS = {
 }
 #: Calls with these words in their names store none of their arguments.
 STORE_NOTHING = re.compile(
-    r"^_|wait|result|close|backup|joining|get|find|iter|count|logs|children|failures|list|overview"
+    r"^_|wait|result|close|backup|joining|get|find|iter|count|logs|children|failures|list|view"
     r"|recent|entries|causes|purge|clean|remove|drain|obliterate|add_flows"
 )
 
