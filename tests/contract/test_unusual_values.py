@@ -205,8 +205,8 @@ OBJECTS = {
 }
 #: Calls with these words in their names store none of their arguments.
 STORE_NOTHING = re.compile(
-    r"^_|wait|result|close|backup|joining|get|find|iter|count|logs|children|failures|list|view"
-    r"|recent|entries|causes|purge|clean|remove|drain|obliterate|add_flows"
+    r"^_|wait|result|close|backup|joining|get|find|iter|count|logs|children|failures|list|overview"
+    r"|recent|entries|causes|purge|clean|remove|drain|obliterate|add_flows|group_view"
 )
 
 
