@@ -303,7 +303,7 @@ def _options(options: Options) -> Any:
 def _jobs(state: State, file: _Copy, blocks: list[int], now: int) -> Iterator[Row]:
     first = 0
     for queue in state.queues.values():
-        while queue.promote_due(now, now):
+        while queue.promote_due(now, now, lambda: 0):
             pass
         listed = queue.listing(list(JobState), now, now)
         arrivals = {record.id: n for n, record in enumerate(listed, first)}
