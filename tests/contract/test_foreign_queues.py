@@ -6,7 +6,7 @@ import pickle
 import pytest
 
 from bunqueue_py import FlowNode, FlowProducer, PostgresStorage, Queue, QueueManager, Worker
-from bunqueue_py.testing import Harness
+from bunqueue_py.testing import Harness, handler_context
 
 
 def add_child(manager, queue):
@@ -61,6 +61,12 @@ def test_a_harness_may_get_the_queue_of_the_application(pages, caplog):
     with Harness() as h:
         h.manager.push(pages)
     assert caplog.messages == []
+
+
+def test_handler_context_may_get_the_queue_of_the_application(pages, caplog):
+    handler_context(None, queue=pages).add_child(FlowNode(pages, "a"))
+    assert caplog.messages == []
+    assert pages.counts().total == 0
 
 
 def test_a_manager_with_its_own_worker_for_the_queue_does_not_warn(pages, caplog):
