@@ -5,6 +5,7 @@ import shlex
 import sys
 from functools import partial
 from importlib.metadata import version
+from unittest.mock import patch
 
 import pytest
 
@@ -122,6 +123,25 @@ def test_status_names_a_blocked_schedule_behind_many_earlier_retries(run, path):
         clock.advance(minutes=1)
         manager.run_pending()
     assert blocker in run("status")[2]
+
+
+@pytest.mark.parametrize(
+    ("queues", "more_retries"), [(["idle"], 0), (["mail", "sms"], 0), (["mail"], 1_000)]
+)
+def test_status_reads_no_schedulers_for_retries_in_another_queue(run, path, queues, more_retries):
+    with QueueManager(path, clock=clock_in_the_past(minutes=2), background=False) as manager:
+        fail_first_run(manager, "stock", 3_000, every=60)
+        manager.push_batch("stock", [JobSpec("count", backoff=Backoff.fixed(600))] * more_retries)
+        for job in manager.pull_batch("stock", 1_000):
+            manager.fail(job, "no")
+        manager.push("idle")
+        manager.push("mail", delay=3_000)
+        manager.push("sms", delay=3_000)
+    with patch("bunqueue_py.client.base_manager.BaseManager.scheduler_list") as read:
+        assert run("status", *queues)[0] == 0
+        read.assert_not_called()
+        run("status", "stock")
+        read.assert_called_once()
 
 
 def test_only_five_blocked_schedules_are_named(run, path):
