@@ -208,9 +208,6 @@ STORE_NOTHING = re.compile(
     r"^_|wait|result|close|backup|joining|get|find|iter|count|logs|children|failures|list|overview"
     r"|recent|entries|causes|purge|clean|remove|drain|obliterate|add_flows"
 )
-MARKS = {
-    "group_view": pytest.mark.not_on("postgres", reason="some invalid names raise TypeError"),
-}
 
 
 def storing_calls():
@@ -220,7 +217,7 @@ def storing_calls():
     for owner, cls in owners.items():
         for name, method in inspect.getmembers(cls, inspect.isfunction):
             if parameters_of(method).keys() - {"queue", "job"} and not STORE_NOTHING.search(name):
-                yield pytest.param(owner, method, id=f"{owner}.{name}", marks=MARKS.get(name, ()))
+                yield pytest.param(owner, method, id=f"{owner}.{name}")
 
 
 @pytest.mark.parametrize(("owner", "method"), list(storing_calls()))

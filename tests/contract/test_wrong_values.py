@@ -131,6 +131,13 @@ def test_the_managers_calls_for_groups_take_what_group_by_takes(h, group, name):
         h.manager.cool_down(queue, 5, group=[name])
 
 
+@pytest.mark.parametrize("group", [1.5, b"1.5", "1.5\0", ["1.5"], {}, None, object()])
+def test_the_view_of_an_invalid_group_is_empty(h, group):
+    h.manager.push("q")
+    h.manager.push("q", group="1.5")
+    assert h.manager.group_view("q", group) == ({}, 0, False)
+
+
 def test_upsert_replaces_a_scheduler_that_is_stored_under_the_name_of_an_enums_member(tmp_path):
     with Harness(tmp_path / "jobs.db") as h:
         h.queue("q").schedulers.upsert("Words.REPORT", every=3600, catch_up=True)
