@@ -3,7 +3,6 @@ space to the file system."""
 
 from __future__ import annotations
 
-import logging
 import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
@@ -23,8 +22,6 @@ from bunqueue_py.storage.sqlite.rows import (
     to_json,
     variable_limit,
 )
-
-_log = logging.getLogger("bunqueue_py.storage")
 
 _MIB = 1024 * 1024
 MAX_STATEMENT_BYTES = 8 * _MIB
@@ -85,8 +82,9 @@ class Committer:
         self._checked_log_bytes = 0
         self.log_bytes = 0
         self.checkpoints_rarely = False
-        #: The writer logs these after it has released its lock.
+        #: The writer logs these warnings and errors after it has released its lock.
         self.warnings: list[str] = []
+        self.errors: list[str] = []
         self._use(connection)
 
     def _use(self, connection: Connection) -> None:
@@ -110,7 +108,9 @@ class Committer:
             # SQLite cannot delete a payload with a damaged page, and that must not stop all writes.
             kept = {job_id: data for job_id, data in marks.payloads.items() if data is not None}
             self._commit(marks._replace(payloads={**kept}))
-            _log.error("the data of deleted jobs stays in the file, which is damaged: %s", error)
+            self.errors.append(
+                f"the data of deleted jobs stays in the file, which is damaged: {error}"
+            )
 
     def _commit(self, marks: Marks) -> None:
         if self._broken:
@@ -180,7 +180,7 @@ class Committer:
             (sql.put_results, sql.delete_results, marks.results),
         ):
             if blobs:
-                yield from _insertions(put, blobs)
+                yield from _insertions(put, blobs, self.errors.append)
                 yield from _deletions(delete, blobs)
         if marks.metadata:
             yield from self._statements_for_metadata(marks.metadata)
@@ -204,10 +204,8 @@ class Committer:
             yield delete.filled(values)
 
     def _reconnect(self) -> None:
-        try:
+        with suppress(sqlite3.Error):  # The writer has reported why the connection is broken.
             self.connection.close()
-        except sqlite3.Error:
-            _log.debug("closing a broken connection failed", exc_info=True)
         self._use(self._connect())
         self._broken = False
 
@@ -334,7 +332,7 @@ def _batches(rows: Iterable[Any], size: int) -> Iterator[list[Any]]:
 
 
 def _insertions(
-    put: Statement, blobs: Mapping[str, bytes | PendingCopy | None]
+    put: Statement, blobs: Mapping[str, bytes | PendingCopy | None], report: Callable[[str], None]
 ) -> Iterator[FilledStatement]:
     values: list[Any] = []
     size = 0
@@ -345,7 +343,7 @@ def _insertions(
             yield put.filled(values)
             values = []
             size = 0
-        values += (job_id, data.read() if isinstance(data, PendingCopy) else data)
+        values += (job_id, data.read(report) if isinstance(data, PendingCopy) else data)
         size += len(data)
     if values:
         yield put.filled(values)
