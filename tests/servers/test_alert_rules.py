@@ -14,29 +14,67 @@ pytestmark = [
     pytest.mark.skipif(shutil.which("promtool") is None, reason="promtool is not installed"),
 ]
 
+FAILURES = 'bunqueue_jobs_total{queue="mail",outcome="failed"}'
+DEAD_LETTERS = 'bunqueue_jobs{queue="mail",state="failed"}'
+RUNS = 'bunqueue_task_runs_total{queue="mail",task="send",outcome="%s"}'
+RESTART = "stale _"
 
-def test_one_permanent_failure_fires_an_alert_for_an_hour(tmp_path):
-    failures = {"invoices": "0x30 1x120", "quiet": "7x150"}  # one sample a minute
-    alert = {
-        "exp_labels": {"queue": "invoices"},
-        "exp_annotations": {
-            "summary": "Jobs of queue invoices have failed permanently in the last hour"
-        },
-    }
+
+def assert_firing(folder, series, alerts_by_minute):
+    """Each series has one sample a minute, in promtool's notation."""
     case = {
         "interval": "1m",
-        "input_series": [
-            {"series": f'bunqueue_jobs_total{{queue="{queue}",outcome="failed"}}', "values": values}
-            for queue, values in failures.items()
-        ],
-        "alert_rule_test": [
-            {"alertname": "JobsFailPermanently", "eval_time": time, "exp_alerts": alerts}
-            for time, alerts in {"20m": [], "35m": [alert], "85m": [alert], "95m": []}.items()
+        "input_series": [{"series": name, "values": values} for name, values in series.items()],
+        "promql_expr_test": [
+            {
+                "expr": 'count by (alertname, queue) (ALERTS{alertstate="firing"})',
+                "eval_time": f"{minute}m",
+                "exp_samples": [
+                    {"labels": f'{{alertname="{name}",queue="mail"}}', "value": 1} for name in names
+                ],
+            }
+            for minute, names in alerts_by_minute.items()
         ],
     }
-    file = tmp_path / "test.yml"
+    case["input_series"].append({"series": "bunqueue_workers", "values": f"1x30 {RESTART} 1x120"})
+    file = folder / "test.yml"
     file.write_text(json.dumps({"rule_files": [str(ROOT / "docs/alerts.yml")], "tests": [case]}))
     done = subprocess.run(
         ["promtool", "test", "rules", file], capture_output=True, text=True, timeout=TIMEOUT
     )
     assert done.returncode == 0, done.stdout + done.stderr
+
+
+@pytest.mark.parametrize(
+    "series",
+    [
+        {FAILURES: "0x30 1x120", FAILURES.replace("mail", "quiet"): "7x150"},
+        {FAILURES: f"0x30 {RESTART} 0x120", DEAD_LETTERS: f"2x30 {RESTART} 3x120"},
+    ],
+    ids=["the handler raises", "the job kills its worker"],
+)
+def test_one_permanent_failure_fires_an_alert_for_an_hour(series, tmp_path):
+    alert = ["JobsFailPermanently"]
+    assert_firing(tmp_path, series, {20: [], 35: alert, 85: alert, 95: []})
+
+
+def test_a_restart_beside_old_failures_fires_no_alert(tmp_path):
+    series = {
+        FAILURES: f"7x30 {RESTART} 0x120",
+        DEAD_LETTERS: f"7x30 {RESTART} 7x30 2x90",
+        RUNS % "failed": f"900x30 {RESTART} 0x120",
+        RUNS % "completed": f"50+5x30 {RESTART} 0+5x120",
+        "bunqueue_storage_failing": f"0x30 {RESTART} 0x120",
+    }
+    assert_firing(tmp_path, series, {minute: [] for minute in range(25, 100)})
+
+
+def test_lasting_problems_still_fire_after_a_restart(tmp_path):
+    series = {
+        RUNS % "failed": f"0+2x30 {RESTART} 0+2x120",
+        RUNS % "completed": f"0+5x30 {RESTART} 0+5x120",
+        'bunqueue_oldest_waiting_seconds{queue="mail"}': f"600x30 {RESTART} 600x120",
+        'bunqueue_hung_handlers{queue="mail"}': f"1x30 {RESTART} 1x120",
+    }
+    alerts = ["TaskFailsOften", "QueueIsBehind", "HandlersHang"]
+    assert_firing(tmp_path, series, {30: alerts, 34: ["TaskFailsOften"], 40: alerts})
