@@ -755,3 +755,27 @@ def test_a_failed_deletion_of_relayed_rows_raises_only_if_the_new_job_is_lost(
         added.append(manager.push("q", 2).data)
         strict.commit()
     assert arrived(manager) == added == ([2] if action == "ABORT" else [])
+
+
+@pytest.mark.posix
+@pytest.mark.parametrize(
+    ("version", "mode", "warnings"),
+    [
+        ((3, 51, 0), "wal", 1),
+        ((3, 51, 1), "wal", 1),
+        ((3, 51, 1), "delete", 0),
+        ((3, 51, 2), "wal", 0),
+        ((3, 50, 4), "wal", 0),
+    ],
+)
+def test_joining_warns_of_an_sqlite_that_can_deadlock(
+    version, mode, warnings, tmp_path, monkeypatch, caplog
+):
+    monkeypatch.setattr("bunqueue_py._util.setting_warnings._warnings", set())
+    with QueueManager() as manager, closing(sqlite3.connect(tmp_path / "shop.db")) as connection:
+        connection.execute(f"PRAGMA journal_mode = {mode}")
+        monkeypatch.setattr(sqlite3, "sqlite_version_info", version)
+        for _ in range(2):
+            with connection, manager.joining(connection):
+                manager.push("mail")
+    assert caplog.text.count("can deadlock") == warnings
