@@ -34,6 +34,7 @@ from bunqueue_py import (
     ValidationError,
     current_job,
 )
+from bunqueue_py.django import Backend
 from bunqueue_py.testing import Harness
 from tests.support.waiting import until
 
@@ -119,6 +120,12 @@ def plain():
 def configured(queues=("default", "emails"), **options):
     entry = {"BACKEND": "bunqueue_py.django.Backend", "QUEUES": queues, "OPTIONS": options}
     return override_settings(TASKS={"default": entry})
+
+
+class BackendWithOwnKey(Backend):
+    def __init__(self, alias, params):
+        super().__init__(alias, params)
+        self.config = params["CONFIG"]
 
 
 class OnTheHarness(TestCase):
@@ -415,6 +422,18 @@ class OnTheHarness(TestCase):
             (problem,) = checks.run_checks()
         assert problem.id == "bunqueue.W003"
         assert '"on_commit": True' in problem.hint
+
+    def test_an_option_beside_options_gets_a_warning(self):
+        entry = {"BACKEND": "bunqueue_py.django.Backend", "OPTIONS": {"path": "jobs.db"}}
+        for key in ("on_commit", "SCHEDULES", "path"):
+            with override_settings(TASKS={"default": {**entry, key: True, "NOTE": ""}}):
+                (problem,) = checks.run_checks()
+            assert (problem.id, problem.msg) == ("bunqueue.W003", f"has {key}, which is ignored")
+
+    def test_a_subclass_may_read_a_key_beside_options(self):
+        entry = {"BACKEND": "django_cases.BackendWithOwnKey", "OPTIONS": {"path": "jobs.db"}}
+        with override_settings(TASKS={"default": {**entry, "CONFIG": {}}}):
+            assert checks.run_checks() == []
 
     def test_two_backends_with_one_queue_get_a_warning(self):
         for path, queues, expected in [
