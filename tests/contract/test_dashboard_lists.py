@@ -69,6 +69,21 @@ def test_a_list_offers_only_the_actions_that_apply_to_its_jobs(manager):
     assert "-matching" not in client(manager, "look").get(RETRYING).text
 
 
+def test_remove_selected_says_that_a_change_of_state_spares_only_running_jobs(manager):
+    running, waiting = fail(manager, "no"), fail(manager, "no")
+    web = client(manager)
+    page = web.get(f"?page=confirm&do=remove-selected&job-{running.id}=on&job-{waiting.id}=on").text
+    assert "even if their state changes before you confirm, unless they are running" in page
+    all_matches = confirmation(web, "?page=jobs&state=dead", "Remove all")
+    assert "even if their state changes" not in all_matches
+    assert re.search(r"undone\.\s+By default", all_matches)
+    manager.retry(running.id)
+    manager.pull("q")
+    manager.retry(waiting.id)
+    assert "Removed 1 job." in confirm(web, page)
+    assert running.refresh().state == "active"
+
+
 def test_selected_jobs_run_now_or_are_cancelled(manager):
     first, second = fail_once(manager), fail_once(manager)
     dead = fail(manager, "no")

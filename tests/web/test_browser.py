@@ -6,6 +6,7 @@ import pytest
 
 from bunqueue_py import JobSpec
 from bunqueue_py.testing import Harness
+from tests.support.dashboard import fail
 from tests.tools.dashboard_pictures import CHROMIUM, LOOKS, chromium, fill_shop, fill_tasks, serving
 
 pytestmark = [
@@ -33,6 +34,10 @@ def watched_page(browser, **options):
     # Pause the browser's clock, so that the page polls only when the test advances the clock.
     page.clock.pause_at("2100-01-01")
     return page, errors
+
+
+def count_polls(page):
+    page.evaluate("() => { const real = fetch; asked = 0; fetch = (url) => (asked++, real(url)) }")
 
 
 def test_every_page_fits_the_viewport_and_is_accessible(shop, slow_rounds):
@@ -132,13 +137,14 @@ def test_a_page_does_not_poll_while_jobs_are_selected(shop):
     manager, browser, urls = shop
     page, errors = watched_page(browser)
     page.goto(urls["jobs"])
-    page.evaluate("() => { const real = fetch; asked = 0; fetch = (url) => (asked++, real(url)) }")
+    count_polls(page)
     page.locator("tbody input").first.check()
     page.click("#select-all")
     manager.push("q", name="brand-new")
     page.clock.run_for(10_000)
     assert (page.evaluate("asked"), page.locator("tbody :checked").count()) == (0, 50)
     page.click("#select-all")
+    page.hover("h1")
     page.clock.run_for(5_000)
     page.get_by_role("link", name="brand-new").wait_for()
     assert errors == []
@@ -238,3 +244,157 @@ def test_long_arguments_leave_room_for_the_other_columns_of_schedules(shop):
     page = browser.new_page(viewport={"width": 1280, "height": 800})
     page.goto(urls["schedules"])
     assert page.get_by_text("30 2 * * *").evaluate("cron => cron.getClientRects().length") == 1
+
+
+@pytest.fixture(scope="class")
+def shared_browser():
+    with chromium() as browser:
+        yield browser
+
+
+class TestButtons:
+    @pytest.fixture
+    def visit(self, h, shared_browser):
+        """A function that opens a page. There are four schedules and a dead letter."""
+        for name in ("backup", "invoices", "newsletter", "purge"):
+            h.manager.schedulers.upsert("night", name, every=86_400, job=JobSpec(name))
+        fail(h.manager, "The bank is down. " * 12)
+
+        def visit(query, **options):
+            page, _ = watched_page(shared_browser, **options)
+            page.goto(url + query)
+            return page
+
+        with serving(h.manager) as url:
+            yield visit
+            for context in shared_browser.contexts:
+                context.close()
+
+    def test_a_request_without_a_response_is_repeated_only_after_a_while(self, visit):
+        page = visit("?page=schedules")
+        hold_requests(page)
+        button = page.get_by_text("Run now").first
+        button.dblclick()
+        page.clock.run_for(4_000)
+        button.click()
+        button.press("Enter")
+        assert page.evaluate("submitted") == 1
+        page.clock.run_for(1_000)
+        button.click()
+        page.get_by_text("Run now").last.click()
+        assert page.evaluate("submitted") == 3
+
+    def test_a_double_click_does_not_press_a_button_of_the_next_page(self, h, visit):
+        page = visit("?page=schedules")
+        click_button(page, "Run now")
+        hold_requests(page)
+        finish_double_click(page.get_by_text("Run now").first)
+        assert (page.evaluate("submitted"), h.manager.counts("night").waiting) == (0, 1)
+
+    def test_a_double_click_selects_no_word_of_the_next_page(self, visit):
+        page = visit("?page=schedules")
+        word = page.get_by_text("backup").first
+        finish_double_click(word)
+        assert page.evaluate("getSelection().isCollapsed")
+        word.dblclick()
+        assert not page.evaluate("getSelection().isCollapsed")
+
+    @pytest.mark.parametrize("action", ["retry-flow", "cancel-flow", "signal&name=go", "remove"])
+    def test_a_double_click_confirms_once(self, h, visit, action):
+        job = h.manager.push("flow", depends_on=[h.manager.push("flow")])
+        page = visit(f"?page=confirm&id={job.id}&do={action}")
+        hold_requests(page)
+        page.locator("main button").dblclick()
+        assert page.evaluate("submitted") == 1
+
+    @pytest.mark.parametrize("width", [320, 1280])
+    @pytest.mark.parametrize(
+        ("name", "label"), [("schedules", "Run now"), ("dead-letters", "Try one")]
+    )
+    def test_a_note_moves_no_row_and_leaves_the_last_one_free(self, h, visit, width, name, label):
+        fail(h.manager, "The bank is down. " * 12)
+        page = visit(f"?page={name}", viewport={"width": width, "height": 400})
+        top = page.locator("table").bounding_box()["y"]
+        click_button(page, label)
+        assert page.locator("table").bounding_box()["y"] == top
+        notes = page.locator("[role=status], #tried").all()
+        assert max(note.bounding_box()["y"] for note in notes) < 400
+        page.evaluate("scrollTo(0, document.body.scrollHeight)")
+        table = page.locator("table").bounding_box()
+        assert min(note.bounding_box()["y"] for note in notes) >= table["y"] + table["height"]
+
+    @pytest.mark.parametrize("target", ["td button", "td .button", "td .name", ".head .button"])
+    def test_a_refresh_waits_only_for_a_pointer_that_has_just_arrived(self, h, visit, target):
+        page = visit("?page=dead-letters&queue=q")
+        count_polls(page)
+        page.hover("h1")
+        page.hover(target)
+        fail(h.manager, "no", name="brand-new")
+        page.clock.run_for(5_000)
+        assert page.evaluate("asked") == 0
+        page.clock.run_for(5_000)
+        page.get_by_text("brand-new").wait_for()
+
+    @pytest.mark.parametrize("gesture", ["click", "tap"])
+    def test_the_first_refresh_after_an_action_is_on_time(self, visit, gesture):
+        page = visit("?page=schedules", has_touch=True)
+        with page.expect_navigation():
+            getattr(page, gesture)("text=Run now")
+        assert page.get_by_role("status").inner_text() == "Added 1 job."
+        page.clock.run_for(5_000)
+        page.get_by_role("status").wait_for(state="detached")
+
+    def test_a_refusal_stays(self, h, visit):
+        job = h.manager.push("q")
+        page = visit(f"?page=confirm&do=signal&name=go&id={job.id}")
+        job.cancel()
+        click_button(page, "Send")
+        count_polls(page)
+        page.clock.run_for(20_000)
+        assert (page.evaluate("asked"), page.locator("#live").count()) == (0, 0)
+        assert "The job has finished" in page.inner_text("main")
+
+    @pytest.mark.parametrize("name", ["jobs", "dead-letters", "schedules", "tasks"])
+    def test_after_back_the_filters_match_the_list(self, visit, name):
+        page = visit(f"?page={name}&queue=q")
+        values = "[...new FormData(document.querySelector('[role=search]'))]"
+        before = page.evaluate(values)
+        for choice in page.locator("select").all():
+            choice.select_option("")
+        page.fill("[type=search]", "other")
+        with page.expect_navigation():
+            page.keyboard.press("Enter")
+        page.go_back()
+        assert page.evaluate(values) == before
+
+    def test_a_page_from_the_back_forward_cache_resets_its_filter_and_buttons(self, visit):
+        page = visit("?page=schedules&text=backup")
+        hold_requests(page)
+        count_polls(page)
+        page.fill("[type=search]", "other")
+        page.press("text=Run now", "Enter")
+        # Playwright turns that cache off, so the test sends the event itself.
+        page.evaluate("dispatchEvent(new PageTransitionEvent('pageshow', {persisted: true}))")
+        assert page.input_value("[type=search]") == "backup"
+        page.press("text=Run now", "Enter")
+        page.clock.run_for(5_000)
+        assert page.evaluate("[submitted, asked]") == [2, 1]
+
+
+def click_button(page, label):
+    with page.expect_navigation():
+        page.get_by_role("button", name=label, exact=True).first.click()
+
+
+def hold_requests(page):
+    """Counts the submitted forms and keeps the page open, as if no response arrived."""
+    page.evaluate(
+        "submitted = 0; addEventListener('submit', e => (submitted++, e.preventDefault()))"
+    )
+
+
+def finish_double_click(target):
+    """Sends only the second click of a double click."""
+    target.hover()
+    target.page.mouse.down(click_count=2)
+    target.page.mouse.up(click_count=2)
