@@ -84,7 +84,7 @@ def test_many_waits_share_a_check_that_warns_for_each_queue(manager, wait, caplo
     jobs = [queue.add("job") for queue in queues for _ in range(10)]
     missing = manager._missing_worker
     engine = Mock(wraps=manager.backend)
-    monkeypatch.setattr(missing, "_engine", lambda: engine)
+    monkeypatch.setattr(missing, "engine", lambda: engine)
     with ThreadPoolExecutor(1) as pool:
         try:
             with missing._checking:
@@ -127,6 +127,8 @@ def test_handlers_that_wait_in_all_slots_cause_one_warning(
     jobs = [outer.delay(number) for number in range(slots)]
     with tasks.workers(concurrency=slots, close_timeout=0):
         until(lambda: len(manager.workers.list()[0].job_ids) == slots, "all slots are taken")
+        # The check reads `active` once, and the owner of a shared file learns that number later.
+        until(lambda: manager.workers.list()[0].active == slots, "the worker has reported that")
         go.set()
         until(lambda: "steps.start" in caplog.text, "the warning is logged")
         with tasks.workers():

@@ -1,5 +1,6 @@
 """The outcome of each call for each kind of token."""
 
+import asyncio
 import gc
 import tracemalloc
 from collections.abc import Callable, Mapping
@@ -818,3 +819,13 @@ def test_a_result_that_cannot_be_encoded_still_needs_a_token(manager: QueueManag
     with pytest.raises(LockError):
         manager.ack(job.id, object())
     assert manager.get_state(job) is JobState.ACTIVE
+
+
+@pytest.mark.parametrize(("ending", "state"), [("ack", "completed"), ("fail", "failed")])
+def test_the_token_can_be_the_third_argument(manager, ending, state):
+    for _ in range(2):
+        manager.push("mail", attempts=1)
+    first, second = manager.pull_batch("mail", 2)
+    assert getattr(manager, ending)(first.id, "text", first.token).applied
+    assert asyncio.run(getattr(manager.aio, ending)(second.id, "text", second.token)).applied
+    assert [manager.get_state(job) for job in (first, second)] == [state, state]
