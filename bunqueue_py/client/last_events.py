@@ -17,18 +17,15 @@ events too, so waiting for an overloaded listener would make the close many time
 _POLL_S = 0.002
 
 
-def wait_for_listeners(inboxes: Iterable[Inbox], seconds: float) -> bool:
+def wait_for_listeners(inboxes: Iterable[Inbox], seconds: float) -> None:
     """Waits until the listeners have handled the events that their inboxes hold now, but no longer
-    than `seconds` or `MAX_WAIT_S`. Returns whether any listener was busy."""
+    than `seconds` or `MAX_WAIT_S`."""
     deadline = elapsed.monotonic() + min(seconds, MAX_WAIT_S)
     mailboxes = [inbox for inbox in inboxes if isinstance(inbox, EventMailbox)]
     # A round that is in progress may lack the newest events, but the next round has them all.
     last_round = {box: box.rounds + 2 for box in mailboxes}
     max_backlog = {box: box.backlog + MAX_GROWTH for box in mailboxes}
-    was_busy = False
     while busy := [box for box in mailboxes if box.is_busy and box.rounds < last_round[box]]:
-        was_busy = True
         if elapsed.monotonic() >= deadline or any(box.backlog >= max_backlog[box] for box in busy):
             break
         threading.Event().wait(_POLL_S)
-    return was_busy

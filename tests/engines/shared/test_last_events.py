@@ -2,10 +2,11 @@
 
 import threading
 import time
+from types import SimpleNamespace
 
 import pytest
 
-from bunqueue_py import ManagerClosedError, QueueManager
+from bunqueue_py import ManagerClosedError, QueueManager, Worker
 from bunqueue_py.client import manager as manager_module
 from bunqueue_py.engines.shared import links, waits
 from tests.engines.shared.programs import OWNER, impatient, program
@@ -29,7 +30,7 @@ def test_a_listeners_call_does_not_make_a_close_wait_for_the_next_owner(owner, p
         owner.kill()
         until(lambda: manager.backend.owner_pid is None, "the owner's exit")
         has_no_owner.set()
-        return wait(inboxes, 0.2)
+        wait(inboxes, 0.2)
 
     def add_receipt(event):
         has_no_owner.wait(TIMEOUT)
@@ -67,14 +68,53 @@ def test_unsubscribing_waits_only_once_for_a_frozen_owner(owner, path, monkeypat
 def test_unsubscribing_waits_as_long_as_events_keep_arriving(owner, path, monkeypatch):
     events = []
     with QueueManager(path, share="join") as manager:
-        receive = manager.backend._listeners.event_emitted
+        listeners = manager.backend._listeners
+        receive = listeners.event_emitted
 
         def receive_slowly(notice):
-            time.sleep(waits.NOTICES_S / 20)
+            time.sleep(0.01)
             receive(notice)
 
-        monkeypatch.setattr(manager.backend._listeners, "event_emitted", receive_slowly)
+        # For the wait, each event takes half a second.
+        clock = SimpleNamespace(monotonic=lambda: listeners._events_received / 2)
+        monkeypatch.setattr(waits, "elapsed", clock)
+        monkeypatch.setattr(listeners, "event_emitted", receive_slowly)
         unsubscribe = manager.events.subscribe(events.append, "mail", "pushed")
         manager.push_batch("mail", [("send", number) for number in range(25)])
         unsubscribe()
     assert len(events) == 25
+
+
+def test_closing_the_listeners_keeps_its_timeout_while_events_are_late(owner, path, monkeypatch):
+    has_closed = threading.Event()
+    in_time = []
+    monkeypatch.setattr(waits, "NOTICES_S", 2 * TIMEOUT)
+    monkeypatch.setattr(waits, "MAX_NOTICES_S", 2 * TIMEOUT)
+    with QueueManager(path, share="join") as manager:
+        manager.backend._listeners.event_emitted = lambda _: in_time.append(
+            has_closed.wait(TIMEOUT)
+        )
+        manager.events.subscribe(id, "mail", "pushed")
+        manager.push("mail")
+        manager.events.close(0.1)
+        has_closed.set()
+        until(lambda: in_time, "the event's arrival")
+    assert in_time == [True]
+
+
+def test_a_process_that_takes_over_during_its_close_keeps_its_listeners(owner, path):
+    began = threading.Event()
+    events = []
+
+    def outlive_the_owner(job):
+        began.set()
+        until(lambda: manager._sharing._is_closing, "the close")
+        owner.kill()
+        job.refresh()  # This waits for the takeover.
+
+    with QueueManager(path, share=True) as manager:
+        manager.events.subscribe(events.append, "mail", "completed")
+        job = manager.push("mail")
+        Worker("mail", outlive_the_owner, manager=manager).start()
+        assert began.wait(TIMEOUT)
+    assert [event.job_id for event in events] == [job.id]
