@@ -15,12 +15,14 @@ from bunqueue_py.model.rows import EXTRAS, ID, NAME, OPTIONS, QUEUE
 
 @dataclass(frozen=True)
 class RunReport:
-    """What one call did.
+    """What one call did. A job that has been deleted since is shown as it was when it ran.
 
-    `completed` and `failed` (permanently) list the jobs in the order in which they ended. `waits`
-    are the jobs that are pending or active afterwards, the first 1,000 of `waiting`. `runs` counts
-    the calls of handlers, including those that failed and are retried. A job that has been deleted
-    since is shown as it was when it ran. `str(report)` says what each job in `waits` waits for.
+    - `completed`: the jobs that completed, in the order in which they ended.
+    - `failed`: the jobs that failed permanently, in the order in which they ended.
+    - `waits`: the first 1,000 jobs that are pending or active afterwards.
+    - `waiting`: the number of all such jobs.
+    - `runs`: the number of calls of handlers, including those that failed and are retried.
+    - `text`: what the first jobs in `waits` wait for. `str(report)` includes this text.
     """
 
     completed: list[Job]
@@ -40,8 +42,12 @@ class RunReport:
 
 @dataclass(frozen=True)
 class CrashReport:
-    """What is left after a crash. `kept`: ids of the jobs that were recovered from the storage;
-    `lost`: ids of those that were pending or active and are gone."""
+    """What is left after a crash.
+
+    - `kept`: the ids of the jobs that were recovered from the storage.
+    - `lost`: the ids of the jobs that were pending or active and are gone.
+    - `in_memory`: whether the harness has memory storage, from which no job is recovered.
+    """
 
     kept: list[str]
     lost: list[str]
