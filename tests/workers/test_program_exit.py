@@ -114,7 +114,9 @@ def test_a_worker_closed_at_exit_releases_its_job(
     if way in ("close", "force", "manager"):
         assert out == "False\n"
     if way != "raise":
-        expected = ("gave up waiting, and requeued 1 running job", "as a second signal")
+        expected = ["gave up waiting, and requeued 1 running job", "as a second signal"]
+        if storage == "memory":
+            expected.append("unfinished jobs, which are lost since they were only in memory: 1.")
         err = re.sub(r".* was here when the shutdown stopped waiting.*\n(  .*\n)+", "", err)
         assert all(any(text in line for text in expected) for line in err.splitlines()), err
     if storage == "sqlite":
