@@ -43,7 +43,7 @@ def manager() -> Iterator[QueueManager]:
         yield opened
 
 
-Door = Callable[[QueueManager, str, dict[str, Any]], Job]
+AddJob = Callable[[QueueManager, str, dict[str, Any]], Job]
 
 
 def by_push(manager: QueueManager, queue: str, options: dict[str, Any]) -> Job:
@@ -66,14 +66,14 @@ def by_defaults(manager: QueueManager, queue: str, options: dict[str, Any]) -> J
     return Queue(queue, manager, defaults=options).add("job")
 
 
-DOORS: list[Door] = [by_push, by_add, by_batch, by_bulk, by_defaults]
+WAYS_TO_ADD: list[AddJob] = [by_push, by_add, by_batch, by_bulk, by_defaults]
 
 
 def known_ids(manager: QueueManager) -> list[str]:
     return sorted(job.id for queue in manager.queues() for job in manager.iter_jobs(queue))
 
 
-def books(manager: QueueManager) -> object:
+def visible_state(manager: QueueManager) -> object:
     """The state that a refused call must leave unchanged."""
     check(manager)
     return manager.queues(), manager.counts(), known_ids(manager), manager.next_due()
@@ -202,71 +202,73 @@ def test_the_tables_of_this_file_have_every_option() -> None:
     assert sorted(BAD) == sorted(GOOD) == KNOWN
 
 
-@pytest.mark.parametrize("door", DOORS)
+@pytest.mark.parametrize("add_job", WAYS_TO_ADD)
 @pytest.mark.parametrize("option", KNOWN)
 def test_an_invalid_value_is_refused_by_option_and_changes_nothing(
-    manager: QueueManager, option: str, door: Door
+    manager: QueueManager, option: str, add_job: AddJob
 ) -> None:
     """Every option with 0, -1, NaN, inf, 1e300, True, '5', None and their like."""
     manager.push("mail", delay=60)
-    before = books(manager)
+    before = visible_state(manager)
     for value in BAD[option]:
         with pytest.raises(ValidationError) as caught:
-            door(manager, "mail", {option: value})
+            add_job(manager, "mail", {option: value})
             pytest.fail(f"{option}={value!r} was accepted")
         assert option in str(caught.value), f"{option}={value!r} says {caught.value}"
-        assert books(manager) == before
+        assert visible_state(manager) == before
 
 
-@pytest.mark.parametrize("door", [by_batch, by_bulk])
+@pytest.mark.parametrize("add_job", [by_batch, by_bulk])
 @pytest.mark.parametrize("option", KNOWN)
 def test_the_error_of_an_invalid_value_in_a_batch_names_its_job(
-    manager: QueueManager, option: str, door: Door
+    manager: QueueManager, option: str, add_job: AddJob
 ) -> None:
     with pytest.raises(ValidationError, match=r"^jobs\[1\]: "):
-        door(manager, "mail", {option: BAD[option][0]})
+        add_job(manager, "mail", {option: BAD[option][0]})
 
 
-@pytest.mark.parametrize("door", DOORS)
+@pytest.mark.parametrize("add_job", WAYS_TO_ADD)
 @pytest.mark.parametrize("option", KNOWN)
-def test_a_valid_value_is_accepted(manager: QueueManager, option: str, door: Door) -> None:
+def test_a_valid_value_is_accepted(manager: QueueManager, option: str, add_job: AddJob) -> None:
     for value in GOOD[option]:
-        door(manager, "mail", {option: value, **NEEDS.get(option, {})})
+        add_job(manager, "mail", {option: value, **NEEDS.get(option, {})})
         check(manager)
         manager.obliterate("mail")
 
 
-@pytest.mark.parametrize("door", DOORS)
-def test_a_group_limit_without_a_group_is_refused(manager: QueueManager, door: Door) -> None:
-    before = books(manager)
+@pytest.mark.parametrize("add_job", WAYS_TO_ADD)
+def test_a_group_limit_without_a_group_is_refused(manager: QueueManager, add_job: AddJob) -> None:
+    before = visible_state(manager)
     for options in ({"group_limit": 5}, {"group_limit": 5, "group": None}):
         with pytest.raises(ValidationError, match="group_limit needs a group"):
-            door(manager, "mail", options)
+            add_job(manager, "mail", options)
     assert manager.counts() == before[1]  # type: ignore[index]
 
 
-@pytest.mark.parametrize("door", DOORS)
+@pytest.mark.parametrize("add_job", WAYS_TO_ADD)
 @pytest.mark.parametrize("option", KNOWN)
 def test_a_misspelt_option_raises_a_type_error_that_lists_the_known_options(
-    manager: QueueManager, option: str, door: Door
+    manager: QueueManager, option: str, add_job: AddJob
 ) -> None:
     manager.push("mail")
-    before = books(manager)
+    before = visible_state(manager)
     for misspelt in (option + "s", option.upper(), option[1:]):
         for value in (GOOD[option][0], ["unhashable"]):
             with pytest.raises(TypeError) as caught:
-                door(manager, "mail", {misspelt: value})
+                add_job(manager, "mail", {misspelt: value})
             text = str(caught.value)
             assert repr(misspelt) in text
             assert all(known in text for known in KNOWN)
-            assert books(manager) == before
+            assert visible_state(manager) == before
 
 
-@pytest.mark.parametrize("door", DOORS)
-def test_a_misspelt_option_is_found_among_valid_options(manager: QueueManager, door: Door) -> None:
+@pytest.mark.parametrize("add_job", WAYS_TO_ADD)
+def test_a_misspelt_option_is_found_among_valid_options(
+    manager: QueueManager, add_job: AddJob
+) -> None:
     options = {"priority": 5, "tags": ["a"], "attempts": 2, "atempts": 2, "retries": 1}
     with pytest.raises(TypeError, match=r"'atempts', 'retries'"):
-        door(manager, "mail", options)
+        add_job(manager, "mail", options)
 
 
 @pytest.mark.parametrize(
@@ -306,9 +308,11 @@ class Tries(int, Enum):
     FEW = 2
 
 
-@pytest.mark.parametrize("door", DOORS)
-def test_members_of_an_int_enum_are_stored_as_plain_ints(manager: QueueManager, door: Door) -> None:
-    job = door(manager, "mail", {"priority": Priority.HIGH, "attempts": Tries.FEW})
+@pytest.mark.parametrize("add_job", WAYS_TO_ADD)
+def test_members_of_an_int_enum_are_stored_as_plain_ints(
+    manager: QueueManager, add_job: AddJob
+) -> None:
+    job = add_job(manager, "mail", {"priority": Priority.HIGH, "attempts": Tries.FEW})
     assert (job.priority, job.max_attempts) == (10, 2)
     assert {type(job.priority), type(job.max_attempts)} == {int}
 
@@ -344,16 +348,16 @@ def test_int_enum_members_are_accepted_everywhere_and_stored_in_a_file(tmp_path:
         assert sorted(job.priority for job in mail.get_jobs()) == [-10, 10]
 
 
-@pytest.mark.parametrize("door", [by_push, by_batch])
+@pytest.mark.parametrize("add_job", [by_push, by_batch])
 @pytest.mark.parametrize(
     "options",
     [{"attempts": 0}, {"priority": True}, {"prioritty": 1}, {"run_at": datetime(2031, 1, 1)}],
 )
 def test_a_refused_push_does_not_create_a_queue(
-    manager: QueueManager, options: dict[str, Any], door: Door
+    manager: QueueManager, options: dict[str, Any], add_job: AddJob
 ) -> None:
     with pytest.raises((ValidationError, TypeError)):
-        door(manager, "fresh", options)
+        add_job(manager, "fresh", options)
     assert manager.queues() == []
 
 
@@ -486,7 +490,7 @@ def test_a_run_at_of_exactly_36500_days_is_kept_and_counted_from_the_wall_clock(
 
 
 def test_delay_and_run_at_together_are_refused(manager: QueueManager) -> None:
-    before = books(manager)
+    before = visible_state(manager)
     with pytest.raises(ValidationError, match="delay or run_at, not both"):
         manager.push("mail", delay=0, run_at=START)
     assert manager.counts() == before[1]
@@ -573,7 +577,7 @@ def test_a_job_spec_can_be_reused_after_adding_it(manager: QueueManager) -> None
 @pytest.mark.parametrize("name", [*BAD_NAMES, None])
 def test_an_invalid_job_name_is_refused_by_every_call(manager: QueueManager, name: Any) -> None:
     manager.push("mail")
-    before = books(manager)
+    before = visible_state(manager)
     queue = Queue("mail", manager)
     for refuse in (
         lambda: manager.push("mail", name=name),
@@ -583,7 +587,7 @@ def test_an_invalid_job_name_is_refused_by_every_call(manager: QueueManager, nam
     ):
         with pytest.raises(ValidationError, match="name"):
             refuse()
-        assert books(manager) == before
+        assert visible_state(manager) == before
 
 
 @pytest.mark.parametrize("name", ["x", "x" * 256, "\N{SNOWMAN}", " ", "a\nb", "1.0"])
@@ -757,26 +761,26 @@ def test_a_batch_can_be_any_iterable_and_is_returned_in_order(manager: QueueMana
 )
 def test_an_invalid_item_of_a_batch_is_named(manager: QueueManager, entry: object) -> None:
     manager.push("mail")
-    before = books(manager)
+    before = visible_state(manager)
     queue = Queue("mail", manager, defaults={"attempts": 2})
-    for door in (queue.add_bulk, Queue("mail", manager).add_bulk):
+    for add_job in (queue.add_bulk, Queue("mail", manager).add_bulk):
         with pytest.raises(ValidationError, match=r"jobs\[2\]"):
-            door([("ok", 1), ("ok", 2), entry])
-        assert books(manager) == before
+            add_job([("ok", 1), ("ok", 2), entry])
+        assert visible_state(manager) == before
 
 
 @pytest.mark.parametrize("jobs", [None, 5, JobSpec("a")])
 def test_a_batch_that_cannot_be_iterated_is_refused(manager: QueueManager, jobs: Any) -> None:
     manager.push("mail")
-    before = books(manager)
+    before = visible_state(manager)
     with pytest.raises((TypeError, ValidationError)):
         manager.push_batch("mail", jobs)
-    assert books(manager) == before
+    assert visible_state(manager) == before
 
 
 def test_an_iterable_that_raises_half_way_adds_no_job(manager: QueueManager) -> None:
     manager.push("mail")
-    before = books(manager)
+    before = visible_state(manager)
 
     def jobs() -> Iterator[JobSpec]:
         yield JobSpec("a")
@@ -784,16 +788,16 @@ def test_an_iterable_that_raises_half_way_adds_no_job(manager: QueueManager) -> 
 
     with pytest.raises(RuntimeError, match="the source broke"):
         manager.push_batch("mail", jobs())
-    assert books(manager) == before
+    assert visible_state(manager) == before
 
 
 @pytest.mark.slow
 def test_a_batch_of_100000_is_accepted_and_one_of_100001_refused(manager: QueueManager) -> None:
     manager.push("mail")
-    before = books(manager)
+    before = visible_state(manager)
     with pytest.raises(ValidationError, match="100,000"):
         manager.push_batch("mail", (("job", None) for _ in range(100_001)))
-    assert books(manager) == before
+    assert visible_state(manager) == before
     assert len(manager.push_batch("mail", (("job", None) for _ in range(100_000)))) == 100_000
     for batch in (manager.ack_batch, manager.heartbeat_batch):
         with pytest.raises(ValidationError, match="100,000"):
@@ -926,13 +930,13 @@ def test_an_invalid_argument_is_refused_by_name_and_changes_nothing(
     job = held(manager)
     manager.push("mail")
     manager.push("mail", delay=60)
-    before = books(manager)
+    before = visible_state(manager)
     for value in values:
         with pytest.raises(ValidationError) as caught:
             call(manager, job, value)
             pytest.fail(f"{what}: {value!r} was accepted")
         assert option in str(caught.value)
-        assert books(manager) == before
+        assert visible_state(manager) == before
     assert job.refresh().progress == 0
 
 

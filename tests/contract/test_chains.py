@@ -10,18 +10,13 @@ import pytest
 from bunqueue_py import FlowNode, FlowProducer, Job, JobEvent, Queue, QueueManager
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import waiters
+from tests.support.pulling import pulled
 
 
 def add_chain(manager: QueueManager, *options: dict[str, Any]) -> list[Job]:
     """A chain of queue q with these options, one job for each."""
     nodes = [FlowNode("q", f"n{i}", **each) for i, each in enumerate(options)]
     return FlowProducer(manager).chain(nodes)
-
-
-def pulled(manager: QueueManager, queue: str = "q") -> Job:
-    job = manager.pull(queue)
-    assert job is not None, manager.counts(queue)
-    return job
 
 
 def test_the_next_job_starts_with_the_result_of_the_previous_job(manager: QueueManager) -> None:

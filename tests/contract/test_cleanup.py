@@ -21,6 +21,7 @@ from bunqueue_py import (
 from bunqueue_py.testing import Harness, VirtualClock
 from tests.support.checks import between_bites_of_the_clean_up, check, next_wake, pass_time
 from tests.support.internals import memory_engine
+from tests.support.pulling import pulled_from
 
 CONFIG = ManagerConfig(shards=1)
 
@@ -28,12 +29,6 @@ CONFIG = ManagerConfig(shards=1)
 @pytest.fixture
 def config():
     return CONFIG
-
-
-def pulled(queue: Queue, **options: Any) -> Job:
-    job = queue.manager.pull(queue, **options)  # type: ignore[attr-defined]
-    assert job is not None
-    return job  # type: ignore[no-any-return]
 
 
 def deadlines(manager: QueueManager) -> int:
@@ -70,7 +65,7 @@ def test_the_deadlines_of_deleted_jobs_do_not_pile_up(
             queue.add("n", ttl=100_000, remove_on_fail=True).discard()
         else:
             job = queue.add("n", remove_on_complete=KeepJobs(age=100_000))
-            manager.ack(pulled(queue))
+            manager.ack(pulled_from(queue))
             job.remove()
     assert deadlines(manager) < 100
 
@@ -104,7 +99,7 @@ def test_completed_jobs_of_many_queues_are_deleted_oldest_first(
 
     def complete(name: str) -> None:
         done.append(Queue(name, manager).add("n"))
-        manager.ack(pulled(Queue(name, manager)))
+        manager.ack(pulled_from(Queue(name, manager)))
         clock.advance(milliseconds=1)
 
     def meanwhile() -> None:
@@ -226,9 +221,9 @@ def test_surplus_finished_jobs_are_deleted_in_several_steps_and_live_ones_are_ke
         queue = Queue("q", manager)
         for i in range(2000):
             queue.add("n", "x" * (i % 50))
-            manager.ack(pulled(queue))
+            manager.ack(pulled_from(queue))
         kept = [queue.add("n", "y" * 5000).id for _ in range(5)]
-        held = pulled(queue)
+        held = pulled_from(queue)
         pass_time(manager, clock, 20)
         assert queue.counts().completed <= 100
         assert manager.stats().memory["completed_bytes"] <= 10_000
@@ -275,7 +270,7 @@ def test_a_queue_that_is_empty_for_an_hour_without_settings_is_deleted(
     assert next_wake(manager) is None
     again = Queue("once-7", manager)
     job = again.add("n")
-    assert pulled(again).id == job.id
+    assert pulled_from(again).id == job.id
     assert manager.queues() == ["kept", "once-7"]
 
 
@@ -284,29 +279,29 @@ def leave(manager: QueueManager, clock: VirtualClock, name: str, way: str) -> No
     queue = Queue(name, manager)
     if way == "completed":
         queue.add("n", remove_on_complete=True)
-        manager.ack(pulled(queue))
+        manager.ack(pulled_from(queue))
     elif way == "completed in a batch":
         queue.add_bulk([JobSpec("n", remove_on_complete=True)] * 3)
         manager.ack_batch([Ack(job, None) for job in manager.pull_batch(name, 3)])
     elif way == "completed, none kept":
         queue.add("n", remove_on_complete=KeepJobs(count=0))
-        manager.ack(pulled(queue))
+        manager.ack(pulled_from(queue))
     elif way == "completed, kept for a while":
         queue.add("n", remove_on_complete=KeepJobs(age=60))
-        manager.ack(pulled(queue))
+        manager.ack(pulled_from(queue))
     elif way == "failed":
         queue.add("n", remove_on_fail=True, attempts=1)
-        manager.fail(pulled(queue), "no")
+        manager.fail(pulled_from(queue), "no")
     elif way == "expired":
         queue.add("n", ttl=5, remove_on_fail=True)
         pass_time(manager, clock, 6)
     elif way == "lost":
         queue.add("n", remove_on_fail=True, attempts=1, timeout=5)
-        pulled(queue)
+        pulled_from(queue)
         pass_time(manager, clock, 6)
     elif way == "dead letter":
         queue.add("n", attempts=1)
-        manager.fail(pulled(queue), "no")
+        manager.fail(pulled_from(queue), "no")
         pass_time(manager, clock, 7 * 86_400)
     elif way == "cancelled":
         queue.add("n", remove_on_fail=True).discard()
@@ -374,14 +369,14 @@ def hold(queue: Queue, what: str) -> Any:
         return queue.add("n", delay=86_400 * 10)
     if what == "active":
         queue.add("n", timeout=86_400)
-        return pulled(queue, lock_duration=86_400)
+        return pulled_from(queue, lock_duration=86_400)
     if what == "completed":
         queue.add("n")
-        return manager.ack(pulled(queue))
+        return manager.ack(pulled_from(queue))
     if what == "failed":
         queue.dlq.configure(max_age=None)
         queue.add("n")
-        manager.fail(pulled(queue), "no", unrecoverable=True)
+        manager.fail(pulled_from(queue), "no", unrecoverable=True)
         return queue.dlq.configure()
     if what == "pause":
         return queue.pause()
@@ -449,7 +444,7 @@ def test_a_queue_whose_finished_jobs_are_only_in_the_file_is_kept(
     ) as manager:
         queue = Queue("q", manager)
         job = queue.add("n", "data")
-        manager.ack(pulled(queue))
+        manager.ack(pulled_from(queue))
         manager.flush()
         queue.add("n").remove()
         for _ in range(5):
@@ -499,7 +494,7 @@ def test_a_busy_shard_triggers_the_clean_up(
     runs = next(t for t in manager.health().tasks if t.name == "clean-up").runs
     for i in range(300):
         queue.add("n", remove_on_complete=KeepJobs(count=5))
-        manager.ack(pulled(queue))
+        manager.ack(pulled_from(queue))
         if i % 100 == 0:
             pass_time(manager, clock, 40)
     pass_time(manager, clock, 60)
@@ -511,10 +506,10 @@ def test_released_locks_leave_no_deadlines(
     manager: QueueManager, queue: Queue, clock: VirtualClock
 ) -> None:
     live = [queue.add("n") for _ in range(200)]
-    held = [pulled(queue, lock_duration=1000) for _ in range(200)]
+    held = [pulled_from(queue, lock_duration=1000) for _ in range(200)]
     for _ in range(95):
         queue.add("n")
-        manager.ack(pulled(queue, lock_duration=5000))
+        manager.ack(pulled_from(queue, lock_duration=5000))
     assert deadlines(manager) == 295
     assert all(manager.heartbeat_batch(held))
     pass_time(manager, clock, 999)

@@ -20,16 +20,10 @@ from bunqueue_py import (
 )
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import check
+from tests.support.pulling import pulled_from
 from tests.threads.interruption import Trap
 
 HOUR, DAY = 3600, 86_400
-
-
-def pulled(queue: Queue) -> Job:
-    job = queue.manager.pull(queue)  # type: ignore[attr-defined]
-    assert job is not None, f"nothing to pull: {queue.counts()}"
-    assert isinstance(job, Job)
-    return job
 
 
 def dead(queue: Queue, name: str = "n", error: str = "boom", **options: Any) -> Job:
@@ -38,7 +32,7 @@ def dead(queue: Queue, name: str = "n", error: str = "boom", **options: Any) -> 
 
 
 def dies_again(queue: Queue, error: str = "boom") -> Job:
-    job = pulled(queue)
+    job = pulled_from(queue)
     queue.manager.fail(job, error, unrecoverable=True)  # type: ignore[attr-defined]
     return job
 
@@ -132,7 +126,7 @@ def test_a_filter_that_does_not_exist_is_a_type_error(queue: Queue, call: str) -
 def test_entries_are_found_by_reason(manager: QueueManager, queue: Queue) -> None:
     dead(queue, "broken")
     queue.add("once", attempts=1)
-    manager.fail(pulled(queue), "boom")
+    manager.fail(pulled_from(queue), "boom")
     assert names(queue, reason="unrecoverable") == ["broken"]
     assert names(queue, reason="max_attempts_exceeded") == ["once"]
     assert names(queue, reason="stalled") == []
@@ -187,7 +181,7 @@ def test_stats_have_the_number_of_entries_their_reasons_and_the_oldest(
     dead(queue)
     clock.advance(hours=1)
     queue.add("once", attempts=1)
-    manager.fail(pulled(queue), "boom")
+    manager.fail(pulled_from(queue), "boom")
     clock.advance(hours=1)
     queue.dlq.retry(dead(queue))
     dies_again(queue)
@@ -337,7 +331,7 @@ def test_a_success_after_a_retry_deletes_the_dead_letter_history(
     queue.dlq.configure(auto_retry=True, retry_interval=60)
     job = dead(queue)
     step(manager, clock, minutes=1)
-    manager.ack(pulled(queue), "at last")
+    manager.ack(pulled_from(queue), "at last")
     assert (len(queue.dlq), manager.next_due()) == (0, None)
     clock.advance(days=1)
     job.retry()

@@ -17,14 +17,9 @@ from bunqueue_py import (
     QueueManager,
 )
 from bunqueue_py.testing import VirtualClock
+from tests.support.pulling import pulled
 
 BOUND = 10_000
-
-
-def pulled(manager: QueueManager, queue: str = "q") -> Job:
-    job = manager.pull(queue)
-    assert job is not None, f"nothing to pull: {manager.counts(queue)}"
-    return job
 
 
 def dead(manager: QueueManager, name: str = "n", queue: str = "q", **options: Any) -> Job:

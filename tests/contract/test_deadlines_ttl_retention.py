@@ -24,6 +24,7 @@ from bunqueue_py import (
 )
 from bunqueue_py.testing import SeededIds, VirtualClock
 from tests.support.checks import check
+from tests.support.pulling import pulled
 
 MS = timedelta(milliseconds=1)
 EVER = timedelta(days=36_500)
@@ -40,12 +41,6 @@ def opened(clock: VirtualClock, **config: Any) -> QueueManager:
     return QueueManager(
         clock=clock, background=False, config=ManagerConfig(**config), _ids=SeededIds()
     )
-
-
-def pulled(manager: QueueManager, queue: str = "q", **options: Any) -> Job:
-    job = manager.pull(queue, **options)
-    assert job is not None, f"nothing to pull: {manager.counts(queue)}"
-    return job
 
 
 def completed(

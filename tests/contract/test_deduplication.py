@@ -30,6 +30,7 @@ from bunqueue_py import (
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import break_off, check
 from tests.support.internals import memory_engine
+from tests.support.pulling import pulled_from
 
 SKIP = Deduplication("k")
 REPLACE = Deduplication("k", mode="replace")
@@ -43,12 +44,6 @@ def held(ttl: float = 10, mode: Any = "skip") -> Deduplication:
 @pytest.fixture
 def config():
     return ManagerConfig(shards=1)
-
-
-def pulled(queue: Queue, **options: Any) -> Job:
-    job = queue.manager.pull(queue, **options)  # type: ignore[attr-defined]
-    assert job is not None
-    return job
 
 
 @pytest.fixture
@@ -74,7 +69,7 @@ def test_a_job_shows_its_key_and_owns_it(queue: Queue) -> None:
     assert (job.deduplication_key, job.duplicate) == ("k", False)
     assert job.to_dict()["deduplication_key"] == "k"
     assert queue.deduplication.owner("k") == job.id
-    assert pulled(queue).deduplication_key == "k"
+    assert pulled_from(queue).deduplication_key == "k"
 
 
 def test_a_job_without_a_key_shows_none(queue: Queue) -> None:
@@ -88,7 +83,7 @@ def test_a_job_without_a_key_shows_none(queue: Queue) -> None:
 def test_a_job_with_a_free_key_is_added(queue: Queue, mode: Any) -> None:
     job = queue.add("a", 1, deduplication=Deduplication("k", 5, mode))
     assert not job.duplicate
-    assert (job.state, pulled(queue).data) == ("waiting", 1)
+    assert (job.state, pulled_from(queue).data) == ("waiting", 1)
 
 
 def test_keys_of_different_queues_are_independent(manager: QueueManager, queue: Queue) -> None:
@@ -167,7 +162,7 @@ def test_the_key_belongs_to_its_job_in_every_live_state(
 ) -> None:
     first = queue.add("one", deduplication=SKIP, delay=5 if stage == "delayed" else 0)
     if stage not in ("waiting", "delayed"):
-        run = pulled(queue)
+        run = pulled_from(queue)
         if stage == "back-off":
             manager.fail(run, "boom")
         elif stage == "released":
@@ -181,7 +176,7 @@ def test_the_key_survives_a_lost_lock(
     manager: QueueManager, queue: Queue, clock: VirtualClock
 ) -> None:
     first = queue.add("one", deduplication=SKIP)
-    pulled(queue, lock_duration=5)
+    pulled_from(queue, lock_duration=5)
     clock.advance(seconds=6)
     manager.run_pending()
     assert queue.add("two", deduplication=SKIP) == first
@@ -213,7 +208,7 @@ def test_finishing_a_job_with_an_expired_key_does_not_affect_the_new_key_owner(
     queue.add("one", deduplication=Deduplication("k", 1))
     clock.advance(seconds=1)
     second = queue.add("two", deduplication=SKIP)
-    manager.ack(pulled(queue))
+    manager.ack(pulled_from(queue))
     assert queue.deduplication.owner("k") == second.id
     assert queue.add("three", deduplication=SKIP) == second
 
@@ -267,7 +262,7 @@ def test_replace_replaces_a_pending_owner(
 ) -> None:
     first = queue.add("one", 1, deduplication=REPLACE, delay=60 if stage == "delayed" else 0)
     if stage == "back-off":
-        manager.fail(pulled(queue), "boom")
+        manager.fail(pulled_from(queue), "boom")
     events()
     second = queue.add("two", 2, deduplication=REPLACE, priority=2)
     assert second != first
@@ -284,21 +279,21 @@ def test_replace_lets_an_active_owner_run_and_transfers_the_key(
     manager: QueueManager, queue: Queue
 ) -> None:
     queue.add("one", 1, deduplication=SKIP)
-    run = pulled(queue)
+    run = pulled_from(queue)
     second = queue.add("two", 2, deduplication=REPLACE)
     assert not second.duplicate
     assert queue.deduplication.owner("k") == second.id
     assert manager.ack(run, "done").applied
     assert queue.deduplication.owner("k") == second.id, "the old owner released the new owner's key"
     assert queue.add("three", deduplication=SKIP) == second
-    assert pulled(queue) == second
+    assert pulled_from(queue) == second
 
 
 def test_a_job_whose_key_was_taken_does_not_get_it_back(
     manager: QueueManager, queue: Queue
 ) -> None:
     queue.add("one", deduplication=SKIP, backoff=0)
-    run = pulled(queue)
+    run = pulled_from(queue)
     second = queue.add("two", deduplication=REPLACE)
     manager.fail(run, "boom")
     queue.remove(second)
@@ -313,7 +308,7 @@ def test_replace_many_times_leaves_one_job(manager: QueueManager, queue: Queue) 
         queue.add("job", i, deduplication=Deduplication("k", 60, "replace", "ttl"))
         check(manager)
     assert queue.counts().total == 1
-    assert pulled(queue).data == 499
+    assert pulled_from(queue).data == 499
 
 
 # -- hold="ttl": throttling ----------------------------------------------------------------------
@@ -325,7 +320,7 @@ def test_a_held_key_stays_taken_after_its_job_has_finished(
     manager: QueueManager, queue: Queue, clock: VirtualClock, mode: Any, kept: bool
 ) -> None:
     first = queue.add("one", 1, deduplication=held(), remove_on_complete=not kept)
-    manager.ack(pulled(queue), "result")
+    manager.ack(pulled_from(queue), "result")
     clock.advance(seconds=9)
     again = queue.add("two", 2, deduplication=Deduplication("k", 10, mode))
     assert (again, again.duplicate) == (first, True)
@@ -341,7 +336,7 @@ def test_an_extended_key_does_not_expire_at_its_old_time(
     manager: QueueManager, queue: Queue, clock: VirtualClock
 ) -> None:
     first = queue.add("one", deduplication=held(10))
-    manager.ack(pulled(queue), "result")
+    manager.ack(pulled_from(queue), "result")
     clock.advance(seconds=5)
     assert queue.add("two", deduplication=Deduplication("k", 10, "extend")).duplicate
     clock.advance(seconds=6)
@@ -384,7 +379,7 @@ def test_a_held_key_survives_a_rebuild(
     manager: QueueManager, queue: Queue, clock: VirtualClock, gone: bool
 ) -> None:
     first = queue.add("one", deduplication=held(), remove_on_complete=gone)
-    manager.ack(pulled(queue))
+    manager.ack(pulled_from(queue))
     for _ in range(3):
         break_off(manager)
         assert queue.add("two", deduplication=held()) == first
@@ -405,7 +400,7 @@ def test_expired_held_keys_leave_no_memory_behind(
         queue.add(
             "job", deduplication=Deduplication(f"k{i}", 1, mode, "ttl"), remove_on_complete=True
         )
-        manager.ack(pulled(queue))
+        manager.ack(pulled_from(queue))
         clock.advance(milliseconds=100)
     assert len(keys) <= 20
     assert len(keys.held) <= 120
@@ -439,7 +434,7 @@ def test_a_released_key_is_free_and_its_job_continues(
     assert queue.deduplication.owner("k") is None, "the rebuild restored the key"
     second = queue.add("two", deduplication=key)
     assert second != first
-    manager.ack(pulled(queue))
+    manager.ack(pulled_from(queue))
     assert queue.deduplication.owner("k") == second.id
     assert first.refresh().deduplication_key == "k"
 
@@ -448,25 +443,25 @@ def test_a_released_key_is_free_and_its_job_continues(
 
 
 def by_ack(queue: Queue, clock: VirtualClock, job: Job) -> None:
-    queue.manager.ack(pulled(queue), 1)  # type: ignore[attr-defined]
+    queue.manager.ack(pulled_from(queue), 1)  # type: ignore[attr-defined]
 
 
 def by_failure(queue: Queue, clock: VirtualClock, job: Job) -> None:
-    queue.manager.fail(pulled(queue), "x", unrecoverable=True)  # type: ignore[attr-defined]
+    queue.manager.fail(pulled_from(queue), "x", unrecoverable=True)  # type: ignore[attr-defined]
 
 
 def by_last_attempt(queue: Queue, clock: VirtualClock, job: Job) -> None:
     for _ in range(3):
-        queue.manager.fail(pulled(queue), "x")  # type: ignore[attr-defined]
+        queue.manager.fail(pulled_from(queue), "x")  # type: ignore[attr-defined]
         clock.advance(days=1)
 
 
 def by_unserializable_result(queue: Queue, clock: VirtualClock, job: Job) -> None:
-    queue.manager.ack(pulled(queue), object())  # type: ignore[attr-defined]
+    queue.manager.ack(pulled_from(queue), object())  # type: ignore[attr-defined]
 
 
 def by_late_ack(queue: Queue, clock: VirtualClock, job: Job) -> None:
-    run = pulled(queue, lock_duration=1)
+    run = pulled_from(queue, lock_duration=1)
     clock.advance(seconds=2)
     queue.manager.run_pending()  # type: ignore[attr-defined]
     assert queue.manager.ack(run).applied  # type: ignore[attr-defined]
@@ -474,7 +469,7 @@ def by_late_ack(queue: Queue, clock: VirtualClock, job: Job) -> None:
 
 def by_stalls(queue: Queue, clock: VirtualClock, job: Job) -> None:
     for _ in range(3):
-        pulled(queue, lock_duration=1)
+        pulled_from(queue, lock_duration=1)
         clock.advance(days=1)
         queue.manager.run_pending()  # type: ignore[attr-defined]
         clock.advance(days=1)
@@ -482,7 +477,7 @@ def by_stalls(queue: Queue, clock: VirtualClock, job: Job) -> None:
 
 def by_timeout(queue: Queue, clock: VirtualClock, job: Job) -> None:
     for _ in range(3):
-        pulled(queue, lock_duration=None)
+        pulled_from(queue, lock_duration=None)
         clock.advance(seconds=500)
         queue.manager.run_pending()  # type: ignore[attr-defined]
         clock.advance(seconds=500)
@@ -506,7 +501,7 @@ def by_obliterate(queue: Queue, clock: VirtualClock, job: Job) -> None:
 
 
 def by_obliterate_while_active(queue: Queue, clock: VirtualClock, job: Job) -> None:
-    pulled(queue)
+    pulled_from(queue)
     queue.obliterate(force=True)
 
 
@@ -553,7 +548,7 @@ def test_every_end_of_a_job_frees_its_key(
     assert (second.duplicate, second != first) == (False, True)
     assert (second.attempts_made, second.progress, second.started_at) == (0, 0, None)
     assert (second.stall_count, second.error, second.created_at) == (0, None, clock.now)
-    run = pulled(queue)
+    run = pulled_from(queue)
     assert (run, run.data, run.attempt) == (second, "new", 1)
 
 
@@ -590,7 +585,7 @@ def test_the_key_is_free_after_retention_deleted_its_job(clock: VirtualClock) ->
         for i in range(20):
             job = queue.add("job", i, deduplication=Deduplication(f"k{i % 3}"))
             assert not job.duplicate
-            manager.ack(pulled(queue))
+            manager.ack(pulled_from(queue))
             check(manager)
         assert manager.stats().memory["deduplication_keys"] == 0
 
@@ -599,7 +594,7 @@ def test_removing_an_old_failed_job_does_not_free_the_key_of_its_new_owner(
     manager: QueueManager, queue: Queue
 ) -> None:
     first = queue.add("one", deduplication=SKIP)
-    manager.fail(pulled(queue), "boom", unrecoverable=True)
+    manager.fail(pulled_from(queue), "boom", unrecoverable=True)
     second = queue.add("two", deduplication=SKIP, delay=60)
     assert queue.dlq.remove(first)
     third = queue.add("three", deduplication=SKIP)
@@ -617,7 +612,7 @@ def test_a_retry_is_refused_while_the_key_belongs_to_another_live_job(
     first = queue.add("one", deduplication=SKIP)
     finish(manager, queue, outcome)
     second = queue.add("two", deduplication=SKIP, delay=9 if stage == "delayed" else 0)
-    run = pulled(queue) if stage == "active" else None
+    run = pulled_from(queue) if stage == "active" else None
     before = queue.counts()
     for verb in (queue.retry, queue.dlq.retry) if outcome == "failed" else (queue.retry,):
         with pytest.raises(DuplicateJobError) as caught:
@@ -639,7 +634,7 @@ def test_a_retry_is_refused_while_the_key_belongs_to_another_live_job(
 
 
 def finish(manager: QueueManager, queue: Queue, outcome: str) -> None:
-    run = pulled(queue)
+    run = pulled_from(queue)
     if outcome == "completed":
         manager.ack(run, "result")
     else:
@@ -748,12 +743,12 @@ def test_a_duplicate_key_does_not_replace_the_finished_job_with_the_same_custom_
     manager: QueueManager, queue: Queue
 ) -> None:
     named = queue.add("one", custom_id="x")
-    manager.ack(pulled(queue))
+    manager.ack(pulled_from(queue))
     keyed = queue.add("two", deduplication=SKIP)
     again = queue.add("three", custom_id="x", deduplication=SKIP)
     assert (again, again.duplicate) == (keyed, True)
     assert named.refresh().state == "completed", "the duplicate push deleted the finished job"
-    manager.ack(pulled(queue))
+    manager.ack(pulled_from(queue))
     fresh = queue.add("four", custom_id="x", deduplication=SKIP)
     assert (fresh.duplicate, fresh.custom_id, fresh.deduplication_key) == (False, "x", "k")
     assert manager.get_job(named.id) is None
@@ -776,7 +771,7 @@ def test_jobs_with_keys_keep_their_order_among_the_others(
     for i in range(9):
         key = Deduplication(f"k{i}") if i % 2 else None
         queue.add("job", i, deduplication=key)
-    assert [pulled(queue).data for _ in range(9)] == list(range(9))
+    assert [pulled_from(queue).data for _ in range(9)] == list(range(9))
 
 
 def test_a_replaced_key_leaves_no_deadline(
@@ -795,10 +790,10 @@ def test_a_job_keeps_its_key_through_all_attempts(
 ) -> None:
     first = queue.add("one", deduplication=SKIP, attempts=5, backoff=Backoff.fixed(1, jitter=0))
     for _ in range(4):
-        manager.fail(pulled(queue), "boom")
+        manager.fail(pulled_from(queue), "boom")
         assert queue.add("again", deduplication=SKIP) == first
         clock.advance(seconds=1)
-    manager.fail(pulled(queue), "boom")
+    manager.fail(pulled_from(queue), "boom")
     assert not queue.add("again", deduplication=SKIP).duplicate
 
 

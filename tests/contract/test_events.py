@@ -10,6 +10,7 @@ import pytest
 
 from bunqueue_py import Backoff, Job, JobEvent, JobSpec, KeepJobs, Queue, QueueEvents, QueueManager
 from bunqueue_py.testing import SeededIds, VirtualClock
+from tests.support.pulling import pulled
 
 TYPES = """pushed active progress completed failed retried stalled released removed duplicated
 paused resumed drained obliterated empty dlq_added dlq_retried queue_created""".split()
@@ -21,12 +22,6 @@ def received(manager: QueueManager) -> list[JobEvent]:
     events: list[JobEvent] = []
     manager.events.subscribe(events.append)
     return events
-
-
-def pulled(manager: QueueManager, queue: str = "q", **options: Any) -> Job:
-    job = manager.pull(queue, **options)
-    assert job is not None, f"nothing to pull: {manager.counts(queue)}"
-    return job
 
 
 def held(manager: QueueManager, **options: Any) -> Job:

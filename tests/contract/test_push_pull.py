@@ -19,12 +19,7 @@ from bunqueue_py import (
 )
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import check
-
-
-def pulled(manager: QueueManager, queue: str = "q") -> Job:
-    job = manager.pull(queue)
-    assert job is not None, f"nothing to pull from {queue!r}: {manager.counts(queue)}"
-    return job
+from tests.support.pulling import pulled
 
 
 def order(manager: QueueManager, queue: str = "q") -> list[str]:

@@ -20,14 +20,9 @@ from bunqueue_py import (
     ValidationError,
 )
 from bunqueue_py.testing import VirtualClock
+from tests.support.pulling import pulled
 
 EXACT = Backoff.exponential(1, jitter=0)
-
-
-def pulled(manager: QueueManager, **options: Any) -> Job:
-    job = manager.pull("q", **options)
-    assert job is not None, f"nothing to pull: {manager.counts('q')}"
-    return job
 
 
 def held(manager: QueueManager, **options: Any) -> Job:

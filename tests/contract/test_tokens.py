@@ -22,15 +22,10 @@ from bunqueue_py import (
 )
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import check
+from tests.support.pulling import pulled
 
 LEASE = 30
 WAIT = 10
-
-
-def pulled(manager: QueueManager, queue: str = "q", **options: Any) -> Job:
-    job = manager.pull(queue, **options)
-    assert job is not None, f"nothing to pull: {manager.counts(queue)}"
-    return job
 
 
 def held(manager: QueueManager, **options: Any) -> Job:

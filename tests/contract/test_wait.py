@@ -37,6 +37,7 @@ from bunqueue_py.testing import VirtualClock
 from tests.support.checks import check, waiters
 from tests.support.clocks import StandingClock
 from tests.support.internals import claim_with_prefetch
+from tests.support.pulling import pulled
 from tests.support.waiting import TIMEOUT, until
 
 pytestmark = pytest.mark.threads
@@ -133,12 +134,6 @@ def blocked(manager: QueueManager, queue: str = "q") -> None:
 def line_up(manager: QueueManager, n: int) -> None:
     """Waits until `n` threads wait for a job of queue "q". No public call reports this number."""
     until(lambda: waiters(manager, "ready", "q") == n, f"{n} wait")
-
-
-def pulled(manager: QueueManager, queue: str = "q", **options: Any) -> Job:
-    job = manager.pull(queue, **options)
-    assert job is not None
-    return job
 
 
 # -- result() --------------------------------------------------------------------------------

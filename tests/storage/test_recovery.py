@@ -39,6 +39,7 @@ from bunqueue_py.testing import VirtualClock
 from tests.support.checks import SystemClock, check
 from tests.support.faulty_disk import Disk
 from tests.support.internals import claim_with_prefetch, memory_engine
+from tests.support.pulling import pulled
 from tests.support.sqlite_files import as_root, crash_copy, fork, mounted, neighbour, remount
 from tests.support.storage_check import check_storage
 from tests.support.webhook_server import URL, to
@@ -85,12 +86,6 @@ def bench(tmp_path: Path, disk: Disk) -> Iterator[Bench]:
     yield bench
     for manager in bench.opened:
         manager.close()
-
-
-def pulled(manager: QueueManager, queue: str = "q") -> Any:
-    job = manager.pull(queue)
-    assert job is not None
-    return job
 
 
 # -- runs that were under way ----------------------------------------------------------------------
