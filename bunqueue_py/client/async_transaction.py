@@ -27,7 +27,7 @@ class AsyncTransaction:
 
         self._manager = manager
         self._bridge = ConnectionBridge(connection, in_lockstep=not manager.backend.runs_threads)
-        #: a connection can run only one statement at a time
+        #: makes adds run one at a time, since a connection can run only one statement at a time
         self._turn = asyncio.Lock()
         #: the asyncio task that holds `_turn` for an add
         self._adding: asyncio.Task[Any] | None = None
@@ -35,7 +35,8 @@ class AsyncTransaction:
         self._transaction: Transaction | None = None
 
     async def begin(self) -> Transaction:
-        """Checks the connection, once. Raises like `QueueManager.joining`."""
+        """Returns the engine's `Transaction` for the connection. The first call creates it, which
+        checks the connection and raises like `QueueManager.joining`."""
         if self._transaction is None:
             engine = self._manager.backend
             self._transaction = await self._bridge.run(lambda: engine.transaction(self._bridge))
@@ -46,14 +47,15 @@ class AsyncTransaction:
         import asyncio
 
         try:
-            await asyncio.sleep(0)  # an add in a task that was just created has not begun yet
+            await asyncio.sleep(0)  # Let tasks that were just created begin their adds.
             async with self._turn:
                 pass
         finally:
             self._has_ended = True
 
     async def add(self, call: Callable[[], _T]) -> _T:
-        """Makes a call of the manager that adds jobs."""
+        """Runs `call`, which adds jobs through the manager, in the application's transaction. Waits
+        for earlier adds first."""
         import asyncio
 
         def in_transaction() -> _T:
@@ -61,7 +63,8 @@ class AsyncTransaction:
                 return call()
 
         if self._adding is asyncio.current_task():
-            # The add's own statement has triggered a listener, which would wait for that add.
+            # The SQL statement of a running add has triggered a listener that adds a job too.
+            # Waiting for the running add would deadlock.
             raise ValidationError("an SQLAlchemy listener cannot add a job during another add")
         async with self._turn:
             if self._has_ended:

@@ -13,7 +13,8 @@ LONGEST_WAIT_MS = 5_000
 
 
 class DueSchedulers:
-    """The schedulers of a queue that are due when a wait with that timeout begins."""
+    """Waits until the queue's schedulers that are due now have added their jobs. Gives up after
+    `LONGEST_WAIT_MS` or the caller's `timeout_ms`, whichever is shorter."""
 
     def __init__(self, engine: Engine, queue: str, timeout_ms: int | None) -> None:
         self._engine = engine
@@ -49,5 +50,6 @@ class DueSchedulers:
             self.poll()
         if self._timeout_ms is None or self._timeout_ms == 0:
             return self._timeout_ms
-        # Unlike a timeout of 0, one of 1 ms also ends the wait during an outage.
+        # Return at least 1 ms. Unlike a timeout of 0, that ends the caller's next wait even during
+        # an outage of the storage.
         return max(1, self._timeout_ms - self._waited_ms())

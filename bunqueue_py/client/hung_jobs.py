@@ -23,8 +23,12 @@ _SLOT_TEXTS = {
 
 
 class HungJob(NamedTuple):
-    """`name`: the job's name, or `None` if the job was removed. `seconds`: for how long the
-    function has been running, if that is known."""
+    """A job whose function still runs although its run has ended.
+
+    - `run`: the engine's record of that run.
+    - `name`: the job's name, or `None` if the job was removed.
+    - `seconds`: for how long the function has been running, if that is known.
+    """
 
     run: HungRun
     name: str | None
@@ -63,13 +67,15 @@ def hung_jobs(manager: BaseManager, job_id: str | None = None) -> list[HungJob]:
 
 
 def hung_of_tasks(manager: BaseManager, causes: Iterable[DlqCause]) -> list[HungJob]:
-    """The hung jobs that may be among these dead letters, whose ids are not known."""
+    """Returns the hung jobs that may be among these groups of dead letters. Matches by queue and
+    name, since a `DlqCause` does not list the ids of its jobs."""
     tasks = {(cause.queue, cause.name) for cause in causes}
     return [hung for hung in hung_jobs(manager) if (hung.run.queue, hung.name) in tasks]
 
 
 def other_problems(report: HealthReport, hung: list[HungJob]) -> list[str]:
-    """The problems in the report that `hung` does not describe better."""
+    """Returns the problems of a health report, except those about the jobs in `hung`, which have a
+    better description of their own."""
     covered = {overdue_problem(job.run.job_id, job.run.worker) for job in hung}
     problems = [problem for problem in report.problems if problem not in covered]
     # On PostgreSQL, a worker of an older release reports only the number of its hung handlers.

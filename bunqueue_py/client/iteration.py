@@ -1,4 +1,5 @@
-"""`iter_jobs` with a filter. The engine finds the ids, so that only the matching jobs are read."""
+"""Reads the jobs for a call of `iter_jobs` that has a filter. The engine finds the ids first, so
+that only the matching jobs are read."""
 
 from __future__ import annotations
 

@@ -25,16 +25,18 @@ def times_of(job: Job) -> dict[str, datetime]:
 
 
 def run_time_of(job: Job) -> float | None:
-    """The seconds of the last run of a finished job."""
+    """Returns how many seconds the last run of a finished job took, or `None` if that is
+    unknown."""
     if job.state is JobState.COMPLETED and job.started_at is not None:
         return (job.entered_at - job.started_at).total_seconds()
-    # A job may have been cancelled long after its last run.
+    # Use the attempt's own duration, since a job may have been cancelled long after its last run.
     attempts = job.failed_attempts if job.state is JobState.FAILED else []
     return attempts[-1].duration if attempts else None
 
 
 def options_of(job: Job) -> dict[str, str]:
-    """The options that differ from their defaults, except for those with the application's text."""
+    """Returns the job's options that differ from their defaults, as text by name. Leaves out the
+    options that contain the application's own text, such as tags."""
     texts = {"priority": str(job.priority)} if job.priority else {}
     defaults = Options()
     names = "attempts backoff timeout_ms ttl_ms stall_timeout_ms lifo durable stack_trace_limit"
@@ -58,7 +60,8 @@ def _option_text(name: str, value: object) -> str:
 
 
 def schedule_of(manager: BaseManager, job: Job) -> str | None:
-    """The id of the schedule that has added the job. A schedule remembers its last ten jobs."""
+    """Returns the id of the schedule that has added the job, or `None` if none is found. A schedule
+    remembers only its last ten jobs."""
     candidates = manager.scheduler_list(job.queue, with_data=False)
     candidates.sort(key=lambda each: (each.last_job_id != job.id, each.job.name != job.name))
     keys = [(each.queue, each.id) for each in candidates[:_MAX_HISTORIES]]
