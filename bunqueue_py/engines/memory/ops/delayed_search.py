@@ -20,7 +20,7 @@ from bunqueue_py.model.search import ALL_JOBS, SearchFilter, is_retrying
 from bunqueue_py.types import JobState
 
 _Keyed = tuple[int, JobRecord]
-"""A record after its key in a `DelayedIndex`, whose time is converted to the timeline."""
+"""A record's key in a `DelayedIndex`, and the record. The key's time is on the engine's clock."""
 
 
 def find_delayed(

@@ -18,7 +18,8 @@ from bunqueue_py.types import JobState
 
 
 def add_failure_call(state: State, failed: JobRecord, call_id: str, now: int) -> None:
-    """Called under the shard's lock, for a job that has just failed permanently."""
+    """Adds the job that calls the `on_failure` function for `failed`, which has just failed
+    permanently. Called under the shard's lock."""
     queue = failed.queue
     options, *_ = state.options.resolve({"remove_on_complete": True}, state.wall)
     name = name_of_failure_call(failed.name)
@@ -40,8 +41,9 @@ def add_failure_call(state: State, failed: JobRecord, call_id: str, now: int) ->
 
 
 def has_free_start(record: JobRecord) -> bool:
-    """Whether this is the call for a job that never started. If such calls counted against the rate
-    limit, each would make one more job expire, until only calls ran."""
+    """Whether the job is exempt from the queue's rate limit, because it is the `on_failure` call
+    for a job that never started. If these calls counted against the limit, each would make one more
+    job expire, until only `on_failure` calls ran."""
     failed_job = None if record.extras is None else record.extras.failed_job
     return failed_job is not None and json.loads(failed_job)[STARTED] is None
 

@@ -35,7 +35,8 @@ def emit(
     details: dict[str, Any] | None = None,
 ) -> None:
     """Publishes an event to all listeners for its type, with the queue's next sequence number. Does
-    nothing if there is none. Frequent callers test `state.events.any` first, to save the call."""
+    nothing if there is no listener. Frequent callers test `state.events.any` first, to save the
+    call."""
     publish = state.events.publishers.get(kind)
     if publish is not None:
         publish(queue, job_id, now, details)

@@ -46,7 +46,8 @@ def _count_state(
 
 
 def _ready_since(record: JobRecord, wall_shift_ms: int) -> int:
-    """A delayed job is ready from the time when it is due, even before a worker has moved it."""
+    """Returns when the job became ready, on the engine's clock. A delayed job is ready from the
+    time when it is due, even before a worker has moved it."""
     extras = record.extras
     if extras is not None and extras.by_wall_clock:
         return record.run_at_ms + wall_shift_ms

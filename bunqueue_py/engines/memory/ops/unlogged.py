@@ -12,13 +12,13 @@ UNLOGGED_KIND = "unlogged"
 
 
 def save_unlogged(state: State, records: list[dict[str, Any]]) -> None:
-    """Marks a row with the attributes of the records."""
+    """Marks undelivered log records for the file. Each record is a dict of its attributes."""
     if records:
         _mark_row(state, records)
 
 
 def log_unlogged(state: State, records: list[dict[str, Any]]) -> None:
-    """Logs the records of that row, and deletes the row."""
+    """Logs the records that an earlier owner has saved in the file, and deletes their row."""
     # A command such as `add` lacks the application's log handlers, so it leaves the row alone.
     is_command = state.storage is not None and state.storage._is_for_command
     if records and not is_command:

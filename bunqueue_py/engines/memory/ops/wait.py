@@ -65,7 +65,8 @@ def wait_for_result(state: State, job_id: str, timeout_ms: int | None) -> Any:
 
 
 async def wait_for_result_async(state: State, job_id: str, timeout_ms: int | None = None) -> Any:
-    """The timeout uses the clock of the event loop."""
+    """Waits until the job has ended, and returns its result or raises its failure. The timeout uses
+    the clock of the event loop."""
     import asyncio
 
     loop = asyncio.get_running_loop()
@@ -88,7 +89,8 @@ async def wait_for_result_async(state: State, job_id: str, timeout_ms: int | Non
             await asyncio.to_thread(journal_changes, state)
         return _read_outcome(state, job_id, watcher)
     except GeneratorExit:
-        # The coroutine is garbage collected, maybe under this very lock; see `pull_async`.
+        # The coroutine is being garbage collected, perhaps while this thread holds the shard's
+        # lock. Leave the clean-up to the next user of the shard.
         queue.shard.after.append(partial(_unwatch, queue, job_id, watcher))
         raise
     except BaseException:
