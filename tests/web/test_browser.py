@@ -314,6 +314,7 @@ class TestButtons:
     def test_a_note_moves_no_row_and_leaves_the_last_one_free(self, h, visit, width, name, label):
         fail(h.manager, "The bank is down. " * 12)
         page = visit(f"?page={name}", viewport={"width": width, "height": 400})
+        page.get_by_role("button", name=label).first.evaluate("it => it.scrollIntoView()")
         top = page.locator("table").bounding_box()["y"]
         click_button(page, label)
         assert page.locator("table").bounding_box()["y"] == top
@@ -334,6 +335,15 @@ class TestButtons:
         assert page.evaluate("asked") == 0
         page.clock.run_for(5_000)
         page.get_by_text("brand-new").wait_for()
+
+    def test_a_pointer_that_moves_within_a_row_delays_no_further_refresh(self, visit):
+        page = visit("?page=schedules")
+        count_polls(page)
+        page.hover("h1")
+        for cell in page.locator("tbody td").all()[:2]:
+            cell.hover()
+            page.clock.run_for(5_000)
+        assert page.evaluate("asked") == 1
 
     @pytest.mark.parametrize("gesture", ["click", "tap"])
     def test_the_first_refresh_after_an_action_is_on_time(self, visit, gesture):
