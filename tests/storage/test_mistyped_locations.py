@@ -16,6 +16,11 @@ WITHOUT_SCHEME = [
     "s:sesame@db.invalid/orders?sslmode=require",
     "shop:sesame@[::1]:5432/orders",
     "shop:sesame@[::1]",
+    "shop:sesame@localhost",
+    "shop:it's-sesame@db.invalid/orders/",
+    "shop:sesame@db.invalid:5432/orders.live",
+    "shop:sesame@db.invalid/orders&sslmode=require",
+    "shop:sesame@db.invalid/orders?sslrootcert=C:/root.pem",
     "shop:open/sesame@db.invalid/orders",
     "shop@server:open@sesame@one.invalid:5432,two.invalid:5432/orders",
     "shop:sesame@/orders?host=/run/invalid",
@@ -83,6 +88,13 @@ def test_an_unusual_name_opens_without_a_warning(name, caplog):
     Path(name).parent.mkdir(exist_ok=True)
     QueueManager(storage).close()
     assert caplog.messages == []
+
+
+@pytest.mark.posix
+def test_a_file_whose_name_begins_with_jdbc_opens_with_a_warning(caplog, monkeypatch):
+    monkeypatch.setattr("bunqueue_py._util.setting_warnings._warnings", set())
+    QueueManager("jdbc:sqlite:jobs.db").close()
+    assert "begins with jdbc:" in caplog.text
 
 
 def test_a_backup_to_a_dash_warns_and_writes_that_file(capsys, monkeypatch):

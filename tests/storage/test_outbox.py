@@ -774,6 +774,7 @@ def test_joining_warns_of_an_sqlite_that_can_deadlock(
     monkeypatch.setattr("bunqueue_py._util.setting_warnings._warnings", set())
     with QueueManager() as manager, closing(sqlite3.connect(tmp_path / "shop.db")) as connection:
         connection.execute(f"PRAGMA journal_mode = {mode}")
+        connection.text_factory = bytes if version == (3, 51, 0) else str
         monkeypatch.setattr(sqlite3, "sqlite_version_info", version)
         for _ in range(2):
             with connection, manager.joining(connection):
