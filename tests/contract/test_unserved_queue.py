@@ -92,6 +92,14 @@ def test_a_pulled_job_that_takes_long_causes_no_warning(queue, waiting, caplog):
     assert warnings_of(caplog) == []
 
 
+def test_a_limit_that_holds_back_a_loop_causes_no_warning(queue, waiting, caplog):
+    queue.limits.set_rate_limit(1, per=3600)
+    queue.add_bulk([("row", 1), ("row", 2)])
+    queue.manager.ack(queue.manager.pull(queue))
+    with waiting():
+        assert warnings_of(caplog) == []
+
+
 def test_an_error_of_the_check_does_not_end_the_wait(queue, waiting, caplog, monkeypatch):
     def refuse():
         raise StorageError("the storage is unavailable")
