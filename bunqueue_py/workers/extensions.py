@@ -31,7 +31,7 @@ class Extensions(NamedTuple):
     retry_rules_of: Callable[[str], RetryRules | None] | None = None
     #: keeps the declared schedules stored while the worker runs
     upkeep: Upkeep | None = None
-    #: ends the worker's id, and tells other workers which schedules it declares
+    #: the end of the worker's id, which tells other workers which schedules it declares
     id_suffix: str = ""
     #: for a job that has failed only because its task belongs to another release, returns how
     #: many ms the job waits for another worker; otherwise `None`
@@ -46,7 +46,7 @@ class Extensions(NamedTuple):
     modules: Sequence[str] = ()
     #: whether the tasks run in processes; on the Harness, the worker's options do not say so
     uses_processes: bool = False
-    #: by job name, `Task._set_up` of the tasks that have a `setup`
+    #: by job name, a function that runs the task's `setup`, if the task has one
     setups: Mapping[str, Callable[..., None]] = {}
 
     def merged_with(self, added: Extensions) -> Extensions:

@@ -43,7 +43,8 @@ LOOP_S = 0.25
 
 
 class Lifespan:
-    """Opens when `begin` is called, and closes when all workers have ended or after `abort`.
+    """Runs the lifespan functions of a set of workers, and provides their shared event loop. The
+    lifespan opens when `begin` is called, and closes when all workers have ended or after `abort`.
 
     If a lifespan function raises before its `yield`, the future `opened` gets the exception. If it
     raises after its `yield`, the exception is stored in `error`.

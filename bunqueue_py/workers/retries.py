@@ -33,7 +33,8 @@ _NO_FAILURES = (DelayJob, JobInterrupted, RateLimited, Suspension, WaitForChildr
 
 @contextmanager
 def as_current_job(job: JobSnapshot) -> Iterator[None]:
-    """The rules run outside of the handler's context, but may call `current_job()`."""
+    """Makes `current_job()` return this job inside the block. The functions of the retry rules may
+    call it, although they run outside of the handler's context."""
     before = CURRENT_JOB.set(job)
     try:
         yield
@@ -42,7 +43,11 @@ def as_current_job(job: JobSnapshot) -> Iterator[None]:
 
 
 def is_retryable(rules: RetryRules, error: BaseException, *, may_ask: bool = True) -> bool:
-    """`may_ask`: whether the functions are called. One that gives no answer allows the retry."""
+    """Whether `retry_on` and `no_retry_on` allow a retry after this error.
+
+    The functions among the rules are called only if `may_ask` is true. A function that is not
+    called, or that raises, does not prevent the retry.
+    """
     # `members_of` lists each class once, but a function tells errors of one class apart.
     members = leaves_of(error) if may_ask and rules.has_functions else members_of(error)
 
@@ -99,8 +104,9 @@ PackedRules = Sequence["tuple[list[str], list[str]] | None"]
 
 
 def pack_rules(rules: RetryRules) -> PackedRules | None:
-    """Returns `None` if the parent can apply the rules itself. Raises `ValidationError` for a
-    function that a process cannot import."""
+    """Returns the rules as import paths for a worker process. Returns `None` if they have no
+    functions, since the parent then applies them itself. Raises `ValidationError` for a function
+    that a process cannot import."""
     if not rules.has_functions:
         return None
     return [
@@ -114,7 +120,8 @@ def _paths(functions: Iterable[Callable[[Any], object]], option: str) -> list[st
 
 
 def unpack_rules(packed: PackedRules) -> RetryRules:
-    """Imports the functions. Classes are compared by name, since they need not be importable."""
+    """Rebuilds the rules in a worker process, and imports their functions. Classes are compared by
+    name, since they need not be importable."""
     retry_on, no_retry_on = (
         paths and Errors((), tuple(map(import_object, paths[1])), tuple(paths[0]))
         for paths in packed

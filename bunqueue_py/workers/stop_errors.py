@@ -27,15 +27,19 @@ def _is_broken_pool(error: BaseException) -> bool:
 
 
 class BrokenPools:
-    """A signal can break a handler's pool before it has stopped the worker, so the worker holds
-    such a failure back for a moment. Failures in quick succession share one delay. Otherwise a
-    pool that stays broken would delay every job."""
+    """Decides how long a worker waits before it reports that a handler's pool is broken.
+
+    A signal can break the pool before it has stopped the worker, and that failure must not count as
+    an attempt. Failures in quick succession share one delay. Otherwise a pool that stays broken
+    would delay every job.
+    """
 
     def __init__(self) -> None:
         self._first_seen = self._last_seen = float("-inf")
 
     def may_precede_stop(self, error: BaseException) -> bool:
-        """The worker asks this repeatedly, until it stops or the answer is no."""
+        """Whether the error may come from a signal that has yet to stop the worker. The worker asks
+        this repeatedly, until it stops or the answer is no."""
         if not _is_broken_pool(error):
             return False
         now = elapsed.monotonic()

@@ -39,7 +39,8 @@ class AsyncAcks:
         self._flush_and_claim = flush_and_claim
         #: completed jobs, to be acked together at the end of this iteration of the loop
         self.held: list[Finished] = []
-        #: when a heartbeat sends `held` if a handler blocks the loop. Set only with `ack_calls`
+        #: when the heartbeat thread sends `held` in case a handler blocks the loop. Set only if the
+        #: engine sends acks over a network
         self._due_ms: int | None = None
         self._lock = make_lock(f"acks of {setup.name}", LEAF)
         #: the calls that `send_soon` has passed to a thread, and that have not returned
@@ -87,8 +88,9 @@ class AsyncAcks:
                 self.single.add(sending)
 
     def hand_over_late(self, keep: Callable[[list[Finished]], None]) -> int | None:
-        """Passes the acks that the loop has not sent in time to `keep`, or their jobs could time
-        out after their end. Returns when to look again."""
+        """Passes the acks that the loop has not sent in time to `keep`, so that the heartbeat
+        thread sends them. Otherwise jobs could time out although their handlers have returned.
+        Returns when to call this again, or `None` if no ack has a deadline."""
         due_ms = self._due_ms
         if due_ms is None or self._engine().clock.timeline_ms() < due_ms:
             return due_ms
@@ -107,9 +109,12 @@ class AsyncAcks:
     def send_soon(
         self, fn: Callable[[], None], threads: ThreadPool | None = None
     ) -> asyncio.Future[None] | None:
-        """Calls `fn` now, unless it could make the loop wait for the owner of a shared file. Then a
-        thread calls it after the earlier ones, and this returns a future that never fails. If
-        `threads` are given, one of those calls it."""
+        """Calls `fn`, which uses the engine, either at once or on another thread.
+
+        On the event loop, `fn` is passed to `threads` if they are given. Otherwise, if `fn` could
+        wait for the owner of a shared file, it is passed to one thread that keeps the calls in
+        order. Both cases return a future that never fails. A direct call returns `None`.
+        """
         thread = threads or self._engine().worker_calls
         loop = self._loop.event_loop
         if thread is None or loop is None or running_loop() is not loop:
@@ -136,7 +141,8 @@ class AsyncAcks:
         self._changed.set()
 
     async def send_and_wait(self, fn: Callable[[], None]) -> None:
-        """Returns when `fn` has, even if the task is cancelled: the callers are cleaning up."""
+        """Passes `fn` to `send_soon`, and waits until `fn` has returned. Ignores a cancellation of
+        the task, because the callers are cleaning up."""
         sending = self.send_soon(fn)
         while sending is not None and not sending.done():
             with contextlib.suppress(asyncio.CancelledError):

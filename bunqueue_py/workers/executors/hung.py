@@ -22,7 +22,8 @@ class StuckWorkerError(BunqueueError):
 
 
 class Runners(Protocol):
-    """An executor. A runner is whatever calls a handler: a slot, or the call of a coroutine."""
+    """What `HungHandlers` needs from an executor. A runner is whatever calls a handler: a slot, or
+    the call of a coroutine."""
 
     def handlers_that_may_hang(self) -> Mapping[Any, Sequence[Job]]:
         """The jobs of each runner whose handler has not returned."""
@@ -35,8 +36,11 @@ class Runners(Protocol):
 
 
 class HungHandlers:
-    """Only the heartbeat thread calls `check`. `ended_tokens` has the runs that the engine has
-    ended recently. The clock alone would not do, since a freeze of the process extends timeouts."""
+    """Tracks the handlers of one worker that keep running after their jobs' timeouts.
+
+    `ended_tokens` has the runs that the engine has ended recently. The clock alone cannot tell that
+    a run has timed out, since a freeze of the process extends timeouts.
+    """
 
     def __init__(
         self,
@@ -59,7 +63,9 @@ class HungHandlers:
         self.is_stuck = False
 
     def check(self, runners: Runners, now: int) -> int | None:
-        """Returns when the next handler will count as hung."""
+        """Finds the hung handlers, frees up to `max_hung` of their slots, and calls `on_stuck` once
+        all slots hang. Returns when the next handler will count as hung, or `None`. Only the
+        heartbeat thread calls this."""
         running = runners.handlers_that_may_hang()
         self._note_ended_runs(running, now)
         hung = {

@@ -25,7 +25,8 @@ MAX_TURN_S = 1.0
 """Within these bounds, the turn of the ordinary jobs lasts as long as the isolated job has run. It
 is real time, like the polling by which the workers notice the turn."""
 POLL_S = 0.01
-"""How often a blocked worker checks again. Polling spares ordinary jobs a notification."""
+"""How often a blocked worker checks whether it may start a job. Because workers poll, an ordinary
+job need not notify them when it ends."""
 
 
 class Isolation:
@@ -88,7 +89,8 @@ class Isolation:
             return True
 
     def enter_alone(self, runner: object, clock: Clock) -> bool:
-        """Like `enter`, for an isolated job."""
+        """Returns whether the runner may start an isolated job now. If so, the runner must call
+        `leave` later."""
         with self._lock:
             if self._turn_left_s():
                 return False

@@ -67,7 +67,8 @@ def _is_outside_worker(frame: FrameType) -> bool:
 
 
 def stack_of_coroutine(coroutine: Any, loop_thread_id: int | None) -> Stack:
-    """Follows the chain of `await`, unless the coroutine is blocking its event loop."""
+    """Returns the coroutine's chain of `await`. If the coroutine is running, and so blocks its
+    event loop, returns the stack of the loop's thread instead."""
     if getattr(coroutine, "cr_running", False):
         return _calls_on(loop_thread_id)
     # As in `_calls_on`, Python 3.11 crashes if the coroutine ends while `cr_frame` is being read.

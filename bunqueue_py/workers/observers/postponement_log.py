@@ -22,7 +22,8 @@ _log = logging.getLogger("bunqueue_py.worker")
 WARN_AT = frozenset(10 * 2**n for n in range(40))
 """The warnings come at the tenth time, and whenever the count has doubled."""
 MAX_JOBS = 10_000
-"""Another worker may finish a job that this one has counted, so the oldest counts are dropped."""
+"""The most jobs whose postponements are counted. The oldest counts are dropped, because another
+worker may have finished their jobs."""
 
 _Warn = Callable[[Job, int, BaseException | None], None]
 
@@ -30,7 +31,8 @@ _Warn = Callable[[Job, int, BaseException | None], None]
 class PostponementLog(RunObserver):
     def __init__(self) -> None:
         self._lock = make_lock("postponement log", LEAF)
-        #: by job id: the warning that its last runs would get, and the number of these runs
+        #: by job id: the warning function for the job's latest kind of postponement, and how many
+        #: times in a row the job was postponed in that way
         self._counts: dict[str, tuple[_Warn, int]] = {}
 
     def ended(self, jobs: Sequence[Job], end: RunEnd) -> None:

@@ -52,9 +52,10 @@ COMPLETED = RunEnd("completed")
 
 
 class RunObserver:
-    """The methods are called on any thread or event loop, without a lock, and must not block."""
+    """Base class of the objects that are told when runs start and end. The methods are called on
+    any thread or event loop, without a lock, and must not block."""
 
-    #: False spares each completed job a call of `ended`
+    #: whether `ended` is also called for completed jobs. False saves time for each of them
     wants_completed = True
 
     def started(self, job: Job) -> None:
@@ -62,7 +63,8 @@ class RunObserver:
         this is called in the parent, and also for the observers that are attached in the child."""
 
     def ended(self, jobs: Sequence[Job], end: RunEnd) -> None:
-        """Completed jobs come in batches, so that short jobs cost little."""
+        """Called when the runs of those jobs have ended. Completed jobs come in batches, so that
+        short jobs cost little."""
 
     def pack_failure(self, job: Job, error: BaseException) -> Any:
         """Called in a worker process whose handler has failed; see `attached.py`. Only the parent
@@ -80,7 +82,8 @@ class RunObserver:
 
 
 def call_notes(job: Job) -> dict[str, Any]:
-    """See `Run.notes`. They are freed with the job, even if the run's end is never reported."""
+    """Returns the dict in which observers keep their state for this call of the handler. The dict
+    is freed with the job, even if the run's end is never reported."""
     run = job._run
     if run.notes is None:
         run.notes = {}

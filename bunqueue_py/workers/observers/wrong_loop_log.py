@@ -12,7 +12,8 @@ from bunqueue_py.workers.observers.runs import RunEnd, RunObserver
 _log = logging.getLogger("bunqueue_py.worker")
 
 _SIGNS = ("a different loop", "a different event loop", "should be used inside a task")
-"""Parts of the errors of asyncio's futures, of its locks, and of aiohttp."""
+"""Parts of the error messages that asyncio's futures, its locks and aiohttp give when they are used
+on the wrong event loop."""
 
 
 class WrongLoopLog(RunObserver):

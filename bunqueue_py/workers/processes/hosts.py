@@ -41,8 +41,9 @@ class _WithoutFileno:
 
 
 def start_tracker_if_stderr_is_captured() -> None:
-    """Textual's `sys.stderr` has the file number -1, which multiprocessing fails to pass to its
-    resource tracker. A stream without any number is accepted."""
+    """Starts multiprocessing's resource tracker if `sys.stderr` has a negative file number, as
+    under Textual. multiprocessing fails to pass that number to the tracker, so this hides the
+    stream's `fileno` during the start."""
     stream = sys.stderr
     with suppress(Exception):  # The application's stream may raise anything.
         if sys.platform != "win32" and stream.fileno() < 0:

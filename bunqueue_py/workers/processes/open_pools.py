@@ -19,7 +19,8 @@ _POLL_S = 0.002
 
 
 def open_pools_have_tasks() -> bool:
-    """A task whose process was killed never finishes, so `Pool.join` would wait forever."""
+    """Whether an open `multiprocessing.Pool` has unfinished tasks. A task whose process was killed
+    never finishes, so `Pool.join` would wait forever."""
     return any(pool.has_tasks for pool in cpython.open_pools())
 
 

@@ -20,7 +20,8 @@ from typing import NoReturn
 
 @contextmanager
 def own_process_group() -> Iterator[None]:
-    """Surrounds all the work of a worker process."""
+    """Makes this worker process the leader of a new process group. On Linux, the group is killed if
+    the parent ends during the block, which surrounds all the work of the process."""
     if sys.platform != "win32":
         with suppress(PermissionError):  # The main module has made a group when it was imported.
             os.setsid()

@@ -68,7 +68,7 @@ def pack_error(error: BaseException, serializer: Serializer) -> tuple[Sequence[A
 
 
 def _pack(error: BaseException, depth: int) -> _Packed:
-    """`depth`: how many levels of causes to include."""
+    """Converts an exception to JSON values, with up to `depth` levels of its causes."""
     text, stack = describe(error)
     cause = _original(error, "__cause__")
     context = _original(error, "__context__")
