@@ -17,7 +17,8 @@ _log = logging.getLogger("bunqueue_py.storage")
 
 _MAX_JUMP_MS = 60_000
 _TICK_S = 0.02
-"""In this time, a wall clock that is not frozen advances, and the timeline notices a suspension."""
+"""The pause before the clocks are compared again. In this time, a wall clock that is not frozen
+advances, and the timeline notices a suspension."""
 
 
 class ClockJumps:

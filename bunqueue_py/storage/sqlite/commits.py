@@ -33,7 +33,8 @@ CHECKPOINT_COMMITS = 80
 """A checkpoint is also made after this many commits. SQLite then overwrites the log from its
 beginning, and syncing that is faster than syncing a log that grows."""
 RARE_CHECKPOINT_BYTES = 16 * _MIB
-"""Replaces both limits if there is no writer thread, since the caller then waits for the sync."""
+"""Replaces both limits above if there is no writer thread. Checkpoints are then rarer, because the
+application's own call has to wait for them."""
 LOG_BOUND_BYTES = 32 * _MIB
 """The writer empties a log that is longer than this, even if it has to wait for readers."""
 FREE_BOUND_BYTES = 16 * _MIB
@@ -233,7 +234,8 @@ class Committer:
     def shrink(self, has_time: Callable[[], bool] = lambda: True) -> None:
         """Frees a little unused space between two commits, for a file that is never idle."""
         if self._broken or self.connection.in_transaction:
-            return  # Freeing space would commit the half of a transaction that Ctrl-C has left.
+            # Freeing space would commit a partial transaction that Ctrl-C has left open.
+            return
         if self.log_bytes > LOG_BOUND_BYTES // 2:
             return  # A reader keeps the file from shrinking, so only the log would grow.
         self._free_space(_BUSY_VACUUM_PAGES, has_time)

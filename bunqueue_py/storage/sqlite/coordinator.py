@@ -89,7 +89,8 @@ class CommitCoordinator:
     # -- for threads that change jobs --------------------------------------------------------
 
     def marked(self, now: float) -> None:
-        """Called for the first change after a commit has begun."""
+        """Records the time of the first change since the last commit began, and wakes the writer if
+        it is idle."""
         with self._lock:
             if self.marked_since is None:
                 # Wake the writer first. If Ctrl-C came after `marked_since` was set, later changes
@@ -130,8 +131,13 @@ class CommitCoordinator:
     def wait_for(
         self, commit: int, callback: Callable[[], object], *, force: bool
     ) -> CommitWait | None:
-        """See `SqliteStorage.on_committed`. If writing fails, `force` makes the writer try again
-        at once, and the wait ignores an attempt that has already begun."""
+        """Registers `callback` to be called when that commit is on disk or has failed. Returns the
+        wait, or `None` if the commit is on disk already.
+
+        While writing fails, the wait has its `error` at once and `callback` is not called. With
+        `force`, the writer instead tries again at once, and the wait ignores an attempt that has
+        already begun.
+        """
         with self._lock:
             if self.last_committed >= commit:
                 return None
@@ -221,7 +227,8 @@ class CommitCoordinator:
             self._attempt += 1
 
     def begin_commit(self) -> None:
-        """Called while all shards are locked. Later changes are in the next commit."""
+        """Begins a commit, so that later changes are in the next one. The caller has locked all
+        shards."""
         with self._lock:
             self.next_commit += 1
             if self.writing_since is None:
@@ -261,8 +268,11 @@ class CommitCoordinator:
             return over
 
     def _adjust_row_limit(self, rows: int, took: float, *, is_slow: bool) -> None:
-        """Unwritten rows are spread over two commits, the current one and the next. Together they
-        may take half of `max_lag`, so the limit aims at a quarter for each."""
+        """Adapts `row_limit` to the speed of a commit that wrote `rows` in `took` seconds.
+
+        Unwritten rows are spread over two commits, the current one and the next. Together they may
+        take half of `max_lag`, so the limit aims at a quarter for each.
+        """
         # A small commit mostly waits for the disk and the GIL, so it only counts if it was slow.
         if rows >= _MIN_SAMPLE and (is_slow or rows >= self.row_limit / 4):
             # `rows` can exceed the limit, because a single call may add any number of jobs.

@@ -45,8 +45,11 @@ _PLACEHOLDER = b"This database was damaged, and its restore was interrupted. Res
 
 
 class Restored(NamedTuple):
-    """`report` is the result of verifying the backup. `set_aside` is the new name of the replaced
-    file, or `None` if there was nothing to set aside."""
+    """The result of a restore.
+
+    - `report`: the result of verifying the backup.
+    - `set_aside`: the new name of the replaced file, or `None` if there was nothing to set aside.
+    """
 
     report: Report
     set_aside: str | None
