@@ -18,7 +18,8 @@ _log = logging.getLogger("bunqueue_py.manager")
 
 
 class Backlog:
-    """Compares the sum of all `Shard.backlog_bytes` with `backlog_alarm_bytes`. Leaf.
+    """Compares the sum of all `Shard.backlog_bytes` with `backlog_alarm_bytes`. Leaf: it has its
+    own lock.
 
     So that an add need not look at other shards, each shard may grow by an equal part of what is
     left below the threshold. Only a shard that has used up its part calls `review`.
@@ -37,8 +38,12 @@ class Backlog:
         return sum(shard.backlog_bytes for shard in self._shards)
 
     def review(self, held: Shard | None = None) -> str | None:
-        """Returns the problem if the backlog is too large, and logs it when it begins. `held`: the
-        shard whose lock the caller holds."""
+        """Returns a text for `health()` if the backlog is too large, and logs a warning when it
+        becomes so. Also sets the size at which each shard asks for the next review.
+
+        `held` is the shard whose lock the caller holds, if any. The warning is then logged after
+        the release of that lock.
+        """
         context = self._context
         bound = context.config.backlog_alarm_bytes
         with self._lock:

@@ -9,7 +9,8 @@ from bunqueue_py.engines.runtime.alarms import NEVER, Alarm, DueTime
 
 
 class Expiries:
-    """Leaf. Keeps only the earliest time of a queue, because its clean-up finds the next one."""
+    """The time of each queue's next clean-up. Only the earliest time of a queue is kept, because
+    that clean-up finds the next one. Leaf: it has its own lock."""
 
     def __init__(self, alarm: Alarm) -> None:
         self.due = DueTime(alarm)
@@ -19,13 +20,15 @@ class Expiries:
         self._heap: list[tuple[int, str]] = []
 
     def plan(self, queue: str, time_ms: int | None) -> None:
-        """Has the queue cleaned up at that time (`None`: never), or earlier."""
+        """Schedules a clean-up of the queue for `time_ms` at the latest. Does nothing for
+        `None`."""
         if time_ms is not None:
             self.note(queue, time_ms)
             self.due.arm(time_ms)
 
     def note(self, queue: str, time_ms: int) -> None:
-        """Like `plan`, but starts no thread: the time counts once another clean-up has run."""
+        """Records when the queue needs a clean-up, without waking or starting the maintenance
+        thread. The time takes effect after the next clean-up that `plan` has scheduled."""
         if time_ms >= self._times_ms.get(queue, NEVER):
             return
         with self._lock:
@@ -49,6 +52,7 @@ class Expiries:
                 heappop(self._heap)
 
     def next_ms(self) -> int | None:
-        """A time no later than that of the next queue; `None` if no queue has one."""
+        """Returns a time no later than the next clean-up of any queue, or `None` if none is
+        left."""
         with self._lock:
             return self._heap[0][0] if self._heap else None

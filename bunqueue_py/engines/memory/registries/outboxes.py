@@ -11,7 +11,8 @@ ALIAS_KIND = "alias"
 OUTBOX_KIND = "outbox"
 RECEIPT_KIND = "receipt"
 DELETED_BY_ADDS = "deleted by adds"
-"""Stored for a database of `Outboxes.deleted_by_adds`; for any other, `True`."""
+"""The value that the file stores for a database in `Outboxes.deleted_by_adds`. For any other
+database with an outbox, it stores `True`."""
 _REMEMBERED = 100_000
 
 
@@ -26,18 +27,18 @@ class Outboxes:
         self.watch: Callable[[str, str], None] = lambda database, row_id: None
         #: has the relay take the committed rows now, on the caller's thread
         self.take_committed: Callable[[], object] = lambda: None
-        #: the same for a lookup, which does not fail if a database is locked
+        #: like `take_committed`, but skips a locked database instead of raising; used by lookups
         self.catch_up: Callable[[], object] = lambda: None
         self.databases: set[str] = set()
-        #: maps each database that the relay must not write to, to the rows that its next add
-        #: deletes
+        #: For each database that the relay must not write to, the ids of the rows that the
+        #: application's next add deletes.
         self.deleted_by_adds: dict[str, list[str]] = {}
         #: by database, the ids of rows whose jobs are in the queue, and that may still be in the
         #: outbox
         self.receipts: dict[str, set[str]] = {}
         #: row id -> job id, for the latest rows. The two differ only for a duplicate
         self.ids: OrderedDict[str, str] = OrderedDict()
-        #: the duplicates among them that the storage has, oldest first
+        #: the ids of the rows that were duplicates and whose job ids are in the file, oldest first
         self.stored_aliases: SortedSet[str] = SortedSet()
 
     def add_receipt(self, row_id: str, database: str, job_id: str) -> None:

@@ -11,8 +11,11 @@ their queue read nothing from the disk."""
 
 
 class Payloads:
-    """Needs no lock: only the thread that commits uses the recent payloads, and each use of
-    `unreadable` is one operation on a dictionary."""
+    """Tracks the long payloads that were committed last, and those that could not be read.
+
+    It needs no lock: only the thread that commits uses the recent payloads, and each use of
+    `unreadable` is one operation on a dictionary.
+    """
 
     def __init__(self) -> None:
         self._recent: OrderedDict[str, bytes] = OrderedDict()

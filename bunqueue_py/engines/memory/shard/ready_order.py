@@ -40,7 +40,8 @@ class ReadyOrder:
     def entered(
         self, *, prioritized: bool, newest_first: bool = False
     ) -> list[Iterator[JobRecord]]:
-        """See `ReadyQueue.entered`."""
+        """Returns iterators over the records, each in the order in which they became ready.
+        `prioritized` selects the records with a priority above 0, or else the others."""
         parts = self._parts(prioritized)
         return [reversed(part) if newest_first else iter(part) for part in parts if part]
 
