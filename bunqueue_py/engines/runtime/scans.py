@@ -10,7 +10,8 @@ def scan_interval_ms(running: int) -> int:
 
 
 class HandlerScan(NamedTuple):
-    """The values of a `WorkerLoad` that need a scan."""
+    """The result of a scan of a worker's running handlers, which is reused until `expires_ms`.
+    `WorkerLoad` describes the other fields."""
 
     overdue: int
     busy_since_ms: int | None
