@@ -41,9 +41,9 @@ def add_failure_call(state: State, failed: JobRecord, call_id: str, now: int) ->
 
 
 def has_free_start(record: JobRecord) -> bool:
-    """Whether the job is exempt from the queue's rate limit, because it is the `on_failure` call
-    for a job that never started. If these calls counted against the limit, each would make one more
-    job expire, until only `on_failure` calls ran."""
+    """Whether the job is the `on_failure` call for a job that never started. Such a call waits for
+    the queue's rate limit like any job, but its start is not counted. If these calls counted
+    against the limit, each would make one more job expire, until only `on_failure` calls ran."""
     failed_job = None if record.extras is None else record.extras.failed_job
     return failed_job is not None and json.loads(failed_job)[STARTED] is None
 

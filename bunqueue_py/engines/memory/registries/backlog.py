@@ -18,8 +18,8 @@ _log = logging.getLogger("bunqueue_py.manager")
 
 
 class Backlog:
-    """Compares the sum of all `Shard.backlog_bytes` with `backlog_alarm_bytes`. Leaf: it has its
-    own lock.
+    """Compares the sum of all `Shard.backlog_bytes` with `backlog_alarm_bytes`. It has its own
+    lock, under which no other lock is taken.
 
     So that an add need not look at other shards, each shard may grow by an equal part of what is
     left below the threshold. Only a shard that has used up its part calls `review`.

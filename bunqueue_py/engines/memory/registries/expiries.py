@@ -10,7 +10,8 @@ from bunqueue_py.engines.runtime.alarms import NEVER, Alarm, DueTime
 
 class Expiries:
     """The time of each queue's next clean-up. Only the earliest time of a queue is kept, because
-    that clean-up finds the next one. Leaf: it has its own lock."""
+    that clean-up finds the next one. This object has its own lock, under which no other lock is
+    taken."""
 
     def __init__(self, alarm: Alarm) -> None:
         self.due = DueTime(alarm)
