@@ -123,7 +123,9 @@ def test_the_cost_of_a_call_does_not_grow_with_the_backlog(
     tmp_path: Path, slow_rounds: Rounds, on: str
 ) -> None:
     """The cost is counted in lines of Python. With a file, it includes writing the job's row."""
-    few, many = 6_000, slow_rounds(20_000, 200_000)
+    # With up to 4,096 delayed jobs, `SortedList` deletes the due ones by a shortcut that runs fewer
+    # lines. So both backlogs must be on the same side of 20,480 jobs.
+    few, many = slow_rounds(6_000, 30_000), slow_rounds(20_000, 200_000)
     costs = [cost(None if on == "memory" else tmp_path / f"{n}.db", n) for n in (few, many)]
     for name, before in costs[0].items():
         after = costs[1][name]
