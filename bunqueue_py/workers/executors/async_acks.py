@@ -81,8 +81,8 @@ class AsyncAcks:
         self._changed.set()
 
     def ack_singly(self, batch: list[Finished]) -> None:
-        """Gives each ack a thread, so that one which waits for a lock delays no other job. The
-        engine still joins them into one call if it can."""
+        """Sends each ack on a separate thread, so that an ack that waits for a lock delays no other
+        job. The engine still joins the acks into one call if it can."""
         for finished in batch:
             if sending := self.send_soon(partial(self._ack, [finished]), self._engine().ack_calls):
                 self.single.add(sending)
