@@ -25,6 +25,7 @@ WITHOUT_SCHEME = [
     "shop@server:open@sesame@one.invalid:5432,two.invalid:5432/orders",
     "shop:sesame@/orders?host=/run/invalid",
     "db.invalid/orders?password=sesame",
+    "db.invalid:5432/orders?password=open@sesame",
     "shop@db.invalid?sslmode=require&password=sesame",
     "//shop:sesame@db.invalid/orders",
     "postgresql//shop:sesame@db.invalid/orders",
