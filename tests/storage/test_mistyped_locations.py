@@ -17,6 +17,7 @@ WITHOUT_SCHEME = [
     "shop:sesame@[::1]:5432/orders",
     "shop:sesame@[::1]",
     "shop:sesame@localhost",
+    "shop:sesame-password=x@db.invalid/orders",
     "shop:it's-sesame@db.invalid/orders/",
     "shop:sesame@db.invalid:5432/orders.live",
     "shop:sesame@db.invalid/orders&sslmode=require",
