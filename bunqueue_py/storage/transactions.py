@@ -93,7 +93,8 @@ def _library_of(connection: Any) -> _Library:
 
 
 def is_in_transaction(connection: object) -> bool:
-    """Raises `ValidationError` for an object that is no known kind of connection."""
+    """Whether the connection is in a transaction. Raises `ValidationError` if it is not a
+    connection of a supported library."""
     return _library_of(connection).is_in_transaction()
 
 

@@ -33,10 +33,11 @@ class Extensions(NamedTuple):
     upkeep: Upkeep | None = None
     #: the end of the worker's id, which tells other workers which schedules it declares
     id_suffix: str = ""
-    #: for a job that has failed only because its task belongs to another release, returns how
-    #: many ms the job waits for another worker; otherwise `None`
+    #: returns for how many ms to delay a job whose task may belong to another release of the
+    #: application, so that another worker can take it. Returns `None` if the job should not wait
     delay_of_unknown: Callable[[Job], int | None] | None = None
-    #: whether a command prints what runs, in which case the worker does not log its start
+    #: whether a CLI command prints the list of running workers, in which case the worker does not
+    #: log its own start
     is_announced: bool = False
     #: what the command prints in place of the names of the handlers
     announced_names: Sequence[str] = ()
@@ -44,7 +45,8 @@ class Extensions(NamedTuple):
     closes_when_stuck: bool = False
     #: the modules that the command has imported, which each worker process imports too
     modules: Sequence[str] = ()
-    #: whether the tasks run in processes; on the Harness, the worker's options do not say so
+    #: whether the tasks are declared to run in worker processes. The worker's `executor` option
+    #: does not show this in tests with a `Harness`
     uses_processes: bool = False
     #: by job name, a function that runs the task's `setup`, if the task has one
     setups: Mapping[str, Callable[..., None]] = {}

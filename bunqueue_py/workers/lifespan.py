@@ -125,7 +125,9 @@ class Lifespan:
         if force:
             return min(least_s, FORCED_S)
         if any(worker._needs_restart for worker in self._workers):
-            return least_s  # A hung handler may block the loop, or hold what the functions close.
+            # Wait only briefly. The clean-up may never end, because a hung handler may block the
+            # event loop or hold a resource that a lifespan function must close.
+            return least_s
         return None if timeout_s is None else max(least_s, timeout_s)
 
     def wait_for_end(self, timeout_s: float | None, *, force: bool = False) -> None:

@@ -48,7 +48,8 @@ def is_retryable(rules: RetryRules, error: BaseException, *, may_ask: bool = Tru
     The functions among the rules are called only if `may_ask` is true. A function that is not
     called, or that raises, does not prevent the retry.
     """
-    # `members_of` lists each class once, but a function tells errors of one class apart.
+    # If a rule is a function, check every exception of an exception group, since the function may
+    # treat two errors of one class differently. Otherwise one error of each class is enough.
     members = leaves_of(error) if may_ask and rules.has_functions else members_of(error)
 
     def matches(errors: Errors, part: BaseException, no_answer: bool) -> bool:

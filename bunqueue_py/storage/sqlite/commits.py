@@ -132,8 +132,9 @@ class Committer:
         self._written_bytes += 2 * self._page_size + _estimated_size(marks)
 
     def _values_of_pair(self, marks: Marks) -> list[Any] | None:
-        """Returns the values for `_put_pair` if the marks write one job and one row of metadata,
-        and nothing else. The ack of a durable job and the journal's position are such a pair."""
+        """If the changes are exactly one job row and one metadata row, returns the parameters with
+        which a single statement writes both; otherwise `None`. The ack of a durable job is such a
+        case, since the journal's position is stored with it."""
         if len(marks.jobs) != 1 or len(marks.metadata) != 1 or marks.payloads or marks.results:
             return None
         (row,) = marks.jobs.values()
@@ -237,7 +238,9 @@ class Committer:
             # Freeing space would commit a partial transaction that Ctrl-C has left open.
             return
         if self.log_bytes > LOG_BOUND_BYTES // 2:
-            return  # A reader keeps the file from shrinking, so only the log would grow.
+            # A long write-ahead log means that a reader is blocking checkpoints. Freeing space now
+            # would only grow the log, and not shrink the file.
+            return
         self._free_space(_BUSY_VACUUM_PAGES, has_time)
         self.after_commit()
 

@@ -69,7 +69,8 @@ class CommitCoordinator:
         self.last_committed = 0
         self.marked_since: float | None = None
         self.writing_since: float | None = None
-        # At first, allow for the commit that is being written and for the next one.
+        # Until the disk's speed is measured, allow the rows of two commits: the one being written
+        # and the next.
         self.row_limit = 2.0 * COMMIT_ROWS
         self._urgent = False
         self._attempt = 0
@@ -193,7 +194,9 @@ class CommitCoordinator:
                     return WRITE, 0.0
                 return WRITE, max(0.0, self._expected_until - now)
             if self.writing_since is not None:
-                # A lone caller is committing. If Ctrl-C stops it, the writer must take over.
+                # A thread that needs the commit is writing it itself. Check again after the
+                # interval, because the writer thread must take over if Ctrl-C has interrupted that
+                # thread.
                 return WRITE, max(0.0, self.writing_since + self._interval - now)
             if self.marked_since is not None:
                 # Under load, pause after each commit. A job that is added and completed between

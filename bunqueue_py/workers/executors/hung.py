@@ -95,7 +95,8 @@ class HungHandlers:
 
     @property
     def is_watching(self) -> bool:
-        """Whether a handler had outlived its run at the last check."""
+        """Whether the last check has found a handler that still ran after the engine had ended its
+        run, as by a timeout."""
         return bool(self._hung_from_ms)
 
     def _note_ended_runs(self, running: Mapping[Any, Sequence[Job]], now: int) -> None:
@@ -112,7 +113,8 @@ class HungHandlers:
             timeout_ms = job._options.timeout_ms
             if timeout_ms is None or job.token not in self._ended_tokens:
                 return None
-            # A cancellation ends the run before its timeout.
+            # A cancelled run ends early, but its handler counts as hung only after the job's
+            # timeout has passed too.
             latest_ms = max(latest_ms, (job._started_ms or now) + timeout_ms)
         return latest_ms + HUNG_AFTER_MS
 

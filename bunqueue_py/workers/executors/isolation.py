@@ -43,7 +43,8 @@ class Isolation:
         self._runners: set[object] = set()
         #: the tokens of the isolated jobs, from their claim until their end
         self.tokens: set[str | None] = set()
-        #: The deadline comes with its clock, because each manager may have another one.
+        #: when isolated jobs stop blocking the start of other jobs. The time is stored with its
+        #: clock, because each manager may have a different clock
         self._deadline: tuple[Clock, int] | None = None
         #: the runner whose job has started alone, and when it did
         self._alone: object = None
@@ -113,14 +114,17 @@ class Isolation:
             self._alone = None
             assert self._deadline is not None
             clock, until_ms = self._deadline
-            if clock.timeline_ms() >= until_ms:  # Ordinary jobs have been free to start since then.
+            if clock.timeline_ms() >= until_ms:
+                # The deadline has passed, so ordinary jobs are not blocked and need no time
+                # reserved for them.
                 return
             now = elapsed.monotonic()
             self._turn_until_s = now + min(max(now - self._alone_since_s, MIN_TURN_S), MAX_TURN_S)
             self._renew_deadline(clock)
 
     def _renew_deadline(self, clock: Clock) -> None:
-        # A handler that starts at the end of the turn must get the whole limit too.
+        # After a job has run alone, ordinary jobs may start for a short time (`turn_ms`). Add that
+        # time, so that the last of them also has the full `_limit_ms` to finish.
         turn_ms = round(self._turn_left_s() * 1000)
         self._deadline = clock, clock.timeline_ms() + turn_ms + self._limit_ms
 

@@ -18,9 +18,11 @@ MAX_RUNS = 256
 class LateTimeouts:
     def __init__(self) -> None:
         self._lock = make_lock("late timeouts", LEAF)
-        #: by token, the jobs for which no notice has come
+        #: by token, the jobs whose outcome the engine has refused before it said why their runs
+        #: ended
         self._refused: FIFOCache[str | None, Job] = FIFOCache(MAX_RUNS)
-        #: by token, whether the notice was of a timeout that could not be reported
+        #: by the token of each run that the engine has ended: whether the run timed out and is
+        #: still to be reported, because its job was not known then
         self._noticed: FIFOCache[str | None, bool] = FIFOCache(MAX_RUNS)
 
     def note_end(self, token: str, running: Job | None, *, timed_out: bool) -> Job | None:

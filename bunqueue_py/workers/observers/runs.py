@@ -101,7 +101,7 @@ class RunReporter:
         report_error: Callable[[BaseException], None],
     ) -> None:
         self._observers = observers
-        # Every job comes through `start`, so it skips the observers that would do nothing.
+        # Leave out the observers that do not override `started`, which saves calls for every job.
         self._at_start = [
             each.started for each in observers if type(each).started is not RunObserver.started
         ]
@@ -150,12 +150,15 @@ class RunReporter:
                 self._report_error(error)
 
     def interrupt(self, job: Job, end: RunEnd) -> None:
-        """Reports an end that the handler has not caused. The handler may not even have started."""
+        """Tells the observers that a run was ended from outside, as by a timeout or a shutdown. The
+        handler may still be running, or may not have started."""
         run = job._run
         if (since_ns := run.handler_since_ns) is not None:
             run.handler_ns = self._now_ns() - since_ns
         if job.token in self._abandoned:
-            return  # The job is being requeued, or the worker is closed a second time.
+            # A shutdown has already reported this run as abandoned. Do not report it again when its
+            # job is requeued, or when the worker is closed a second time.
+            return
         if end.outcome == "abandoned":
             self._abandoned.add(job.token)
         self.end([job], end)

@@ -33,7 +33,8 @@ def unlock_killed_pools() -> None:
 def _release_dead_lock(pool: cpython.OpenPool) -> None:
     with suppress(OSError, ValueError):  # The pool has ended.
         pool.reader.poll(None)
-        # A live holder now reads the waiting message, and then releases the lock.
+        # A message is waiting in the pool's queue. If the process that holds the lock is alive, it
+        # now reads the message and releases the lock. If neither happens, that process is dead.
         for _ in range(round(_DEAD_LOCK_S / _POLL_S)):
             if pool.lock.acquire(timeout=_POLL_S):
                 break

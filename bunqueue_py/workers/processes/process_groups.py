@@ -1,10 +1,10 @@
-"""Ends the programs that a handler has started together with its worker process.
+"""Ends the subprocesses of a handler when its worker process is killed.
 
-Each worker process leads a session, and so a process group, which its programs inherit. Killing
+Each worker process leads a session, and so a process group, which subprocesses inherit. Killing
 the group kills them all. A group within the terminal's session would not do, because the terminal
-suspends a background group when one of its programs reads input or changes the terminal's modes.
+suspends a background group when one of its members reads input or changes the terminal's modes.
 
-Windows has no such groups. There, the programs outlive the worker process.
+Windows has no such groups. There, the subprocesses outlive the worker process.
 """
 
 from __future__ import annotations
@@ -49,7 +49,8 @@ def _kill_group_with_parent(enabled: bool) -> None:
 
 
 def exit_as_orphan() -> NoReturn:  # pragma: no cover - the process kills itself
-    """Ends this worker process and its programs, because the parent has ended."""
+    """Kills this worker process and the subprocesses that its handlers have started. Called when
+    the parent process has ended."""
     kill_group(os.getpid(), has_ended=False)
     os._exit(1)
 
@@ -59,8 +60,8 @@ def kill_group(pid: int, *, has_ended: bool) -> None:
     has ended, so the system may have given its id to another process."""
     if sys.platform != "win32":
         if has_ended:
-            # An id is not reused while its group has members. So if a process has this id, the
-            # group is not ours.
+            # The system does not reuse a process id while a group with that id has members. So if a
+            # process has this id now, our group is gone, and the kill could hit an unrelated one.
             with suppress(ProcessLookupError):
                 os.getpgid(pid)
                 return

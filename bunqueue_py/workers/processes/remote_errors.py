@@ -83,7 +83,8 @@ def _pack(error: BaseException, depth: int) -> _Packed:
     ]
     return _Packed(
         text=text,
-        # Python prints the classes of the main module without a prefix, but only in the parent.
+        # A worker process names the main module `__mp_main__`. Remove that prefix from class names,
+        # so that the traceback reads as it would in the parent.
         stack=[line.replace("__mp_main__.", "") for line in stack],
         classes=[class_path(c) for c in type(error).__mro__ if c not in (BaseException, object)],
         attribute=_library_attribute(error),
@@ -104,7 +105,8 @@ def _original(error: BaseException, name: str) -> Any:
 
 
 def _library_attribute(error: BaseException) -> Any:
-    """The value from which `_rebuilt` can create one of the library's errors again."""
+    """Returns what the parent must pass to the constructor to recreate one of this library's
+    exceptions, such as the delay of a `DelayJob`. Returns `None` for other exceptions."""
     if issubclass(type(error), (DelayJob, RateLimited)):
         if plain_attribute(error, "_was_negative"):
             return -1
@@ -119,7 +121,8 @@ def _builtin_arguments(error: BaseException) -> list[Any] | None:
     """The arguments of a builtin exception, if they are a few values that JSON can hold."""
     if type(error) is not getattr(builtins, type(error).__name__, None) or len(error.args) >= 10:
         return None
-    # Unlike `args`, the first of these includes the file names of an `OSError`.
+    # Try the arguments from `__reduce__` first. Unlike `args`, they include the file names of an
+    # `OSError`.
     for arguments in (error.__reduce__()[1], error.args):
         if all(isinstance(a, (str, int, float, type(None))) for a in arguments):
             return [a[:8_000] if isinstance(a, str) else a for a in arguments]
@@ -195,7 +198,8 @@ def _traceback_of(frames: Sequence[tuple[str, str, str, int]]) -> TracebackType 
         line = max(line or 0, 0)  # Some instructions have no line.
         code = _never_run.__code__.replace(co_filename=file, co_name=function, co_firstlineno=line)
         generator = FunctionType(code, {"__name__": module})()
-        # Django's error report looks the instruction up, so its index must exist.
+        # Pass 0 as the index of the bytecode instruction. Django's error report looks that
+        # instruction up, so the index must exist.
         trace = TracebackType(trace, generator.gi_frame, 0, line)
     return trace
 
