@@ -39,7 +39,9 @@ class DueSchedulers:
         try:
             with fail_fast(self._is_late):
                 return self._engine.has_due_scheduler(self._queue, self._waited_ms())
-        except StorageError:  # An older owner lacks the operation, or the storage is unavailable.
+        except StorageError:
+            # The storage is unavailable, or the shared file's owner runs an older release that
+            # lacks this operation.
             return False
 
     def wait(self) -> int | None:

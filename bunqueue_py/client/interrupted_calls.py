@@ -27,7 +27,8 @@ def interrupts_locked_call(handler_package: str | None) -> bool:
         package = frame.f_globals.get("__package__")
         if isinstance(package, str) and package.startswith(_LOCKING_PACKAGES):
             return True
-        if package == handler_package and package is not None:  # a script has no package
+        # A script's package is `None`, which must not match a `handler_package` of `None`.
+        if package == handler_package and package is not None:
             return False
         frame = frame.f_back  # type: ignore[assignment]
     return False

@@ -1,4 +1,4 @@
-"""The wait in which a closing manager still answers its listeners, so that they can finish."""
+"""Lets listeners handle their last events while a closing manager still accepts their calls."""
 
 from __future__ import annotations
 
@@ -9,8 +9,9 @@ from bunqueue_py.clock import elapsed
 from bunqueue_py.model.mailbox import EventMailbox, Inbox
 
 MAX_WAIT_S = 2.0
-"""The longest wait. It is short because the manager keeps its file meanwhile, and a listener may be
-blocked in a call that only the close ends."""
+"""How long a closing manager waits for its listeners at most. The time is short because the
+manager's file stays open meanwhile, and a listener may be blocked in a call that ends only when the
+manager has closed."""
 MAX_GROWTH = 100
 """The wait ends when a listener's backlog has grown by this many events. The close delivers those
 events too, so waiting for an overloaded listener would make the close many times longer."""
@@ -22,7 +23,8 @@ def wait_for_listeners(inboxes: Iterable[Inbox], seconds: float) -> None:
     than `seconds` or `MAX_WAIT_S`."""
     deadline = elapsed.monotonic() + min(seconds, MAX_WAIT_S)
     mailboxes = [inbox for inbox in inboxes if isinstance(inbox, EventMailbox)]
-    # A round that is in progress may lack the newest events, but the next round has them all.
+    # A mailbox delivers its events in rounds. Wait for two rounds to end, because the one in
+    # progress may lack the newest events.
     last_round = {box: box.rounds + 2 for box in mailboxes}
     max_backlog = {box: box.backlog + MAX_GROWTH for box in mailboxes}
     while busy := [box for box in mailboxes if box.is_busy and box.rounds < last_round[box]]:

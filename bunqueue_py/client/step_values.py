@@ -66,15 +66,17 @@ class StepWait:
         # two reads would seem to have finished without the step.
         self._state = self._manager.get_state(self._job_id)
         rows = self._manager._engine.read_steps(self._job_id)
-        # A child's result has the name of the step that started the child, and anyone can send a
-        # signal that has the name of another step. Neither is that step's value.
+        # Several rows can have this name. Skip a child's result, which is named after the step that
+        # started the child. Use a signal only if no other step has the name, since anyone can send
+        # a signal with any name.
         named = [row for row in rows if row.name == self._name and row.kind != "result"]
         row = min(named, key=lambda row: row.kind == "signal", default=None)
         self._row = None if row is None or row.status == "open" else row
         return self._row is not None or self._state in (JobState.COMPLETED, JobState.FAILED)
 
     def outcome(self) -> Any:
-        """Returns or raises what the last poll has found."""
+        """Returns the step's value, as `is_over` last read it. Raises if the step has failed, was
+        not stored, or cannot be decoded."""
         manager = self._manager
         job_id = self._job_id
         name = self._name
@@ -88,7 +90,8 @@ class StepWait:
             raise WaitTimeoutError(
                 f"job {job_id} did not store the step {name!r} within the time given: {why}"
             )
-        # A step that is only in memory would run again after a crash, perhaps with another value.
+        # Write the step to disk before returning its value. Otherwise it could run again after a
+        # crash, and produce another value.
         manager._engine.flush(None)
         if row.status == "failed":
             raise StepFailedError(name, read_failure(row)[0])

@@ -9,13 +9,13 @@ from bunqueue_py.errors import BunqueueError
 from bunqueue_py.types import JobState
 
 FIRST_LOOK_MS = 1_000
-"""A wait that ends sooner than this makes no further call."""
+"""The time until the queue is first checked. A shorter wait costs no extra call of the engine."""
 _READY = (JobState.WAITING, JobState.PRIORITIZED)
 
 
 class UnservedQueue:
-    """Looks at a queue twice during a wait without a timeout, and warns if its jobs have not moved.
-    A loop that pulls jobs is not a worker, so only the jobs can show that such a loop runs."""
+    """Checks a queue twice during a wait without a timeout, and warns if no job has started or
+    ended in between. The list of workers is not enough, since it omits loops that call `pull`."""
 
     def __init__(self, missing: MissingWorker, queue: str, timeout_ms: int | None) -> None:
         self._missing = missing
@@ -43,7 +43,9 @@ class UnservedQueue:
         oldest = engine.get_jobs(queue, _READY, 0, 1, newest_first=False, with_data=False)
         ended = [engine.minute_counts(queue, which)[-1:] for which in (0, 1)]
         look = (oldest[0].id, oldest[0].attempts_made, ended) if oldest else None
-        if self._first_look is None:  # Until a job is ready, every look is the first.
+        # Keep this reading to compare with the next one. If no job is ready, `look` is `None`, and
+        # the next reading counts as the first.
+        if self._first_look is None:
             self._first_look = look
             self.is_over = False
         elif look == self._first_look:

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 MIN_LEFT_MS = 5_000
-"""After a delay, every lease and timeout has at least this time left, so that heartbeats which were
-delayed too arrive in time."""
+"""After an outage or a freeze, every lease and timeout has at least this time left, so that the
+heartbeats which were held up can still arrive."""
 
 MAX_EXTENSIONS = 3
-"""How often in a row a delay extends the same lease."""
+"""How many times in a row the same lease may be extended because of an outage or a freeze."""

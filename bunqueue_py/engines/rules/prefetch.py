@@ -1,5 +1,5 @@
 """How much data a worker may prefetch."""
 
 PREFETCH_BYTES = 4 * 1024 * 1024
-"""A claim that prefetches ends with the job whose data reaches this total. The worker chooses the
-number of jobs from the duration of earlier ones, which says nothing about the size of the next."""
+"""A worker stops prefetching once the data of the claimed jobs reaches this size. A limit on their
+number is not enough, because that limit is based on run times and ignores the size of the data."""

@@ -4,8 +4,9 @@ from typing import NamedTuple
 
 
 def scan_interval_ms(running: int) -> int:
-    """The time between two scans. It grows with the number of running jobs, so scans take a fixed
-    share of the time, however many claims, timeouts or waits ask for one."""
+    """Returns the minimum time between two scans of a worker's running jobs. The time grows with
+    the number of jobs, so that scanning takes a fixed share of the time, however often a scan is
+    requested."""
     return min(running // 16, 5_000)
 
 
