@@ -51,7 +51,8 @@ def find_delayed(
     if retrying:
         soonest, total = _soonest_and_count(chain.from_iterable(parts), needed)
         parts = [iter(soonest)]
-    # A list of many pairs would start a garbage collection, which stops all threads.
+    # Use a generator, because a long list of (key, record) tuples would start a garbage collection,
+    # which stops all threads.
     records = (record for _, record in islice(merge(*parts, key=itemgetter(0)), needed))
     matches = list(matching(state, records, wanted))
     page = snapshots(state, matches[offset : offset + limit])
@@ -69,13 +70,13 @@ def _soonest_and_count(pairs: Iterator[_Keyed], limit: int) -> tuple[list[_Keyed
             count += 1
             yield pair
 
-    # With a limit of 0, `nsmallest` would not read the pairs.
+    # Ask for at least one pair. With 0, `nsmallest` would read nothing, and `count` would stay 0.
     return nsmallest(max(limit, 1), counted(), key=itemgetter(0)), count
 
 
 def _retrying(records: list[JobRecord], now: int, shift: int) -> Iterator[_Keyed]:
     for record in records:
-        # The first test saves a call for each job that has never failed.
+        # Testing `attempts_made` first saves the call of `is_retrying` for jobs that never failed.
         if record.attempts_made and record.run_at_ms > now and is_retrying(record):
             yield record.key + shift, record
 

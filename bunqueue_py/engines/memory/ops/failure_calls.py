@@ -23,7 +23,7 @@ def add_failure_call(state: State, failed: JobRecord, call_id: str, now: int) ->
     queue = failed.queue
     options, *_ = state.options.resolve({"remove_on_complete": True}, state.wall)
     name = name_of_failure_call(failed.name)
-    # The highest priority keeps the report from waiting behind the queue's backlog.
+    # The highest priority keeps the `on_failure` call from waiting behind the queue's other jobs.
     call = JobRecord(call_id, queue, name, options, MAX_PRIORITY, failed.data)
     if isinstance(failed.data, OnDisk):
         assert state.storage is not None

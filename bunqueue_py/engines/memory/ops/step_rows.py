@@ -44,8 +44,9 @@ def put_step(state: State, record: JobRecord, row: StepRow, *, by_run: bool) -> 
     extras = record.need_extras()
     if extras.steps is None:
         extras.steps = JobSteps()
-    # A run that stores a step has made progress, so its earlier attempts and stalls are forgiven.
-    # The job's row is marked only if that changes it, so most steps are written in one statement.
+    # A run that stores a step has made progress, so earlier attempts and stalls no longer count
+    # against the job's limits. The job's row is written only if this changes the row, so most steps
+    # need just one SQL statement.
     if by_run and (extras.step_state is None or extras.step_state.forgiven != record.attempts_made):
         extras.step_state = StepState(record.attempts_made)
         extras.stall_count = 0

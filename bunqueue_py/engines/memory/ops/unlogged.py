@@ -19,7 +19,8 @@ def save_unlogged(state: State, records: list[dict[str, Any]]) -> None:
 
 def log_unlogged(state: State, records: list[dict[str, Any]]) -> None:
     """Logs the records that an earlier owner has saved in the file, and deletes their row."""
-    # A command such as `add` lacks the application's log handlers, so it leaves the row alone.
+    # The command line lacks the application's log handlers, so it leaves the records in the file
+    # for the application.
     is_command = state.storage is not None and state.storage._is_for_command
     if records and not is_command:
         _mark_row(state, None)

@@ -111,7 +111,8 @@ def _journal_outcome(state: State, job_id: str, queue: QueueState | None) -> boo
         tombstone = state.tombstones.get(job_id)
         queue = None if tombstone is None else state.queues.get(tombstone.queue)
     if queue is not None:
-        # The call that ends the job may still hold the lock, and may not have marked the change.
+        # Taking the lock waits until the call that ends the job has recorded its change. Before
+        # that, there may be nothing to write to the journal.
         with queue.lock:
             if queue.shard.status == CLOSED:
                 return True  # The close writes all changes.
@@ -128,7 +129,7 @@ def call_when_done(
 
     def read() -> None:
         if not first_call.acquire(blocking=False):
-            return  # The rebuild after a Ctrl-C has resolved the watcher a second time.
+            return  # After Ctrl-C, the shard's rebuild may report the outcome a second time.
         try:
             result = _read_outcome(state, job_id, watcher)
         except Exception as error:

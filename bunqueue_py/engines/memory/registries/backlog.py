@@ -30,7 +30,8 @@ class Backlog:
         self._shards = shards
         self._lock = make_lock("backlog", LEAF)
         self._is_large = False
-        #: when the health checks run. They call `review`, which notices the end of the problem
+        #: When the health checks run next. They call `review`, which notices when a large backlog
+        #: has shrunk again.
         self.due = DueTime(context.alarm)
 
     def size(self) -> int:

@@ -21,28 +21,31 @@ class Outboxes:
     name and the functions, and its lock guards the receipts."""
 
     def __init__(self) -> None:
-        #: the value of the column `target` in rows for this engine
+        #: The name by which outbox rows address this engine, in their column `target`.
         self.name = ""
-        #: tells the relay of a row that is not committed yet
+        #: Starts polling a database for an outbox row whose transaction has not committed yet.
         self.watch: Callable[[str, str], None] = lambda database, row_id: None
-        #: has the relay take the committed rows now, on the caller's thread
+        #: Enqueues the jobs of all committed outbox rows now, on the caller's thread.
         self.take_committed: Callable[[], object] = lambda: None
         #: like `take_committed`, but skips a locked database instead of raising; used by lookups
         self.catch_up: Callable[[], object] = lambda: None
         self.databases: set[str] = set()
-        #: For each database that the relay must not write to, the ids of the rows that the
-        #: application's next add deletes.
+        #: The databases in which a write by the engine could make the application's transactions
+        #: fail. Each maps to the ids of enqueued rows, which the application's next add deletes.
         self.deleted_by_adds: dict[str, list[str]] = {}
         #: by database, the ids of rows whose jobs are in the queue, and that may still be in the
         #: outbox
         self.receipts: dict[str, set[str]] = {}
-        #: row id -> job id, for the latest rows. The two differ only for a duplicate
+        #: The job id of each recently enqueued row, by the row's id. The two ids differ only if the
+        #: row's job duplicated an existing job.
         self.ids: OrderedDict[str, str] = OrderedDict()
-        #: the ids of the rows that were duplicates and whose job ids are in the file, oldest first
+        #: The ids of the rows that duplicated an existing job, and for which the file stores that
+        #: job's id. The oldest comes first.
         self.stored_aliases: SortedSet[str] = SortedSet()
 
     def add_receipt(self, row_id: str, database: str, job_id: str) -> None:
-        """Notes that the row was taken, and which job it has become."""
+        """Records that the outbox row was enqueued as `job_id`, so that it is not enqueued
+        twice."""
         self.receipts.setdefault(database, set()).add(row_id)
         self.ids[row_id] = job_id
         if len(self.ids) > _REMEMBERED:
