@@ -33,8 +33,8 @@ class Extensions(NamedTuple):
     upkeep: Upkeep | None = None
     #: the end of the worker's id, which tells other workers which schedules it declares
     id_suffix: str = ""
-    #: returns for how many ms to delay a job whose task may belong to another release of the
-    #: application, so that another worker can take it. Returns `None` if the job should not wait
+    #: for a job that has failed only because its task is unknown here, returns how many ms it waits
+    #: for a worker of another release. Returns `None` if the job should not wait
     delay_of_unknown: Callable[[Job], int | None] | None = None
     #: whether a CLI command prints the list of running workers, in which case the worker does not
     #: log its own start

@@ -1,4 +1,4 @@
-"""Ends the subprocesses of a handler when its worker process is killed.
+"""Ends the subprocesses of a handler when its worker process dies or is killed.
 
 Each worker process leads a session, and so a process group, which subprocesses inherit. Killing
 the group kills them all. A group within the terminal's session would not do, because the terminal
