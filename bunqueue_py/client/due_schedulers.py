@@ -40,18 +40,19 @@ class DueSchedulers:
             with fail_fast(self._is_late):
                 return self._engine.has_due_scheduler(self._queue, self._waited_ms())
         except StorageError:
-            # The storage is unavailable, or the shared file's owner runs an older release that
-            # lacks this operation.
+            # Stop waiting for the schedulers. Either the storage is unavailable, or the process
+            # that owns the shared file runs an older release without `has_due_scheduler`.
             return False
 
     def wait(self) -> int | None:
-        """Blocks until the wait is over, and returns what is left of the timeout."""
+        """Blocks until the due schedulers have added their jobs, or the time limit has passed.
+        Returns the milliseconds left of the caller's timeout, or `None` if there is no timeout."""
         self.poll()
         while not self.is_over:
             self._engine.clock.wait(Waiter().lock, next_pause_ms(self._waited_ms(), self._limit_ms))
             self.poll()
         if self._timeout_ms is None or self._timeout_ms == 0:
             return self._timeout_ms
-        # Return at least 1 ms. Unlike a timeout of 0, that ends the caller's next wait even during
-        # an outage of the storage.
+        # Return at least 1 ms, since the caller uses the result as the timeout of its next wait.
+        # With a timeout of 0, that wait would block during an outage of the storage.
         return max(1, self._timeout_ms - self._waited_ms())

@@ -10,15 +10,18 @@ from bunqueue_py.storage.postgres import PostgresStorage
 
 
 def location_of(source: object, engine: Engine) -> str:
-    """Returns a text that is equal for managers that may have the same jobs."""
+    """Returns a key for the place where a manager stores its jobs: its file, PostgreSQL schema, or
+    engine in memory. Managers with different keys cannot see each other's jobs."""
     storage = checked_storage(source)
     if isinstance(storage, PostgresStorage):
-        return f"schema {storage.schema}"  # Different addresses may lead to the same database.
+        # Leave out the address, since different addresses may lead to the same database.
+        return f"schema {storage.schema}"
     return f"memory {id(engine)}" if storage is None else str(storage_key(storage))
 
 
 def warn_of_foreign_queue(engine: Engine, queue: str) -> None:
-    # A test may use the application's `Queue` to name a queue of its harness.
+    # Do not warn in tests. A test may pass the application's `Queue` to its `Harness` only to give
+    # the queue's name.
     if engine.is_harness or redirection.running_suites:
         return
     if not any(getattr(worker, "_queue", None) == queue for worker in engine.attached()):

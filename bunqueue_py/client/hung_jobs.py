@@ -1,4 +1,5 @@
-"""What the dashboard and the commands say about functions that still run after their runs ended."""
+"""Describes hung jobs for the dashboard and the command line. A job is hung if its handler still
+runs after its attempt has ended, for example by a timeout."""
 
 from __future__ import annotations
 
@@ -48,7 +49,8 @@ class HungJob(NamedTuple):
 
 
 def hung_jobs(manager: BaseManager, job_id: str | None = None) -> list[HungJob]:
-    """The hung runs of one job or of all jobs, oldest first. A read-only view knows of none."""
+    """Returns the jobs whose handlers still run after their attempts have ended, oldest first.
+    `job_id` limits the result to one job. For a read-only manager, the list is empty."""
     if not isinstance(manager, QueueManager):
         return []
     runs = [run for run in manager.backend.hung_runs() if job_id in (None, run.job_id)]
@@ -78,7 +80,8 @@ def other_problems(report: HealthReport, hung: list[HungJob]) -> list[str]:
     better description of their own."""
     covered = {overdue_problem(job.run.job_id, job.run.worker) for job in hung}
     problems = [problem for problem in report.problems if problem not in covered]
-    # On PostgreSQL, a worker of an older release reports only the number of its hung handlers.
+    # Add a line for each worker whose hung handlers are missing from `hung`. On PostgreSQL, a
+    # worker of an older release reports only how many handlers hang, not their jobs.
     described = {job.run.worker_id for job in hung}
     return problems + [
         f"worker {worker.name!r} has {counted(worker.overdue, 'handler')} hung past the end of "

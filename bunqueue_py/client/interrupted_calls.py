@@ -15,11 +15,13 @@ _LOCKING_PACKAGES = tuple(
 
 
 def interrupts_locked_call(handler_package: str | None) -> bool:
-    """Whether a call that may hold a lock is further up this thread's stack. If so, a signal
-    handler or a finalizer has interrupted that call. A call that runs a job's handler on its own
-    stack holds no lock; see `QueueManager._handler_package`.
+    """Whether the caller is a signal handler or finalizer that has interrupted engine code, which
+    may hold a lock. Searches this thread's stack for a frame of such code.
 
-    This reads the stack, because a flag would have to be set and cleared in every call, and a
+    The search stops at a frame of `handler_package`. That is the testing kit, which runs job
+    handlers inside engine calls, but only while those calls hold no lock.
+
+    A flag cannot replace the search: it would have to be set and cleared in every call, and a
     signal can arrive between taking a lock and setting the flag.
     """
     frame = sys._getframe(2)

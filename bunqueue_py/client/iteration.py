@@ -13,7 +13,7 @@ _PAGE = 100
 
 
 def load_in_pages(engine: Queries, ids: Sequence[str], states: Sequence[JobState]) -> Iterator[Job]:
-    """Yields those of the jobs that are still in one of the states."""
+    """Reads the jobs with these ids, a page at a time, and yields those still in `states`."""
     for start in range(0, len(ids), _PAGE):
         for job in engine.get_many(ids[start : start + _PAGE]):
             if job._state in states:

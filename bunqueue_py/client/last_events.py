@@ -13,8 +13,9 @@ MAX_WAIT_S = 2.0
 manager's file stays open meanwhile, and a listener may be blocked in a call that ends only when the
 manager has closed."""
 MAX_GROWTH = 100
-"""The wait ends when a listener's backlog has grown by this many events. The close delivers those
-events too, so waiting for an overloaded listener would make the close many times longer."""
+"""A closing manager stops waiting for its listeners once a listener's backlog has grown by this
+many events. `close()` must deliver the new events too, so letting the backlog grow further would
+make closing many times slower."""
 _POLL_S = 0.002
 
 
@@ -23,8 +24,8 @@ def wait_for_listeners(inboxes: Iterable[Inbox], seconds: float) -> None:
     than `seconds` or `MAX_WAIT_S`."""
     deadline = elapsed.monotonic() + min(seconds, MAX_WAIT_S)
     mailboxes = [inbox for inbox in inboxes if isinstance(inbox, EventMailbox)]
-    # A mailbox delivers its events in rounds. Wait for two rounds to end, because the one in
-    # progress may lack the newest events.
+    # In each round, a mailbox delivers the events that it held when the round began. Wait for two
+    # rounds to end, because the current round may not include the newest events.
     last_round = {box: box.rounds + 2 for box in mailboxes}
     max_backlog = {box: box.backlog + MAX_GROWTH for box in mailboxes}
     while busy := [box for box in mailboxes if box.is_busy and box.rounds < last_round[box]]:

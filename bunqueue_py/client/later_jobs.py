@@ -1,4 +1,4 @@
-"""The lists "later" and "retrying" of the command and the dashboard."""
+"""Finds the jobs that the command line and the dashboard list as "later" or "retrying"."""
 
 from __future__ import annotations
 
@@ -22,11 +22,12 @@ def find_later(
     **terms: Unpack[SearchTerms],
 ) -> SearchResult:
     """Searches the delayed jobs of the queue (`None`: of all queues), soonest first, and then the
-    jobs that wait for other jobs, newest first. It looks at `look_at` jobs of each kind.
+    jobs that wait for other jobs, newest first. Examines at most `look_at` jobs of each kind. The
+    search was cut short if the result's `looked_at` is below its `total`.
 
-    With `retrying`, searches only the delayed jobs that wait for another attempt after a failed
-    one. Other delayed jobs then count towards neither `look_at` nor `total`, except under an older
-    owner of a shared file. The search was cut short if `looked_at` is below `total`.
+    With `retrying`, searches only the delayed jobs that wait for a retry. Other delayed jobs then
+    count towards neither `look_at` nor `total`, unless the file is shared and its owner runs an
+    older release.
     """
     name = None if queue is None else checked_queue_name(queue)
     wanted = job_filter(terms)

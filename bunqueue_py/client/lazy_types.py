@@ -1,4 +1,5 @@
-"""The classes that signatures of this package name without importing them. See `_lazy_types`."""
+"""Classes for type annotations in modules that must not import them. A name such as
+`lazy_types.Queue` imports its class only when the annotation is evaluated."""
 
 from typing import TYPE_CHECKING
 

@@ -21,8 +21,9 @@ if TYPE_CHECKING:
 
 
 def has_equal_signal(manager: BaseManager, job_id: str, name: str, encoded: bytes | None) -> bool:
-    """Whether the job has that signal with an equal value. The engines compare only bytes, which
-    depend on the order of a dict or set."""
+    """Whether the job has already received the signal `name` with a value equal to `encoded`.
+    Compares the decoded values. The engines compare only bytes, which can differ for equal dicts or
+    sets whose items are in another order."""
     if encoded is None:
         return False
     try:
@@ -37,7 +38,8 @@ def has_equal_signal(manager: BaseManager, job_id: str, name: str, encoded: byte
 
 
 class StepWait:
-    """One call of `step_result`. It polls, because storing a step emits no event."""
+    """Waits until a job has stored the named step, for one call of `step_result`. Polls, because
+    storing a step emits no event."""
 
     def __init__(
         self, manager: BaseManager, job_id: str, name: str, timeout_ms: int | None
@@ -66,9 +68,9 @@ class StepWait:
         # two reads would seem to have finished without the step.
         self._state = self._manager.get_state(self._job_id)
         rows = self._manager._engine.read_steps(self._job_id)
-        # Several rows can have this name. Skip a child's result, which is named after the step that
-        # started the child. Use a signal only if no other step has the name, since anyone can send
-        # a signal with any name.
+        # Several rows can have this name. Ignore "result" rows: they hold a child job's result,
+        # under the name of the step that started the child. Prefer the job's own step to a signal,
+        # since anyone can send a signal with any name.
         named = [row for row in rows if row.name == self._name and row.kind != "result"]
         row = min(named, key=lambda row: row.kind == "signal", default=None)
         self._row = None if row is None or row.status == "open" else row

@@ -9,13 +9,17 @@ from bunqueue_py.errors import BunqueueError
 from bunqueue_py.types import JobState
 
 FIRST_LOOK_MS = 1_000
-"""The time until the queue is first checked. A shorter wait costs no extra call of the engine."""
+"""How long `wait_until_empty` waits before it first checks whether anything takes the queue's jobs.
+A queue that empties sooner is never checked, which saves calls of the engine."""
 _READY = (JobState.WAITING, JobState.PRIORITIZED)
 
 
 class UnservedQueue:
-    """Checks a queue twice during a wait without a timeout, and warns if no job has started or
-    ended in between. The list of workers is not enough, since it omits loops that call `pull`."""
+    """Warns if `wait_until_empty` has no timeout and nothing takes the queue's jobs.
+
+    Reads the queue twice, and warns if no job has started or ended in between. An empty list of
+    workers proves nothing, since a program can also take jobs by calling `pull`.
+    """
 
     def __init__(self, missing: MissingWorker, queue: str, timeout_ms: int | None) -> None:
         self._missing = missing
@@ -43,8 +47,8 @@ class UnservedQueue:
         oldest = engine.get_jobs(queue, _READY, 0, 1, newest_first=False, with_data=False)
         ended = [engine.minute_counts(queue, which)[-1:] for which in (0, 1)]
         look = (oldest[0].id, oldest[0].attempts_made, ended) if oldest else None
-        # Keep this reading to compare with the next one. If no job is ready, `look` is `None`, and
-        # the next reading counts as the first.
+        # Keep this snapshot of the queue, so that the next call can see whether jobs have moved. If
+        # no job is ready, `look` is `None`, and the next call takes the first snapshot.
         if self._first_look is None:
             self._first_look = look
             self.is_over = False
