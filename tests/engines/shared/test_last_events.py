@@ -2,6 +2,7 @@
 
 import threading
 import time
+from contextlib import ExitStack
 from types import SimpleNamespace
 
 import pytest
@@ -118,3 +119,41 @@ def test_a_process_that_takes_over_during_its_close_keeps_its_listeners(owner, p
         Worker("mail", outlive_the_owner, manager=manager).start()
         assert began.wait(TIMEOUT)
     assert [event.job_id for event in events] == [job.id]
+
+
+@pytest.mark.posix
+def test_a_close_succeeds_if_the_owner_freezes_while_the_listeners_finish(owner, path, monkeypatch):
+    manager = QueueManager(path, share="join")
+    manager.events.subscribe(id)
+    manager.push("mail")
+    frozen = []
+    with ExitStack() as stack:
+
+        def freeze_the_owner(inboxes, seconds):
+            stack.enter_context(owner.frozen())
+            stack.enter_context(impatient(manager))
+            frozen.append(owner)
+
+        monkeypatch.setattr(waits, "NOTICES_S", TIMEOUT)
+        monkeypatch.setattr(manager_module, "wait_for_listeners", freeze_the_owner)
+        assert manager.close(TIMEOUT)
+    assert frozen == [owner]
+
+
+@pytest.mark.posix
+def test_a_forked_child_unsubscribes_without_waiting_for_its_parents_events(owner, path):
+    code = """
+    from unittest.mock import patch
+    from bunqueue_py.engines.shared import waits
+
+    with QueueManager(path, share="join") as manager:
+        unsubscribe = manager.events.subscribe(id)
+        if os.fork() == 0:
+            with patch.object(waits, "wait_for_event") as wait:
+                unsubscribe()
+            say("waits:", wait.call_count)
+            os._exit(0)
+        os.wait()
+    """
+    with program(path, code) as parent:
+        assert parent.read() == "waits: 0"

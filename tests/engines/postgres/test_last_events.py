@@ -1,0 +1,25 @@
+"""A manager that closes while its listeners' last events cannot be read."""
+
+import threading
+
+import pytest
+
+from bunqueue_py import QueueManager, StorageError
+from tests.support.waiting import TIMEOUT
+
+pytestmark = pytest.mark.slow
+
+
+def test_a_close_tries_only_once_to_read_the_last_events(storage, monkeypatch):
+    callers = []
+
+    def time_out():
+        callers.append(threading.current_thread())
+        raise StorageError("the table of events is locked")
+
+    manager = QueueManager(storage)
+    manager.events.subscribe(id)
+    manager.push("mail")
+    monkeypatch.setattr(manager.backend.feed, "read", time_out)
+    assert manager.close(TIMEOUT)
+    assert callers.count(threading.current_thread()) == 1
