@@ -1,4 +1,4 @@
-"""`python -m bunqueue_py`."""
+"""Runs the command-line interface for `python -m bunqueue_py`."""
 
 import sys
 

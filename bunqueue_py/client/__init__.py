@@ -5,5 +5,6 @@ from typing import TYPE_CHECKING
 
 from bunqueue_py._util.submodules import load_submodule
 
-if not TYPE_CHECKING:  # A type checker would otherwise accept any name.
+# Hide `__getattr__` from type checkers, which would otherwise accept any attribute of this package.
+if not TYPE_CHECKING:
     __getattr__ = partial(load_submodule, __name__)

@@ -18,9 +18,12 @@ _T = TypeVar("_T")
 
 
 class AsyncTransaction:
-    """Runs the asynchronous adds of the block in the application's transaction. Synchronous adds
-    arrive at `push`, `push_batch` and `add_flows`, which refuse them unless SQLAlchemy has called
-    the code that adds."""
+    """Adds the jobs of a `manager.aio.joining()` block in the application's database transaction.
+
+    Asynchronous calls go through `add`. Synchronous calls go through `push`, `push_batch` and
+    `add_flows`. These three would block the event loop, so they raise `ValidationError`, except in
+    code that SQLAlchemy calls, such as a flush listener.
+    """
 
     def __init__(self, manager: BaseManager, connection: object) -> None:
         import asyncio
@@ -29,7 +32,7 @@ class AsyncTransaction:
         self._bridge = ConnectionBridge(connection, in_lockstep=not manager.backend.runs_threads)
         #: makes adds run one at a time, since a connection can run only one statement at a time
         self._turn = asyncio.Lock()
-        #: the asyncio task that holds `_turn` for an add
+        #: the asyncio task that is adding jobs now, and holds the lock `_turn`; otherwise `None`
         self._adding: asyncio.Task[Any] | None = None
         self._has_ended = False
         self._transaction: Transaction | None = None
@@ -43,7 +46,8 @@ class AsyncTransaction:
         return self._transaction
 
     async def end(self) -> None:
-        """Waits for the adds that have been called, so that none writes after the commit."""
+        """Waits for all pending calls of `add`, and makes later calls fail, so that no job is
+        written after the application has committed."""
         import asyncio
 
         try:
