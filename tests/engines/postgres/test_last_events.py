@@ -11,15 +11,18 @@ pytestmark = pytest.mark.slow
 
 
 def test_a_close_tries_only_once_to_read_the_last_events(storage, monkeypatch):
-    callers = []
+    closing_thread = threading.current_thread()
+    errors = []
 
     def time_out():
-        callers.append(threading.current_thread())
-        raise StorageError("the table of events is locked")
+        if threading.current_thread() is not closing_thread:
+            return 0
+        errors.append(StorageError("the table of events is locked"))
+        raise errors[-1]
 
     manager = QueueManager(storage)
     manager.events.subscribe(id)
     manager.push("mail")
     monkeypatch.setattr(manager.backend.feed, "read", time_out)
     assert manager.close(TIMEOUT)
-    assert callers.count(threading.current_thread()) == 1
+    assert len(errors) == 1
