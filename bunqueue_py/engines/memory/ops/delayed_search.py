@@ -20,7 +20,8 @@ from bunqueue_py.model.search import ALL_JOBS, SearchFilter, is_retrying
 from bunqueue_py.types import JobState
 
 _Keyed = tuple[int, JobRecord]
-"""A record's key in a `DelayedIndex`, and the record. The key's time is on the engine's clock."""
+"""A delayed job's sort key and its record. The key contains the job's due time, converted to the
+engine's clock so that keys from different indexes can be compared."""
 
 
 def find_delayed(

@@ -41,15 +41,19 @@ def add_failure_call(state: State, failed: JobRecord, call_id: str, now: int) ->
 
 
 def has_free_start(record: JobRecord) -> bool:
-    """Whether the job is the `on_failure` call for a job that never started. Such a call waits for
-    the queue's rate limit like any job, but its start is not counted. If these calls counted
-    against the limit, each would make one more job expire, until only `on_failure` calls ran."""
+    """Whether the job's start is not counted against the queue's rate limit. This is true of a job
+    that calls `on_failure` for a job that never started, for example because its ttl ran out.
+
+    The call still waits for the rate limit like any job. But if the call used up a start, one more
+    waiting job would expire and cause another call, until only `on_failure` calls ran.
+    """
     failed_job = None if record.extras is None else record.extras.failed_job
     return failed_job is not None and json.loads(failed_job)[STARTED] is None
 
 
 def admit_own_job(state: State, queue: QueueState, record: JobRecord, now: int) -> None:
-    """Makes a job ready that the engine itself has created, and that no limit may refuse."""
+    """Adds a job that the engine itself has created, such as an `on_failure` call, to the queue's
+    ready jobs. Checks no limits, because the job must not be refused."""
     record.created_ms = record.run_at_ms = record.entered_ms = now
     queue.admitted += 1
     queue.shard.backlog_bytes += len(record.data)

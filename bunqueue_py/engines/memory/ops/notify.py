@@ -43,13 +43,14 @@ def emit(
 
 
 def cancel_reason(failure: Failure) -> str:
-    """The reason that the `Cancellation` of a failed run gives."""
+    """Returns the cancellation reason to report to a handler that is still running when its run is
+    ended with `failure`."""
     return _REASONS.get(failure.reason, LOCK_LOST)
 
 
 def interrupt(shard: Shard, delivery: Delivery | None, reason: str) -> None:
-    """Tells the run's `Cancellation` and its worker that the run has ended, although its handler
-    has not returned."""
+    """Signals cancellation to a job's running handler, and notifies the worker. Used when the
+    engine ends a run before the handler has returned, for example at a timeout."""
     if delivery is None:
         return
     cancellation = getattr(delivery, "cancellation", None)
