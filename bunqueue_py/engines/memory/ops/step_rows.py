@@ -1,4 +1,4 @@
-"""What happens to a job's steps when the job changes. Called under the shard's lock."""
+"""Helpers that find, store and reset the saved steps of a job. Called under the shard's lock."""
 
 from __future__ import annotations
 
@@ -26,7 +26,8 @@ def find_step(record: JobRecord, key: StepKey) -> StepRow | None:
 
 
 def awaited_step(record: JobRecord) -> StepRow | None:
-    """The open sleep or signal for which the job was suspended."""
+    """Returns the unfinished step (a sleep, or a wait for a signal) for which the job was
+    suspended, or `None`."""
     step_state = record.extras and record.extras.step_state
     row = find_step(record, step_state.awaits) if step_state and step_state.awaits else None
     return row if row is not None and row.status == "open" else None
@@ -45,8 +46,8 @@ def put_step(state: State, record: JobRecord, row: StepRow, *, by_run: bool) -> 
     if extras.steps is None:
         extras.steps = JobSteps()
     # A run that stores a step has made progress, so earlier attempts and stalls no longer count
-    # against the job's limits. The job's row is written only if this changes the row, so most steps
-    # need just one SQL statement.
+    # against the job's limits. Record this only once per attempt. Later steps then need one SQL
+    # statement for the step, and none for the job's row.
     if by_run and (extras.step_state is None or extras.step_state.forgiven != record.attempts_made):
         extras.step_state = StepState(record.attempts_made)
         extras.stall_count = 0
@@ -59,7 +60,9 @@ def put_step(state: State, record: JobRecord, row: StepRow, *, by_run: bool) -> 
 
 
 def prepare_retry(state: State, record: JobRecord, *, fresh: bool) -> None:
-    """Deletes the steps that a retry runs again. A failed loop keeps its cursor."""
+    """Deletes the saved steps that a retry of the job must run again: the failed steps, or all
+    steps with `fresh`. Without `fresh`, a failed loop step keeps its position, and resumes from
+    there."""
     extras = record.extras
     if extras is None or extras.steps is None:
         return

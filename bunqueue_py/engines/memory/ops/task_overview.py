@@ -46,8 +46,8 @@ def _count_state(
 
 
 def _ready_since(record: JobRecord, wall_shift_ms: int) -> int:
-    """Returns when the job became ready, on the engine's clock. A delayed job is ready from the
-    time when it is due, even before a worker has moved it."""
+    """Returns when the job became ready, on the engine's clock. A delayed job counts as ready from
+    its due time, even if it is still in the index of delayed jobs."""
     extras = record.extras
     if extras is not None and extras.by_wall_clock:
         return record.run_at_ms + wall_shift_ms
@@ -57,8 +57,9 @@ def _ready_since(record: JobRecord, wall_shift_ms: int) -> int:
 def _sources(
     queue: QueueState, job_state: JobState, now: int, wall: int
 ) -> list[Iterable[JobRecord]]:
-    """The records in that state. `QueueState.streams` would hold the lock several times as long,
-    because it makes a tuple for each delayed job."""
+    """Returns iterables that together yield the queue's records in that state. Avoids
+    `QueueState.streams`, which builds a tuple for each delayed job, and so would hold the shard's
+    lock several times as long."""
     indexes = ((queue.delayed, now), (queue.by_wall_clock, wall))
     if job_state in (JobState.WAITING, JobState.PRIORITIZED):
         high = job_state is JobState.PRIORITIZED

@@ -1,5 +1,9 @@
-"""Log records that a keeper could not deliver, because its parent had died. They wait in the file
-for the next owner, so that the application's log and error tracker learn of the crash."""
+"""Saves log records that could not reach the application because its process had died.
+
+The records come from the keeper, a child process that owns the database file for the application.
+The next process that opens the file logs them, so that the application's log and error tracker
+learn of the crash.
+"""
 
 from __future__ import annotations
 
@@ -12,13 +16,15 @@ UNLOGGED_KIND = "unlogged"
 
 
 def save_unlogged(state: State, records: list[dict[str, Any]]) -> None:
-    """Marks undelivered log records for the file. Each record is a dict of its attributes."""
+    """Has the storage save log records that could not be delivered to the application. Each record
+    is a dict of its attributes."""
     if records:
         _mark_row(state, records)
 
 
 def log_unlogged(state: State, records: list[dict[str, Any]]) -> None:
-    """Logs the records that an earlier owner has saved in the file, and deletes their row."""
+    """Logs the undelivered records that an earlier process has saved in the database file, and
+    deletes them from the file."""
     # The command line lacks the application's log handlers, so it leaves the records in the file
     # for the application.
     is_command = state.storage is not None and state.storage._is_for_command

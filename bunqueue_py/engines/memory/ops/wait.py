@@ -1,8 +1,8 @@
 """Waiting for a job's outcome, or for a queue to be empty.
 
-The call that ends a job wakes the waiting callers before it journals the change. A wait therefore
-makes the change survive a kill before it returns. Otherwise the caller could act on a result, and
-the job could still run again.
+The thread that finishes a job wakes the waiting callers before it writes the outcome to the
+journal. Each wait therefore saves the outcome itself before it returns. Otherwise the caller could
+act on a result, and the job could still run again after a crash.
 """
 
 from __future__ import annotations
@@ -103,8 +103,9 @@ async def wait_for_result_async(state: State, job_id: str, timeout_ms: int | Non
 
 
 def _journal_outcome(state: State, job_id: str, queue: QueueState | None) -> bool:
-    """Journals the end of the job. Returns `False` if the caller must wait for a commit instead.
-    `queue` is `None` if the job is not in memory."""
+    """Writes the job's outcome to the journal, so that it survives a crash. Returns `False` if the
+    journal is full; the caller must then wait for a commit. `queue` is `None` if the job is not in
+    memory."""
     if state.storage is None:
         return True
     if queue is None:
@@ -115,15 +116,16 @@ def _journal_outcome(state: State, job_id: str, queue: QueueState | None) -> boo
         # that, there may be nothing to write to the journal.
         with queue.lock:
             if queue.shard.status == CLOSED:
-                return True  # The close writes all changes.
+                # Closing the manager saves all changes, including this outcome.
+                return True
     return journal_without_waiting(state)
 
 
 def call_when_done(
     state: State, job_id: str, callback: Callable[[Any, Exception | None], None]
 ) -> Callable[[], None]:
-    """Calls `callback` later, with no lock held, with what `wait_for_result` would return or raise.
-    Returns a function that ends the wait."""
+    """Calls `callback(result, error)` when the job has ended, with no lock held. The arguments are
+    what `wait_for_result` would return or raise. Returns a function that cancels the callback."""
     watcher = Watcher(None)
     first_call = threading.Lock()
 
@@ -216,9 +218,10 @@ def _watch(state: State, job_id: str, watcher: Watcher) -> QueueState | None:
 
 
 def _request_flush(state: State) -> None:
-    """Makes workers report the outcomes that they hold back for a batch. If the heartbeat thread
-    has no pass scheduled, there are no such outcomes. Scheduling one then would be wrong: no thread
-    would run the pass, which would look like a frozen process."""
+    """Wakes the heartbeat thread, so that workers report the job outcomes that they are holding
+    back for a batch. Does nothing if that thread has no wake-up scheduled, since no outcomes are
+    held back then. No thread would serve a new wake-up, and the missed wake-up would be mistaken
+    for a frozen process."""
     if state.beat_alarm.due_ms < NEVER:
         state.beat_alarm.set(state.now())
 
@@ -252,8 +255,8 @@ def _unfinished(state: State, job_id: str, *, blocking: bool) -> WaitTimeoutErro
 def _warn_of_endless_wait(
     state: State, queue: QueueState, job_id: str | None, *, blocking: bool
 ) -> None:
-    """Logs a warning if the caller itself keeps the job or queue from being finished. Without a
-    timeout it would never learn why."""
+    """Logs a warning if the waiting caller itself keeps the job or queue from finishing, as when a
+    handler waits for its own job. Without a timeout, such a wait would hang with no explanation."""
     record = None if job_id is None else state.index.get(job_id)
     if job_id is None or record is not None:
         why = reasons.held_up_by_caller(state, queue, record, blocking=blocking)

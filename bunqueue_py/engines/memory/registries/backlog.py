@@ -21,8 +21,9 @@ class Backlog:
     """Compares the sum of all `Shard.backlog_bytes` with `backlog_alarm_bytes`. It has its own
     lock, under which no other lock is taken.
 
-    So that an add need not look at other shards, each shard may grow by an equal part of what is
-    left below the threshold. Only a shard that has used up its part calls `review`.
+    Adding a job should not have to sum up all shards. So the bytes that remain below the threshold
+    are divided equally among the shards, and a shard calls `review` only when it has used up its
+    share.
     """
 
     def __init__(self, context: Context, shards: Sequence[Shard]) -> None:

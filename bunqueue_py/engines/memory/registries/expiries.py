@@ -1,4 +1,5 @@
-"""When each queue next has something that expires: a key, a limit, or the empty queue itself."""
+"""Tracks when each queue next needs a clean-up: when a deduplication key or a rate limit expires,
+or when the queue has been empty long enough to be deleted."""
 
 from __future__ import annotations
 
@@ -10,14 +11,15 @@ from bunqueue_py.engines.runtime.alarms import NEVER, Alarm, DueTime
 
 class Expiries:
     """The time of each queue's next clean-up. Only the earliest time of a queue is kept, because
-    that clean-up finds the next one. This object has its own lock, under which no other lock is
-    taken."""
+    each clean-up schedules the following one. This object has its own lock, under which no other
+    lock is taken."""
 
     def __init__(self, alarm: Alarm) -> None:
         self.due = DueTime(alarm)
         self._lock = make_lock("expiries", LEAF)
         self._times_ms: dict[str, int] = {}
-        #: An entry is stale if `_times_ms` has another time for its queue.
+        #: A heap of (clean-up time, queue name). An entry is ignored if `_times_ms` has another
+        #: time for its queue.
         self._heap: list[tuple[int, str]] = []
 
     def plan(self, queue: str, time_ms: int | None) -> None:
@@ -29,7 +31,8 @@ class Expiries:
 
     def note(self, queue: str, time_ms: int) -> None:
         """Records when the queue needs a clean-up, without waking or starting the maintenance
-        thread. The time takes effect after the next clean-up that `plan` has scheduled."""
+        thread. The thread sees this time only when it next cleans up, as after a call of `plan` for
+        any queue."""
         if time_ms >= self._times_ms.get(queue, NEVER):
             return
         with self._lock:

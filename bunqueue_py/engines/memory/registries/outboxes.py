@@ -11,14 +11,15 @@ ALIAS_KIND = "alias"
 OUTBOX_KIND = "outbox"
 RECEIPT_KIND = "receipt"
 DELETED_BY_ADDS = "deleted by adds"
-"""The value that the file stores for a database in `Outboxes.deleted_by_adds`. For any other
-database with an outbox, it stores `True`."""
+"""The queue's file has a metadata row for each application database with an outbox. The row has
+this value if the database is in `Outboxes.deleted_by_adds`, and `True` otherwise."""
 _REMEMBERED = 100_000
 
 
 class Outboxes:
-    """The databases with an outbox, and the rows that were taken from them. The relay sets the
-    name and the functions, and its lock guards the receipts."""
+    """Tracks the application's databases that have an outbox table, and which outbox rows have been
+    enqueued. The engine's `Relay` sets `name`, `watch`, `take_committed` and `catch_up`. A lock of
+    the `Relay` guards `receipts`."""
 
     def __init__(self) -> None:
         #: The name by which outbox rows address this engine, in their column `target`.
@@ -30,17 +31,18 @@ class Outboxes:
         #: like `take_committed`, but skips a locked database instead of raising; used by lookups
         self.catch_up: Callable[[], object] = lambda: None
         self.databases: set[str] = set()
-        #: The databases in which a write by the engine could make the application's transactions
-        #: fail. Each maps to the ids of enqueued rows, which the application's next add deletes.
+        #: The databases whose outbox rows the application deletes itself, when it next adds a job.
+        #: A deletion by the engine could make the application's transactions fail there. Each
+        #: database maps to the ids of the rows that have been enqueued and may be deleted.
         self.deleted_by_adds: dict[str, list[str]] = {}
-        #: by database, the ids of rows whose jobs are in the queue, and that may still be in the
-        #: outbox
+        #: For each database, the ids of the rows that have been enqueued and may still be in the
+        #: outbox table. This keeps a row from being enqueued twice.
         self.receipts: dict[str, set[str]] = {}
         #: The job id of each recently enqueued row, by the row's id. The two ids differ only if the
         #: row's job duplicated an existing job.
         self.ids: OrderedDict[str, str] = OrderedDict()
-        #: The ids of the rows that duplicated an existing job, and for which the file stores that
-        #: job's id. The oldest comes first.
+        #: The ids of the outbox rows whose entry in `ids` is also saved in the queue's file, oldest
+        #: first. These are rows whose job duplicated an existing job.
         self.stored_aliases: SortedSet[str] = SortedSet()
 
     def add_receipt(self, row_id: str, database: str, job_id: str) -> None:

@@ -11,10 +11,11 @@ their queue read nothing from the disk."""
 
 
 class Payloads:
-    """Tracks the long payloads that were committed last, and those that could not be read.
+    """Tracks the large job payloads that were saved most recently and are still in memory, and the
+    payloads that could not be read from the file.
 
-    It needs no lock: only the thread that commits uses the recent payloads, and each use of
-    `unreadable` is one operation on a dictionary.
+    No lock is needed: only the thread that commits uses `_recent`, and each use of `unreadable` is
+    a single dictionary operation.
     """
 
     def __init__(self) -> None:
@@ -24,7 +25,8 @@ class Payloads:
         self.unreadable: dict[str, str] = {}
 
     def note_commit(self, job_id: str, data: bytes | None) -> None:
-        """Notes the payload that the file now has for the job (`None`: no long one)."""
+        """Records `data`, which has just been committed, as the newest large payload in memory.
+        With `None`, the job no longer has a large payload, and its entry is only removed."""
         self._recent_bytes -= len(self._recent.pop(job_id, b""))
         if data is not None:
             self._recent[job_id] = data
