@@ -1,1 +1,2 @@
-"""The rules that all engines share. They get a `Context`, and never the engine's jobs."""
+"""The logic that all engines share. These functions may take a `Context` (configuration, clock and
+so on), but have no access to an engine's store of jobs."""

@@ -1,14 +1,17 @@
-"""How jobs are run after their process was lost, so that a job that kills its process runs out of
-attempts before the jobs beside it do. `claimable` and `_start` in `07_claiming.sql` have the same
-rules for PostgreSQL."""
+"""The rules for running a job again after the process that held it has died.
+
+A job that crashes its process also interrupts the other jobs in that process. These rules make the
+crashing job run out of attempts before the others do. `claimable` and `_start` in `07_claiming.sql`
+have the same rules for PostgreSQL.
+"""
 
 from __future__ import annotations
 
 from bunqueue_py.model.job import ExtrasRow, JobExtras
 
 ISOLATE_AFTER = 2
-"""The number of lost runs after which a job runs alone. With the default of three attempts, the job
-then has one attempt left."""
+"""After this many of a job's runs were lost, as in a crash, the job runs with no other job in its
+process. With the default of three attempts, the job then has one attempt left."""
 
 
 def was_lost(extras: JobExtras | ExtrasRow | None) -> bool:
@@ -18,6 +21,9 @@ def was_lost(extras: JobExtras | ExtrasRow | None) -> bool:
 
 
 def needs_isolation(extras: JobExtras | ExtrasRow | None) -> bool:
-    """Whether the job runs alone in its process. A worker claims such a job as unstarted, so that a
-    crash does not count as an attempt while the job waits for other handlers to return."""
+    """Whether the job has lost so many runs, as in crashes, that it must run alone in its process.
+
+    Such a job first waits for the other handlers to return. The worker claims it without marking it
+    as started, so that a crash during this wait does not count as an attempt.
+    """
     return extras is not None and extras.stall_count >= ISOLATE_AFTER

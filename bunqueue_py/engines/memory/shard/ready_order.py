@@ -12,8 +12,16 @@ _Part = dict[JobRecord, bool]
 
 
 class ReadyOrder:
-    """The ready records of a queue's groups, in the same five parts as in a `ReadyQueue`. Each part
-    is in the order in which its records became ready. Adding and removing are O(1)."""
+    """An index of the ready records of all groups of a queue, for listings.
+
+    It has five parts, each in the order in which its records became ready:
+
+    - `lane`: new FIFO jobs with priority 0.
+    - `high`, `low`: jobs with a priority above 0, and the remaining jobs.
+    - `high_promoted`, `low_promoted`: used instead of these two for jobs that were delayed.
+
+    Adding and removing are O(1).
+    """
 
     __slots__ = ("high", "high_promoted", "lane", "low", "low_promoted")
 
@@ -25,7 +33,8 @@ class ReadyOrder:
         self.high_promoted: _Part = {}
 
     def push(self, record: JobRecord, *, by_time: bool = False) -> None:
-        """Adds a record that goes to its group's heap. `by_time`: it was delayed."""
+        """Adds a record to this index after it was pushed on its group's heap of ready jobs.
+        `by_time` says that the job was delayed and has become due."""
         if record.priority > 0:
             part = self.high_promoted if by_time else self.high
         else:
