@@ -30,7 +30,8 @@ def set_up_django() -> None:
         return
     try:
         _ = import_module("django.conf").settings.INSTALLED_APPS
-    except Exception as error:  # The application may prepare its settings when it is imported.
+    except Exception as error:
+        # Only warn, because the settings may become loadable once the application is imported.
         logging.getLogger("bunqueue_py.worker").warning(
             "Django is not set up, because %s=%s cannot be loaded: %s",
             SETTINGS,
@@ -42,8 +43,9 @@ def set_up_django() -> None:
 
 
 def closing_connections(handler: Any) -> Any:
-    """Wraps a handler, or each one of a mapping, so that each run treats Django's connections as a
-    request does. Without Django, returns the handler itself."""
+    """Wraps a handler so that stale Django database connections are closed around each job, as
+    Django does for a request. For a mapping, wraps each handler in it. Without Django, returns
+    `handler` unchanged."""
     if not may_use_django():
         return handler
     if isinstance(handler, Mapping):

@@ -15,15 +15,17 @@ _log = logging.getLogger("bunqueue_py.storage")
 
 
 class Faults:
-    """The current faults of one engine. Any thread may call it, with no lock held."""
+    """The ongoing errors of one engine, which `health()` reports. Any thread may call the methods,
+    with no lock held."""
 
     def __init__(self) -> None:
         self._lock = make_lock("faults", LEAF)
         self._texts: dict[str, str] = {}
 
     def begin(self, key: str, text: str, error: BaseException | None = None) -> None:
-        """Notes that the activity `key` has failed. Only its first failure in a row is logged,
-        with the traceback of `error`; `health()` shows the latest text."""
+        """Records that the operation named `key` has failed, so that `health()` shows `text` until
+        `end(key)` is called. Of consecutive failures only the first is logged, with the traceback
+        of `error`."""
         with self._lock:
             is_new = key not in self._texts
             self._texts[key] = text
@@ -31,7 +33,8 @@ class Faults:
             log(_log, logging.ERROR, "%s", text, exc_info=error)
 
     def end(self, key: str) -> None:
-        """Notes that the activity `key` has succeeded. Cheap if it had not failed."""
+        """Records that the operation named `key` has succeeded, which removes its error from
+        `health()`. The call is cheap if the operation had not failed."""
         if key not in self._texts:
             return
         with self._lock:

@@ -12,7 +12,11 @@ def scan_interval_ms(running: int) -> int:
 
 class HandlerScan(NamedTuple):
     """The result of a scan of a worker's running handlers, which is reused until `expires_ms`.
-    `WorkerLoad` describes the other fields."""
+
+    - `overdue`: how many handlers still run although their runs have ended, as by a timeout.
+    - `busy_since_ms`: when the longest-running handler started.
+    - `replaced`: how many of the overdue handlers no longer count against `concurrency`.
+    """
 
     overdue: int
     busy_since_ms: int | None

@@ -19,8 +19,9 @@ from bunqueue_py.workers.executors.base import ExecutorSetup, Finished
 
 
 class AsyncAcks:
-    """The acks that have not reached the engine, and the calls that must keep their order with
-    them. `engine` is a function because a worker can switch engines."""
+    """Buffers the acks of an async worker, and sends them to the engine. Other engine calls that
+    must stay in order with the acks, such as requeues, also go through this class. `engine` is a
+    function because a worker can switch engines."""
 
     def __init__(
         self,
@@ -39,13 +40,14 @@ class AsyncAcks:
         self._flush_and_claim = flush_and_claim
         #: completed jobs, to be acked together at the end of this iteration of the loop
         self.held: list[Finished] = []
-        #: when the heartbeat thread sends `held` in case a handler blocks the loop. Set only if the
-        #: engine sends acks over a network
+        #: The deadline for sending the acks in `held`. If a handler blocks the event loop past this
+        #: time, the heartbeat thread sends them. Set only if the engine sends acks over a network.
         self._due_ms: int | None = None
         self._lock = make_lock(f"acks of {setup.name}", LEAF)
         #: the calls that `send_soon` has passed to a thread, and that have not returned
         self.sending: set[asyncio.Future[None]] = set()
-        #: the calls in `sending` that carry one ack over a network. No claim waits for these calls
+        #: The calls in `sending` that each send one ack over a network. The worker may claim more
+        #: jobs while these calls are in progress.
         self.single: set[asyncio.Future[None]] = set()
 
     def hold(self, job: Job, result: bytes | None) -> None:
@@ -75,7 +77,8 @@ class AsyncAcks:
         if self._engine().ack_calls is not None:
             self.ack_singly(batch)
         else:
-            # The loop must not block if the journal is full. The next claim waits for room instead.
+            # Do not wait for space if the journal is full, since that would block the event loop.
+            # The worker's next claim waits for space instead.
             with without_waiting():
                 self.send_soon(partial(self._ack, batch))
         self._changed.set()
@@ -103,17 +106,22 @@ class AsyncAcks:
         return None
 
     def delays_claim(self) -> bool:
-        """Whether a call is under way that the next claim must wait for."""
+        """Whether the worker must wait before it claims more jobs, because an engine call from
+        `send_soon` is still in progress. Acks sent over a network (`single`) do not count."""
         return len(self.sending) > len(self.single)
 
     def send_soon(
         self, fn: Callable[[], None], threads: ThreadPool | None = None
     ) -> asyncio.Future[None] | None:
-        """Calls `fn`, which uses the engine, either at once or on another thread.
+        """Calls `fn`, which uses the engine, either directly or on another thread.
 
-        On the event loop, `fn` is passed to `threads` if they are given. Otherwise, if `fn` could
-        wait for the owner of a shared file, it is passed to one thread that keeps the calls in
-        order. Both cases return a future that never fails. A direct call returns `None`.
+        If the caller is on the worker's event loop, `fn` runs on another thread in two cases:
+
+        - `threads` is given: `fn` runs in that pool.
+        - The engine may have to wait for the process that owns a shared file: `fn` runs on the
+          single thread `worker_calls`, which keeps the calls in order.
+
+        Both cases return a future that never fails. A direct call returns `None`.
         """
         thread = threads or self._engine().worker_calls
         loop = self._loop.event_loop
@@ -141,8 +149,9 @@ class AsyncAcks:
         self._changed.set()
 
     async def send_and_wait(self, fn: Callable[[], None]) -> None:
-        """Passes `fn` to `send_soon`, and waits until `fn` has returned. Ignores a cancellation of
-        the task, because the callers are cleaning up."""
+        """Runs the engine call `fn`, on another thread if necessary, and waits until it has
+        returned. Keeps waiting if the asyncio task is cancelled, because the callers are cleaning
+        up."""
         sending = self.send_soon(fn)
         while sending is not None and not sending.done():
             with contextlib.suppress(asyncio.CancelledError):

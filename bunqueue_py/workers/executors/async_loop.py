@@ -18,14 +18,16 @@ class ExecutorLoop:
         self._name = name
         self.event_loop: asyncio.AbstractEventLoop | None = None
         self.own_thread: LoopThread | None = None
-        #: when the heartbeat pinged the loop; `None` once the loop has answered
+        #: When the heartbeat thread scheduled a callback to test whether the event loop is blocked.
+        #: It is `None` once the loop has run that callback.
         self._pinged_ms: int | None = None
         self.thread_id: int | None = None
         self._throttle = LogThrottle("bunqueue_py.worker", now)
 
     def start(self, shared: SharedLoop, first: Callable[[], None]) -> None:
-        # Do not wait for the loop, which another worker's handler may be blocking. Set `event_loop`
-        # afterwards, so that no other callback of this executor comes first.
+        # Schedule `first` without waiting for it, because another worker's handler may be blocking
+        # the loop. Set `event_loop` only afterwards: `call_soon` does nothing until then, so no
+        # other callback of this executor can run before `first`.
         shared.loop.call_soon_threadsafe(first)
         self.event_loop = shared.loop
 
@@ -36,7 +38,9 @@ class ExecutorLoop:
 
     @property
     def is_stuck(self) -> bool:
-        """Whether the application's loop is closed, or cannot run while this thread waits."""
+        """Whether waiting for the application's event loop would block forever. That is so if the
+        loop is closed, or if it is stopped and the caller is the thread that would run it. Always
+        false if the worker has started its own loop."""
         loop = self.event_loop
         if loop is None or self.own_thread is not None:
             return False
