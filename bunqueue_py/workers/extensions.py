@@ -13,7 +13,7 @@ class Upkeep(Protocol):
     """Periodic work that accompanies a set of workers, such as keeping their schedules stored."""
 
     interval_ms: int
-    #: how the ids of the declared schedulers begin
+    #: the common prefix of the ids under which the workers' schedules are stored
     prefix: str
 
     def start(self) -> None:
@@ -21,7 +21,7 @@ class Upkeep(Protocol):
         engine runs threads."""
 
     def update(self) -> None:
-        """Does the work once."""
+        """Does the periodic work once, such as storing the workers' schedules."""
 
 
 class Extensions(NamedTuple):
@@ -29,21 +29,23 @@ class Extensions(NamedTuple):
 
     #: returns the retry rules for a job name, or `None` if the worker's own rules apply
     retry_rules_of: Callable[[str], RetryRules | None] | None = None
-    #: keeps the declared schedules stored while the worker runs
+    #: the periodic work that keeps the schedules declared in the code stored in the engine
     upkeep: Upkeep | None = None
     #: the end of the worker's id, which tells other workers which schedules it declares
     id_suffix: str = ""
-    #: for a job that has failed only because its task is unknown here, returns how many ms it waits
-    #: for a worker of another release. Returns `None` if the job should not wait
+    #: a function for a job that has failed only because this worker does not know its task. Returns
+    #: how many ms to delay the job, so that a worker with another version of the application can
+    #: run it, or `None` if the job should not wait
     delay_of_unknown: Callable[[Job], int | None] | None = None
     #: whether a CLI command prints the list of running workers, in which case the worker does not
     #: log its own start
     is_announced: bool = False
-    #: what the command prints in place of the names of the handlers
+    #: the names that a CLI command lists for this worker at start-up, instead of its handlers'
+    #: names
     announced_names: Sequence[str] = ()
     #: whether a worker with `max_hung` closes with `StuckWorkerError` when all its slots hang
     closes_when_stuck: bool = False
-    #: the modules that the command has imported, which each worker process imports too
+    #: the modules that the CLI command has imported, which each worker process imports too
     modules: Sequence[str] = ()
     #: whether the tasks are declared to run in worker processes. The worker's `executor` option
     #: does not show this in tests with a `Harness`

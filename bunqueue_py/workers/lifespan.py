@@ -39,7 +39,8 @@ CLEAN_UP_S = 5.0
 FORCED_S = 1.0
 """How long a forced close waits for the lifespan functions."""
 LOOP_S = 0.25
-"""Replaces `CLEAN_UP_S` if there are no lifespan functions, and only the loop has to end."""
+"""The least time that a close allows the shared event loop to end, if there are no lifespan
+functions."""
 
 
 class Lifespan:
@@ -107,8 +108,8 @@ class Lifespan:
             worker._join_lifespan(self, self._loop)
 
     def wait_until_open(self) -> None:
-        """Waits until all functions have reached their `yield`, or raises the error of the function
-        that has failed before it."""
+        """Waits until all lifespan functions have reached their `yield`. If one of them fails
+        before its `yield`, raises that error."""
         wait_in_steps(lambda seconds: bool(futures.wait([self.opened], seconds).done), None)
         self.opened.result()
 
@@ -120,7 +121,8 @@ class Lifespan:
             self._close()
 
     def seconds_to_wait(self, timeout_s: float | None, *, force: bool = False) -> float | None:
-        """How long a close with this timeout waits for `ended`."""
+        """Returns how many seconds a `close()` with this timeout waits for the lifespan functions
+        and the event loop to end. `None` means no limit."""
         least_s = CLEAN_UP_S if self._functions else LOOP_S
         if force:
             return min(least_s, FORCED_S)
@@ -131,8 +133,8 @@ class Lifespan:
         return None if timeout_s is None else max(least_s, timeout_s)
 
     def wait_for_end(self, timeout_s: float | None, *, force: bool = False) -> None:
-        """Waits until the functions have cleaned up. Returns at once if a worker still runs, or if
-        the clean-up needs the caller's own thread or event loop."""
+        """Waits until the lifespan functions have run the code after their `yield`. Returns at once
+        if a worker still runs, or if that code needs the caller's own thread or event loop."""
         if self._thread in (None, threading.current_thread()) or not self._all_ended.done():
             return
         if self._has_timed_out or (self._loop is not None and running_loop() is self._loop.loop):
@@ -163,7 +165,8 @@ class Lifespan:
         try:
             for function in self._functions:
                 self._open_parts.callback(self._run_second_half, self._run_first_half(function))
-        except BaseException as error:  # The thread that starts the workers raises it.
+        except BaseException as error:
+            # Pass the error through `opened` to the thread that starts the workers.
             self.abort()
             self.opened.set_exception(error)
         else:
@@ -184,8 +187,9 @@ class Lifespan:
         return partial(run, block.__exit__, None, None, None)
 
     def _close_workers(self, error: BaseException) -> None:
-        """Closes the workers after a lifespan function has failed at its `yield`. Otherwise jobs
-        would run without the resources that the function had opened."""
+        """Closes the workers after an async lifespan function has failed while it was suspended at
+        its `yield`, as when a task of its task group raises. Otherwise jobs would run without the
+        resources that the function had opened."""
         if not self._is_harness:  # The Harness has no thread that could close them.
             for worker in self._workers:
                 worker._close_for_error(error)
@@ -203,11 +207,12 @@ class Lifespan:
 
 
 class _HeldOpen:
-    """Runs both halves of an async lifespan function in one asyncio task, as task groups and cancel
-    scopes require. `on_early_error` is called if the function fails while it waits at its `yield`,
-    which happens if a task of its task group raises.
+    """Runs an async lifespan function, before and after its `yield`, in a single asyncio task, as
+    task groups and cancel scopes require. `on_early_error` is called if the function fails while it
+    waits at its `yield`, which happens if a task of its task group raises.
 
-    The coroutines do not raise the function's error, because `SystemExit` would stop the loop.
+    The function's error is stored, and `open` or `close` raises it on the caller's thread. Raised
+    in the task, a `SystemExit` would stop the event loop.
     """
 
     def __init__(

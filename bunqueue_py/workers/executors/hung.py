@@ -1,4 +1,5 @@
-"""Finds the handlers that hang, and decides which of them give up their slots (`max_hung`)."""
+"""Finds the handlers that still run after their jobs' timeouts. Up to `max_hung` of them stop
+counting against `concurrency`, so that other jobs can run in their place."""
 
 from __future__ import annotations
 
@@ -18,7 +19,8 @@ HUNG_AFTER_MS = 1_000
 
 
 class StuckWorkerError(BunqueueError):
-    """Ends a command whose worker has no slot left, so that a service manager restarts it."""
+    """Ends a CLI command whose worker cannot start jobs because all its handlers hang. A service
+    manager can then restart the command."""
 
 
 class Runners(Protocol):
@@ -26,20 +28,23 @@ class Runners(Protocol):
     the call of a coroutine."""
 
     def handlers_that_may_hang(self) -> Mapping[Any, Sequence[Job]]:
-        """The jobs of each runner whose handler has not returned."""
+        """Returns the jobs whose handlers have not returned, by the runner (a thread's slot or a
+        coroutine call) that runs them."""
 
     def free_slot_of(self, runner: Any) -> bool:
-        """Lets another job run beside that runner. Returns False if that is not possible yet."""
+        """Stops counting the hung handler of `runner` against `concurrency`, so that another job
+        can start. Returns False if that is not possible yet."""
 
     def blocks_all_slots(self, runner: Any) -> bool:
-        """Whether the runner blocks the event loop."""
+        """Whether the handler of `runner` blocks the event loop, so that no other job can run."""
 
 
 class HungHandlers:
     """Tracks the handlers of one worker that keep running after their jobs' timeouts.
 
-    `ended_tokens` has the runs that the engine has ended recently. The clock alone cannot tell that
-    a run has timed out, since a freeze of the process extends timeouts.
+    `ended_tokens` has the tokens of the runs that the engine has ended recently. Only these runs
+    can count as hung. The elapsed time alone does not show that a run has timed out, because
+    timeouts are extended when the process was suspended.
     """
 
     def __init__(
@@ -55,11 +60,12 @@ class HungHandlers:
         self._on_stuck = on_stuck
         #: from when a handler counts as hung, by the token of its first job
         self._hung_from_ms: dict[str | None, int] = {}
-        #: the tokens of the hung handlers that have given up their slots
+        #: the job tokens of the hung handlers that no longer count against `concurrency`
         self._replaced: set[str | None] = set()
-        #: by the token of each job whose handler hangs, whether it has given up its slot
+        #: for the token of each job whose handler hangs: True if the handler no longer counts
+        #: against `concurrency`
         self.runs: dict[str | None, bool] = {}
-        #: whether all slots hung at the last check
+        #: whether hung handlers kept the worker from starting any job at the last `check`
         self.is_stuck = False
 
     def check(self, runners: Runners, now: int) -> int | None:

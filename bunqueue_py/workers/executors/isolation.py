@@ -19,29 +19,36 @@ from bunqueue_py._util.sync import LEAF, make_lock
 from bunqueue_py.clock import Clock, elapsed
 
 LIMIT_MS = 60_000
-"""How long a job waits to be alone, and how long it then keeps other jobs from starting."""
+"""The time limit for isolating a job that is suspected of a crash. The job waits at most this long
+for other handlers to return, and then keeps other jobs from starting for at most this long."""
 MIN_TURN_S = 0.05
 MAX_TURN_S = 1.0
-"""Within these bounds, the turn of the ordinary jobs lasts as long as the isolated job has run. It
-is real time, like the polling by which the workers notice the turn."""
+"""The bounds of a turn: the period after a job has run alone, in which only ordinary jobs start.
+Within these bounds, a turn lasts as long as that job has run. Turns use real time even with a
+virtual clock, because the workers poll in real time."""
 POLL_S = 0.01
-"""How often a blocked worker checks whether it may start a job. Because workers poll, an ordinary
-job need not notify them when it ends."""
+"""How often a worker checks whether it may start a job, while some job runs alone or waits to do
+so. Because workers poll, an ordinary job need not notify them when it ends."""
 
 
 class Isolation:
-    """Decides which handlers may start. A `runner` is whatever calls a handler: a slot, or the call
-    of a coroutine. Ordinary jobs take no lock while there is no isolated job."""
+    """Decides which handlers may start, so that a job that is suspected of a crash (an isolated
+    job) runs alone in the process.
+
+    A `runner` is whatever calls a handler: a thread's slot, or the call of a coroutine. Ordinary
+    jobs take no lock while there is no isolated job.
+    """
 
     def __init__(self, limit_ms: int) -> None:
         self._limit_ms = limit_ms
         self.reset()
 
     def reset(self) -> None:
-        """Forgets all jobs and runners. A forked child has none of its parent's."""
+        """Forgets all jobs and running handlers. Also called in the child after a fork, where the
+        parent's handlers do not run."""
         self._lock = make_lock("isolation", LEAF)
         self._runners: set[object] = set()
-        #: the tokens of the isolated jobs, from their claim until their end
+        #: the tokens of the jobs that must run alone, from their claim until their end
         self.tokens: set[str | None] = set()
         #: when isolated jobs stop blocking the start of other jobs. The time is stored with its
         #: clock, because each manager may have a different clock
@@ -53,7 +60,7 @@ class Isolation:
 
     @property
     def is_blocking(self) -> bool:
-        """Whether ordinary jobs must not start now."""
+        """Whether ordinary jobs must not start now, because a job runs alone or waits to do so."""
         return self._is_before_deadline() and not self._turn_left_s()
 
     def _turn_left_s(self) -> float:
@@ -73,13 +80,16 @@ class Isolation:
             self.tokens.add(token)
 
     def remove(self, token: str | None) -> None:
-        """Notes that an isolated job has ended or was requeued."""
+        """Forgets a job that had to run alone, after it has ended or was requeued."""
         self.tokens.discard(token)
 
     def enter(self, runner: object) -> bool:
-        """Returns whether the runner may start ordinary jobs. If so, it must call `leave` later."""
-        # Add the runner before the check. An isolated job that is claimed at this instant then
-        # either sees the runner, or is seen by it.
+        """Registers `runner`, a thread's slot or a coroutine call, as running ordinary jobs.
+        Returns False instead if a job that must run alone blocks them. After True, the runner must
+        call `leave` when its jobs have ended."""
+        # Add the runner before checking `tokens`. If another thread claims a job that must run
+        # alone at this instant, either that job waits for this runner, or the check finds its
+        # token.
         self._runners.add(runner)
         if not self.tokens:
             return True
@@ -90,8 +100,9 @@ class Isolation:
             return True
 
     def enter_alone(self, runner: object, clock: Clock) -> bool:
-        """Returns whether the runner may start an isolated job now. If so, the runner must call
-        `leave` later."""
+        """Returns whether `runner` may now start a job that must run alone. The job waits until no
+        other handler runs, or until the deadline. After True, the runner must call `leave`
+        later."""
         with self._lock:
             if self._turn_left_s():
                 return False
@@ -115,8 +126,8 @@ class Isolation:
             assert self._deadline is not None
             clock, until_ms = self._deadline
             if clock.timeline_ms() >= until_ms:
-                # The deadline has passed, so ordinary jobs are not blocked and need no time
-                # reserved for them.
+                # The time limit of the isolation has passed, so ordinary jobs can start anyway.
+                # There is no need to reserve a period for them.
                 return
             now = elapsed.monotonic()
             self._turn_until_s = now + min(max(now - self._alone_since_s, MIN_TURN_S), MAX_TURN_S)

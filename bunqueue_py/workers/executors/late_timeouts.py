@@ -1,8 +1,10 @@
-"""Finds the job of a timeout of which a worker learns only after the handler has returned.
+"""Makes sure that a timeout is reported even if the worker learns of it after the handler returned.
 
-A handler that watches `job.cancelled` can return before another process's notice of the timeout
-arrives. The notice has only a token, and the refusal of the handler's outcome does not name the
-timeout. They come in either order, and the second one reports the timeout.
+If the engine is in another process, a handler that watches `job.cancelled` can return before the
+engine's notice of the timeout arrives. The worker then needs two events, which come in either
+order. The notice says that a run has timed out, but has only the run's token. The engine's refusal
+of the handler's outcome identifies the job, but not the reason. The timeout is reported at the
+second of these events.
 """
 
 from __future__ import annotations
@@ -21,12 +23,15 @@ class LateTimeouts:
         #: by token, the jobs whose outcome the engine has refused before it said why their runs
         #: ended
         self._refused: FIFOCache[str | None, Job] = FIFOCache(MAX_RUNS)
-        #: by the token of each run that the engine has ended: whether the run timed out and is
-        #: still to be reported, because its job was not known then
+        #: for the token of each run that the engine has ended: True if the run timed out, but the
+        #: timeout could not be reported yet because the worker no longer had the job
         self._noticed: FIFOCache[str | None, bool] = FIFOCache(MAX_RUNS)
 
     def note_end(self, token: str, running: Job | None, *, timed_out: bool) -> Job | None:
-        """Called when the engine has ended a run. Returns the job to report, if it is known."""
+        """Records that the engine has ended the run with `token`, and returns the run's job so that
+        the caller can report the end. `running` is that job if its handler still runs. Otherwise
+        the job is known only if it timed out and its outcome was refused; if not, returns
+        `None`."""
         with self._lock:
             refused = self._refused.pop(token, None)
             job = refused if running is None and timed_out else running
@@ -34,7 +39,8 @@ class LateTimeouts:
         return job
 
     def note_refusal(self, job: Job) -> bool:
-        """Called when the engine has refused an outcome. Returns whether to report a timeout."""
+        """Records that the engine has refused the job's outcome. Returns True if the run is known
+        to have timed out and that was not reported yet. The caller then reports the timeout."""
         if job._options.timeout_ms is None:
             return False
         with self._lock:

@@ -1,7 +1,8 @@
-"""Reads where a running handler is.
+"""Reads the stack trace of a running handler.
 
-Reading a stack only accesses memory, so it may be done under a lock, and before the handler reacts
-to its timeout. A stack has no frames and no local values.
+Reading a stack does no I/O. So it may be done under a lock, before the handler can react to its
+timeout. The result has only file names, line numbers and function names, and keeps no frame objects
+or local variables alive.
 """
 
 from __future__ import annotations
@@ -27,8 +28,10 @@ _awaited: dict[int | None, tuple[Awaitable[Any], int]] = {}
 
 
 async def awaited_for_thread(thread_id: int, handler: Awaitable[Any]) -> Any:
-    """Awaits the handler, and meanwhile shows its stack in place of the waiting thread's."""
-    # A handler that advances the clock of a `Harness` lets other handlers run on the same thread.
+    """Awaits the handler, for which the thread `thread_id` waits. Meanwhile,
+    `stack_of_thread(thread_id)` returns the handler's stack instead of the thread's own."""
+    # Save the thread's current entry, to restore it later. Calls can be nested: a handler that
+    # advances the clock of a `Harness` lets other handlers run on the same thread.
     outer = _awaited.get(thread_id)
     _awaited[thread_id] = handler, threading.get_ident()
     try:
@@ -46,10 +49,11 @@ def stack_of_thread(thread_id: int | None) -> Stack:
 
 
 def _calls_on(thread_id: int | None) -> Stack:
-    # In Python 3.11, reading `f_back` can start the collector, which may let the other thread run.
-    # If that thread returns from the call meanwhile, Python crashes.
+    # Pause the garbage collector. In Python 3.11, reading `f_back` can start a collection, which
+    # may let the inspected thread run. Python crashes if that thread then leaves the frame being
+    # read.
     frames = call_with_collector_paused(_frames_of, thread_id)
-    # The outermost frames have started the thread, the process or the event loop.
+    # Drop the outermost frames, which only start the thread, the process or the event loop.
     return _from_application(list(dropwhile(_is_outside_worker, reversed(frames))))
 
 
@@ -71,7 +75,8 @@ def stack_of_coroutine(coroutine: Any, loop_thread_id: int | None) -> Stack:
     event loop, returns the stack of the loop's thread instead."""
     if getattr(coroutine, "cr_running", False):
         return _calls_on(loop_thread_id)
-    # As in `_calls_on`, Python 3.11 crashes if the coroutine ends while `cr_frame` is being read.
+    # Pause the garbage collector, since a collection may let the loop's thread run. Python 3.11
+    # crashes if the coroutine ends while `cr_frame` is being read.
     return _from_application(call_with_collector_paused(_awaiting_frames, coroutine))
 
 

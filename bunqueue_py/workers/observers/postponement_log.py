@@ -20,7 +20,8 @@ from bunqueue_py.workers.observers.runs import RunEnd, RunObserver
 _log = logging.getLogger("bunqueue_py.worker")
 
 WARN_AT = frozenset(10 * 2**n for n in range(40))
-"""The warnings come at the tenth time, and whenever the count has doubled."""
+"""The numbers of consecutive postponements of one job at which a warning is logged: 10, 20, 40 and
+so on."""
 MAX_JOBS = 10_000
 """The most jobs whose postponements are counted. The oldest counts are dropped, because another
 worker may have finished their jobs."""

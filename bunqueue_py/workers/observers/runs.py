@@ -59,22 +59,25 @@ class RunObserver:
     wants_completed = True
 
     def started(self, job: Job) -> None:
-        """Called before the handler, in the handler's context. For a handler in a worker process,
-        this is called in the parent, and also for the observers that are attached in the child."""
+        """Called just before the handler, with the handler's context variables. If the handler runs
+        in a worker process, both the parent and that process call this on their own observers."""
 
     def ended(self, jobs: Sequence[Job], end: RunEnd) -> None:
         """Called when the runs of those jobs have ended. Completed jobs come in batches, so that
         short jobs cost little."""
 
     def pack_failure(self, job: Job, error: BaseException) -> Any:
-        """Called in a worker process whose handler has failed; see `attached.py`. Only the parent
-        learns the outcome, so this returns what the parent needs to know, as JSON values."""
+        """Returns what this observer wants to tell the parent process about a handler's error, as
+        JSON values. Called in the worker process, where `ended` is never called. The parent passes
+        the result to `unpack_failure`."""
 
     def unpack_failure(self, job: Job, error: BaseException, packed: Any) -> None:
-        """Called in the parent before `ended`, with the result of `pack_failure`."""
+        """Receives, as `packed`, what `pack_failure` has returned in the worker process whose
+        handler failed. Called in the parent process, before `ended`."""
 
     def beat(self) -> int | None:
-        """Called with each heartbeat, and at the time (timeline ms) that the last call returned."""
+        """Does the observer's periodic work, and returns when to call it again (timeline ms), or
+        `None`. It is also called with each heartbeat."""
         return None
 
     def closed(self) -> None:
@@ -112,7 +115,9 @@ class RunReporter:
         self._abandoned: set[str | None] = set()
 
     def start(self, job: Job) -> None:
-        """Called in the new context of a run, just before the handler."""
+        """Makes `job` the current job, tells the observers that it starts, and starts timing it.
+        Call this just before the handler, in the `contextvars` context in which the handler will
+        run."""
         CURRENT_JOB.set(job)
         for started in self._at_start:
             try:
@@ -132,7 +137,7 @@ class RunReporter:
         CURRENT_JOB.set(jobs[0])
 
     def handler_ended(self, run: Run) -> None:
-        """Called as soon as the handler has returned or raised."""
+        """Records how long the handler took. Called as soon as it has returned or raised."""
         since_ns = run.handler_since_ns
         run.handler_ns = 0 if since_ns is None else self._now_ns() - since_ns
         run.handler_since_ns = None

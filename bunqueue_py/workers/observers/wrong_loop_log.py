@@ -1,4 +1,5 @@
-"""Names the remedy when a handler on the library's event loop uses an object of another loop."""
+"""Logs advice when an async handler fails because it runs on the library's event loop, but uses an
+object that belongs to another loop."""
 
 from __future__ import annotations
 
@@ -23,7 +24,7 @@ class WrongLoopLog(RunObserver):
     def ended(self, jobs: Sequence[Job], end: RunEnd) -> None:
         if not self.is_enabled or end.failure is None:
             return
-        # A client may wrap the error in one of its own, so search the traceback too.
+        # A client library may wrap the error in its own exception, so search the traceback too.
         text = "\n".join((end.failure.error, *end.failure.stack))
         if any(sign in text for sign in _SIGNS):
             self.is_enabled = False

@@ -14,7 +14,7 @@ from bunqueue_py._util.callers import in_django_test
 from bunqueue_py.errors import UnrecoverableError
 
 Databases = dict[str, dict[str, Any]]
-"""For each alias, the settings that say which database it is."""
+"""For each alias in Django's `DATABASES`: the database's name, host, port and credentials."""
 
 _ADDRESS = ("NAME", "USER", "PASSWORD", "HOST", "PORT")
 
@@ -32,7 +32,9 @@ def enter_django_test(databases: Databases) -> bool:
     mail. Returns False if the settings cannot be loaded yet."""
     try:
         _ = import_module("django.conf").settings.DATABASES
-    except Exception:  # The application may prepare its settings when it is imported.
+    except Exception:
+        # The application may configure its settings only when it is imported. The caller tries
+        # again after that import.
         return False
     if not in_django_test():
         import_module("django.test.utils").setup_test_environment()
@@ -57,7 +59,8 @@ def _obstacle(settings: dict[str, Any], of_test: dict[str, Any] | None) -> str |
             "it is in the memory of the test's process. Give it a file with "
             '"TEST": {"NAME": "test.sqlite3"} in DATABASES, or run the task on the Harness'
         )
-    # The runner creates only the test databases that its tests ask for.
+    # Django's test runner creates only the test databases that its tests ask for. So a name that
+    # the runner has not changed is the real database, unless it is also the configured test name.
     if name == str(settings["NAME"]) and name != str(settings["TEST"]["NAME"]):
         return (
             "it is not a test database. Use a TransactionTestCase that lists it in `databases`, "
@@ -67,9 +70,9 @@ def _obstacle(settings: dict[str, Any], of_test: dict[str, Any] | None) -> str |
 
 
 def _guard(connections: Any, obstacles: dict[str, str | None]) -> None:
-    """Makes connecting to a database fail if there is an obstacle. Tasks that do not use that
-    database can still run. Django's hook for queries would not do, because `copy`, `callproc` and
-    the driver's own cursor bypass it."""
+    """Makes Django refuse to connect to each database for which `obstacles` has a reason. Tasks
+    that do not use such a database can still run. Django's hook for queries is not enough, because
+    `copy`, `callproc` and the driver's own cursor bypass it."""
     create_connection = connections.create_connection
 
     def guarded(connection: Any) -> Any:
@@ -78,7 +81,8 @@ def _guard(connections: Any, obstacles: dict[str, str | None]) -> None:
             connection.connect = partial(_refuse, connection.alias, obstacle)
         return connection
 
-    # Django creates a connection object for each thread, and this thread may have some already.
+    # Django creates connection objects for each thread. Guard all future ones, and those that this
+    # thread already has.
     connections.create_connection = lambda alias: guarded(create_connection(alias))
     for connection in connections.all(initialized_only=True):
         guarded(connection)
