@@ -33,8 +33,8 @@ _NO_FAILURES = (DelayJob, JobInterrupted, RateLimited, Suspension, WaitForChildr
 
 @contextmanager
 def as_current_job(job: JobSnapshot) -> Iterator[None]:
-    """Makes `current_job()` return this job inside the block. The functions of the retry rules may
-    call it, although they run outside of the handler's context."""
+    """Makes `current_job()` return this job inside the block. Functions in `retry_on` and
+    `no_retry_on` run outside the handler, but may still call `current_job()`."""
     before = CURRENT_JOB.set(job)
     try:
         yield
@@ -59,7 +59,9 @@ def is_retryable(rules: RetryRules, error: BaseException, *, may_ask: bool = Tru
         if not may_ask or issubclass(type(part), _NO_FAILURES):
             return no_answer and bool(errors.functions)
         if members and part is error:
-            return False  # The functions have been asked about the members.
+            # The functions were already called with each member of this exception group, so do not
+            # call them with the group itself.
+            return False
         return any(_answer(fn, part, no_answer) for fn in errors.functions)
 
     def allows(part: BaseException) -> bool:
@@ -101,7 +103,8 @@ def _answer(fn: Callable[[Any], object], error: BaseException, no_answer: bool) 
 # -- worker processes ------------------------------------------------------------------------------
 
 PackedRules = Sequence["tuple[list[str], list[str]] | None"]
-"""For `retry_on` and for `no_retry_on`: the paths of the classes, and those of the functions."""
+"""The retry rules as they are sent to a worker process: one item for `retry_on` and one for
+`no_retry_on`. Each is (import paths of classes, import paths of functions), or `None` if unset."""
 
 
 def pack_rules(rules: RetryRules) -> PackedRules | None:

@@ -10,7 +10,8 @@ from bunqueue_py.job import Job
 from bunqueue_py.model.handler_options import CommonWorkerOptions
 
 JobHandler: TypeAlias = Callable[[Job], Any]
-# `batch` may be a variable that is sometimes `None`, so with it both kinds of handler are accepted.
+# The handler's type when `batch=` is passed. A handler for single jobs is accepted too, because the
+# value of `batch` may be `None` at run time.
 BatchOrJobHandler: TypeAlias = Callable[[list[Job]], Any] | JobHandler
 
 
@@ -35,19 +36,21 @@ WorkerEvent = Literal[
 _PlainEvent = Literal["ready", "drained", "closed"]
 _EventOfJob = Literal["active", "progress", "stalled", "cancelled"]
 
-# With a type variable, checkers leave a lambda's parameters untyped. Otherwise they would refuse
-# a lambda that relies on an optional field, such as `job.group`.
+# These callback types are type variables, so that type checkers leave a lambda's parameters
+# untyped. Otherwise checkers would reject a lambda that uses an optional field, such as
+# `job.group`, without testing for `None`.
 TakesNothing = TypeVar("TakesNothing", bound=Callable[[], Any])
 TakesJob = TypeVar("TakesJob", bound=JobHandler)
 TakesBatchOrJob = TypeVar("TakesBatchOrJob", bound=BatchOrJobHandler)
 TakesJobAndResult = TypeVar("TakesJobAndResult", bound=Callable[[Job, Any], Any])
-# An error is `Any`, since a listener may name the class that its own handler raises.
+# The error parameter is `Any`, so that a listener may annotate it with the specific exception class
+# that the application's handler raises.
 TakesJobErrorAndRetry = TypeVar("TakesJobErrorAndRetry", bound=Callable[[Job, Any, bool], Any])
 TakesError = TypeVar("TakesError", bound=Callable[[Any], Any])
 
 
 class WorkerEmitter(Emitter[WorkerEvent]):
-    """`on` and `once`, with the arguments of each event of a worker."""
+    """Tells type checkers which arguments a listener of `on` or `once` gets for each event."""
 
     if TYPE_CHECKING:
 

@@ -10,7 +10,8 @@ from bunqueue_py.model.cancel import CLOSING
 from bunqueue_py.model.failure import is_instance_of, members_of, plain_attribute
 
 SIGNAL_DELAY_S = 1.0
-"""How long a signal that has broken a handler's pool may take to stop the worker too."""
+"""How long a worker waits for a stop signal after a handler's own process pool has broken. A signal
+sent to all processes can break the pool before it stops the worker."""
 
 
 def is_caused_by_stop(error: BaseException) -> bool:
@@ -21,16 +22,18 @@ def is_caused_by_stop(error: BaseException) -> bool:
 
 
 def _is_broken_pool(error: BaseException) -> bool:
-    # Ctrl-C, or SIGTERM to every process, also reaches the processes of the handler's own pool.
+    # Ctrl-C, or SIGTERM to every process, also reaches a process pool that the handler has created.
+    # The handler then gets `BrokenExecutor` or `KeyboardInterrupt` from that pool.
     parts = members_of(error) or [error]
     return all(is_instance_of(part, (BrokenExecutor, KeyboardInterrupt)) for part in parts)
 
 
 class BrokenPools:
-    """Decides how long a worker waits before it reports that a handler's pool is broken.
+    """Decides how long a worker waits before it fails a job whose handler's process pool broke.
 
-    A signal can break the pool before it has stopped the worker, and that failure must not count as
-    an attempt. Failures in quick succession share one delay. Otherwise a pool that stays broken
+    A stop signal can kill the pool's processes before it stops the worker. The worker waits to see
+    whether it is being stopped, because the failure then must not count as an attempt. For failures
+    in quick succession, the wait counts from the first one. Otherwise a pool that stays broken
     would delay every job.
     """
 
@@ -38,8 +41,9 @@ class BrokenPools:
         self._first_seen = self._last_seen = float("-inf")
 
     def may_precede_stop(self, error: BaseException) -> bool:
-        """Whether the error may come from a signal that has yet to stop the worker. The worker asks
-        this repeatedly, until it stops or the answer is no."""
+        """Whether the worker should wait before it reports this error, because a stop signal may
+        have broken the handler's process pool and not yet stopped the worker. The worker calls this
+        repeatedly, until it is stopped or the result is False."""
         if not _is_broken_pool(error):
             return False
         now = elapsed.monotonic()

@@ -26,7 +26,8 @@ if TYPE_CHECKING:
 _log = logging.getLogger("bunqueue_py.worker")
 
 LISTENERS_S = 1.0
-"""How long `run`, and a coroutine that closes a worker, wait for its listeners."""
+"""How long `Worker.run` and an asynchronous close wait for the worker's event listeners to
+finish."""
 
 
 def by_close_timeout(workers: Sequence[Worker]) -> list[Worker]:
@@ -64,7 +65,8 @@ def run_until_closed(
         raise BunqueueError(workers[0]._endless_wait_message("run()"))
     if workers[0]._connect():
         check_process(workers[0]._engine)
-        # Catch signals before the workers start, because the first handler may already send one.
+        # Install the signal handlers before the workers start, because the very first job may send
+        # a signal to this process.
         with stop_requests() as requests:
             _Supervisor(workers, begin_lifespan(), requests).run(start)
     for worker in workers:
@@ -118,7 +120,8 @@ class _Supervisor:
         log(_log, logging.INFO, "all workers have stopped after %s", duration)
 
     def _wait_until(self, condition: Callable[[], bool]) -> None:
-        # Always read the signals once, so that no worker starts if a signal is already waiting.
+        # `wake` makes this first `wait` read the pending signals and return at once. Otherwise the
+        # workers could start although a stop signal has already arrived.
         self._requests.wake()
         self._requests.wait()
         while not condition():
@@ -132,7 +135,9 @@ class _Supervisor:
 
     def _has_ended(self) -> bool:
         if self._close_returned:
-            return True  # A handler or a lifespan that hangs would never report its end.
+            # The close has already waited up to its timeout. Do not wait any longer, since a
+            # handler or a lifespan that hangs would never end.
+            return True
         if self._lifespan is not None:
             return self._lifespan.ended.done()
         return len(self._ended_workers) == len(self._workers)

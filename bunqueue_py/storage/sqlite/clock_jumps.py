@@ -1,7 +1,8 @@
 """Warns when the system clock was set forward while this process uses a file.
 
-Stored times are on the owner's timeline, which does not follow the jump. The timeline of a new
-process starts from the system clock, so to that process they all seem older.
+Stored timestamps come from the monotonic clock (`timeline_ms`) of the process that owns the file,
+and that clock ignores the jump. A new process sets its monotonic clock from the system clock, so
+after a restart all stored timestamps seem older by the size of the jump.
 """
 
 from __future__ import annotations
@@ -17,8 +18,9 @@ _log = logging.getLogger("bunqueue_py.storage")
 
 _MAX_JUMP_MS = 60_000
 _TICK_S = 0.02
-"""The pause before the clocks are compared again. In this time, a wall clock that is not frozen
-advances, and the timeline notices a suspension."""
+"""How long to wait before checking an apparent clock jump again. The pause rules out two false
+alarms: a wall clock that a test has frozen does not advance during it, and `timeline_ms` has time
+to catch up after the machine was suspended."""
 
 
 class ClockJumps:

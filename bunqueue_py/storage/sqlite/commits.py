@@ -33,8 +33,8 @@ CHECKPOINT_COMMITS = 80
 """A checkpoint is also made after this many commits. SQLite then overwrites the log from its
 beginning, and syncing that is faster than syncing a log that grows."""
 RARE_CHECKPOINT_BYTES = 16 * _MIB
-"""Replaces both limits above if there is no writer thread. Checkpoints are then rarer, because the
-application's own call has to wait for them."""
+"""Replaces `CHECKPOINT_BYTES` and `CHECKPOINT_COMMITS` if there is no writer thread. Checkpoints
+are then rarer, because the application's own call has to wait for them."""
 LOG_BOUND_BYTES = 32 * _MIB
 """The writer empties a log that is longer than this, even if it has to wait for readers."""
 FREE_BOUND_BYTES = 16 * _MIB
@@ -42,9 +42,12 @@ FREE_BOUND_BYTES = 16 * _MIB
 
 READER_WAIT_MS = 100
 MAX_READER_WAIT_FACTOR = 50
-"""To empty the log, the writer must wait for readers. It waits `READER_WAIT_MS` for each
-`LOG_BOUND_BYTES` in the log, up to this factor. A fixed wait could be too short forever: a second
-reader may begin while the writer waits for the first, so the wait must last for two reads."""
+"""Limits how long the writer waits for readers when it empties the write-ahead log. The wait is
+`READER_WAIT_MS` for each `LOG_BOUND_BYTES` of log, and at most this many times `READER_WAIT_MS`.
+
+The wait grows with the log because a fixed wait might never be enough. It must outlast two reads,
+since a second reader may begin while the writer waits for the first.
+"""
 
 RETRY_MS = 5
 _never_set = threading.Event()
@@ -52,8 +55,9 @@ _never_set = threading.Event()
 _IDLE_VACUUM_PAGES = 1024
 _BUSY_VACUUM_PAGES = 256
 _VACUUM_SEARCH = 4_000_000
-"""For each page that it removes, SQLite may search the list of all unused pages. One statement
-searches at most this many entries, which takes about 10 ms."""
+"""The most free-list entries that one `incremental_vacuum` statement may have to search, which
+takes about 10 ms. This limits the pages per statement, because SQLite may search the whole list of
+unused pages for each page that it removes."""
 _ROW_OVERHEAD = 300
 
 _HARMLESS_TO_CONNECTION = frozenset((5, 6, 9, 13))
@@ -106,7 +110,8 @@ class Committer:
         except sqlite3.Error as error:
             if code_of(error) != CORRUPT or None not in marks.payloads.values():
                 raise
-            # SQLite cannot delete a payload with a damaged page, and that must not stop all writes.
+            # SQLite cannot delete a payload that has a damaged page. Commit again without deleting
+            # any payloads, so that the damage does not block all other writes.
             kept = {job_id: data for job_id, data in marks.payloads.items() if data is not None}
             self._commit(marks._replace(payloads={**kept}))
             self.errors.append(
@@ -133,8 +138,8 @@ class Committer:
 
     def _values_of_pair(self, marks: Marks) -> list[Any] | None:
         """If the changes are exactly one job row and one metadata row, returns the parameters with
-        which a single statement writes both; otherwise `None`. The ack of a durable job is such a
-        case, since the journal's position is stored with it."""
+        which a single statement writes both; otherwise `None`. For example, the ack of a durable
+        job changes the job's row and the metadata row with the journal's position."""
         if len(marks.jobs) != 1 or len(marks.metadata) != 1 or marks.payloads or marks.results:
             return None
         (row,) = marks.jobs.values()
@@ -206,7 +211,9 @@ class Committer:
             yield delete.filled(values)
 
     def _reconnect(self) -> None:
-        with suppress(sqlite3.Error):  # The writer has reported why the connection is broken.
+        # Ignore errors from closing the broken connection. The writer has already reported the
+        # error that broke it.
+        with suppress(sqlite3.Error):
             self.connection.close()
         self._use(self._connect())
         self._broken = False
@@ -249,7 +256,9 @@ class Committer:
         before = self.log_bytes
         written = self._written_bytes
         if self.checkpoints_rarely:
-            self._written_bytes = 0  # Otherwise every call would repeat a checkpoint that fails.
+            # Reset the count before the checkpoint. If the checkpoint fails, each later call of the
+            # application would otherwise try it again.
+            self._written_bytes = 0
         _, log, done = execute("PRAGMA wal_checkpoint(PASSIVE)").fetchone()
         self._commits = self._written_bytes = 0
         size = max(0, log) * self._page_size
@@ -265,10 +274,12 @@ class Committer:
     def _truncate(self, size: int) -> None:
         execute = self.connection.execute
         (timeout,) = execute("PRAGMA busy_timeout").fetchone()
-        # The writer waits only for readers that have begun. New readers do not need the log.
+        # Wait longer for a longer log. Only reads that are already in progress block the
+        # truncation, because new readers do not need a log that has been checkpointed.
         wait_ms = READER_WAIT_MS * min(MAX_READER_WAIT_FACTOR, max(1, size // LOG_BOUND_BYTES))
-        # Make several attempts that do not wait. With a busy_timeout, SQLite would wait for one
-        # reader's slot in the log's index, and later readers can keep that slot occupied.
+        # Poll instead of using SQLite's `busy_timeout`. With a timeout, SQLite waits for one
+        # particular read lock of the log. Readers share those locks, so a series of new readers
+        # could hold that lock for the whole timeout.
         execute("PRAGMA busy_timeout=0").fetchone()
         try:
             for _ in range(max(1, wait_ms // RETRY_MS)):

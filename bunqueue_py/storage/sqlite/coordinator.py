@@ -19,20 +19,23 @@ MIN_ROW_LIMIT = 250
 
 FIRST_DISK_RETRY = 0.1
 MAX_DISK_RETRY = 30.0
-"""The pause after a failed commit doubles from the first value to the second."""
+"""The longest pause, in seconds, before a failed commit is retried. The pause starts at
+`FIRST_DISK_RETRY` and doubles with each failure."""
 IDLE_AFTER = 1.0
-"""The writer tidies the file when it has had nothing to commit for this long."""
+"""After this many seconds with nothing to commit, the writer empties the write-ahead log and frees
+unused space."""
 
 GROUP_WAIT = 0.002
-"""If several threads waited for the last commit, they will probably wait again. The next commit is
-delayed for at most this long, so that it serves all of them."""
+"""The longest time, in seconds, by which a commit is delayed so that several threads can share it.
+The delay applies if several threads waited for the previous commit, since they will probably soon
+wait again."""
 
 WRITE, TIDY = range(2)
 
 _MAX_GROWTH = 1.25
-"""The row limit grows at most by this factor after a fast commit, but falls at once after a slow
-one. If the writer is slow only at times, an average would allow more rows than it can write in
-time."""
+"""The largest factor by which `row_limit`, the allowed number of unwritten rows, grows after a fast
+commit. After a slow commit, the limit falls at once. A limit based on the average speed would allow
+too many rows for a writer that is only sometimes slow."""
 
 _MIN_SAMPLE = 64
 """A commit with fewer rows says nothing about the disk's speed, so the row limit ignores it."""
@@ -75,7 +78,8 @@ class CommitCoordinator:
         self._urgent = False
         self._attempt = 0
         self._waits: list[CommitWait] = []
-        #: The next commit is delayed until this many threads wait for it, or `_expected_until`.
+        #: The next commit is delayed until this many threads wait for it, but not beyond the time
+        #: `_expected_until`.
         self._expected_waits = 0
         self._expected_until = 0.0
         #: Each thread that `throttle` has delayed sleeps on one of these locks.
@@ -132,12 +136,12 @@ class CommitCoordinator:
     def wait_for(
         self, commit: int, callback: Callable[[], object], *, force: bool
     ) -> CommitWait | None:
-        """Registers `callback` to be called when that commit is on disk or has failed. Returns the
-        wait, or `None` if the commit is on disk already.
+        """Registers `callback` to be called when the commit with the number `commit` is on disk or
+        has failed. Returns a `CommitWait`, or `None` if the commit is on disk already.
 
-        While writing fails, the wait has its `error` at once and `callback` is not called. With
-        `force`, the writer instead tries again at once, and the wait ignores an attempt that has
-        already begun.
+        If the last commit has failed, the returned `CommitWait` already has its `error`, and
+        `callback` is never called. With `force`, the writer retries at once instead, and only the
+        failure of an attempt that begins after this call counts.
         """
         with self._lock:
             if self.last_committed >= commit:
@@ -153,8 +157,9 @@ class CommitCoordinator:
             return wait
 
     def take_if_alone(self, commit: int, now: float) -> bool:
-        """Reserves the commit for the calling thread if it is a lone caller: no other thread
-        writes, waits for a commit, or is expected to wait soon. Returns whether it did."""
+        """Returns whether the calling thread may write the commit itself, instead of waiting for
+        the writer thread. It may if no other thread writes, waits for a commit, or is expected to
+        wait soon. The commit is then marked as being written."""
         with self._lock:
             is_busy = self._waits or self.writing_since is not None or self.failing is not None
             is_grouping = self._expected_waits and now < self._expected_until
@@ -194,9 +199,9 @@ class CommitCoordinator:
                     return WRITE, 0.0
                 return WRITE, max(0.0, self._expected_until - now)
             if self.writing_since is not None:
-                # A thread that needs the commit is writing it itself. Check again after the
-                # interval, because the writer thread must take over if Ctrl-C has interrupted that
-                # thread.
+                # An application thread is writing the commit itself (see `take_if_alone`). Check
+                # again after the interval, because the writer thread must take over if Ctrl-C has
+                # interrupted that thread.
                 return WRITE, max(0.0, self.writing_since + self._interval - now)
             if self.marked_since is not None:
                 # Under load, pause after each commit. A job that is added and completed between
@@ -205,7 +210,9 @@ class CommitCoordinator:
                     self.marked_since + self._interval, self._committed_at + self._commit_pause
                 )
                 if self._expected_waits:
-                    # The thread that made this change may be about to wait for its commit.
+                    # Sleep no longer than `_expected_until`. A thread may be about to wait for this
+                    # commit, and `wait_for` does not wake the writer while more waiting threads are
+                    # expected.
                     at = min(at, self._expected_until)
                 return WRITE, 0.0 if self._urgent else max(0.0, at - now)
             self._idle = True
@@ -225,7 +232,8 @@ class CommitCoordinator:
                 self._woken = False
 
     def begin_attempt(self) -> None:
-        """Counts an attempt to commit, so that `failed` can tell which waits it has to end."""
+        """Counts an attempt to commit. `failed` uses the count, so that a caller who forces a retry
+        does not get the error of an attempt that had already begun."""
         with self._lock:
             self._attempt += 1
 
@@ -242,8 +250,12 @@ class CommitCoordinator:
     def succeeded(
         self, commit: int, rows: int, began: float, now: float, *, by_caller: bool = False
     ) -> list[CommitWait]:
-        """Called when a commit that began at `began` is on disk. Returns the waits that are over.
-        For a lone caller (`by_caller`) it returns none, and the writer thread ends them."""
+        """Records that a commit, begun at the time `began`, is on disk. Returns the `CommitWait`
+        objects whose callbacks must now be called.
+
+        `by_caller` means that an application thread has written the commit itself. The list is then
+        empty, and the writer thread calls the callbacks later.
+        """
         with self._lock:
             self.last_committed = commit
             self.failing = None
@@ -251,9 +263,10 @@ class CommitCoordinator:
             self._retry_now = False
             took = now - began
             is_slow = took > self.max_lag / 4
-            # A pause after a slow commit would add to the lag.
+            # After a slow commit, skip the usual pause before the next one. Otherwise changes would
+            # stay unwritten for even longer.
             self._committed_at = -inf if is_slow else now
-            # This commit has served the threads that were delayed, so the next one is not urgent.
+            # The throttled threads are released below, so the next commit is not urgent.
             self._urgent = False
             self._adjust_row_limit(rows, took, is_slow=is_slow)
             if rows:
@@ -262,7 +275,8 @@ class CommitCoordinator:
             if not by_caller:
                 over = list(wait for wait in self._waits if wait.commit <= commit)
                 self._waits = list(wait for wait in self._waits if wait.commit > commit)
-            # Threads whose wait is over may soon wait again. Delay the next commit until they do.
+            # If several threads waited for this commit, they will probably soon need another. Delay
+            # the next commit briefly, so that they can share it.
             self._expected_waits = len(over) + len(self._waits) if len(over) > 1 else 0
             self._expected_until = now + GROUP_WAIT
             self._release_throttled()
@@ -276,15 +290,17 @@ class CommitCoordinator:
         Unwritten rows are spread over two commits, the current one and the next. Together they may
         take half of `max_lag`, so the limit aims at a quarter for each.
         """
-        # A small commit mostly waits for the disk and the GIL, so it only counts if it was slow.
+        # Ignore a small commit unless it was slow. Its time is mostly a fixed wait for the disk and
+        # the GIL, and says little about how many rows the writer can handle.
         if rows >= _MIN_SAMPLE and (is_slow or rows >= self.row_limit / 4):
             # `rows` can exceed the limit, because a single call may add any number of jobs.
             fitting = max(self.row_limit, rows) * (self.max_lag / 4) / max(took, 0.001)
             self.row_limit = max(MIN_ROW_LIMIT, min(self.row_limit * _MAX_GROWTH, fitting))
 
     def failed(self, error: StorageError, now: float, *, last: bool = False) -> list[CommitWait]:
-        """Called when a commit has failed. Returns the waits that end with this error: all of them,
-        if it was the `last` attempt."""
+        """Records a failed commit, and schedules the retry. Sets `error` on the `CommitWait`
+        objects and returns them, so that the writer calls their callbacks. Those that asked for a
+        later attempt keep waiting, unless this attempt was the `last`."""
         with self._lock:
             self.failing = error
             self._retry_pause = min(MAX_DISK_RETRY, self._retry_pause * 2 or FIRST_DISK_RETRY)
@@ -299,7 +315,8 @@ class CommitCoordinator:
             return over
 
     def tidied(self, now: float, *, more: bool) -> None:
-        """Called after the writer has tidied the file. With `more`, it tidies again later."""
+        """Called after the idle writer has emptied the write-ahead log and freed unused space. If
+        there is `more` space to free, schedules another round."""
         with self._lock:
             self._tidy_at = now + IDLE_AFTER if more else None
 

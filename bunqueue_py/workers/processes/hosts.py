@@ -14,16 +14,19 @@ DAEMONIC = (
     "its worker separately with `bunqueue-py run`, or start Hypercorn with `--workers 0`"
 )
 DAEMONIC_CHECK_MS = 2_000
-"""How often a worker in a daemonic process checks whether jobs depend on it."""
+"""How often a worker in a daemonic process, which cannot run its jobs, checks whether the queue has
+ready jobs that no other worker can run either."""
 
 
 def forbids_children() -> bool:
-    # multiprocessing refuses with an `assert`, which `python -O` skips.
+    # multiprocessing uses an `assert` to stop a daemonic process from starting children. `python
+    # -O` skips assertions, so children are allowed there.
     return __debug__ and multiprocessing.current_process().daemon
 
 
 def has_stranded_jobs(engine: Engine, queue: str) -> bool:
-    """Whether jobs of the queue are ready, and none of its workers has a slot."""
+    """Whether the queue has ready jobs that nobody can run, because it has no live worker with a
+    concurrency above 0."""
     if any(queue in w.queues and w.concurrency and not w.stale for w in engine.worker_infos()):
         return False
     counts = engine.counts(queue)
@@ -41,9 +44,9 @@ class _WithoutFileno:
 
 
 def start_tracker_if_stderr_is_captured() -> None:
-    """Starts multiprocessing's resource tracker if `sys.stderr` has a negative file number, as
-    under Textual. multiprocessing fails to pass that number to the tracker, so this hides the
-    stream's `fileno` during the start."""
+    """Starts multiprocessing's resource tracker early if `sys.stderr.fileno()` is negative, as in a
+    Textual application. multiprocessing would try to pass that invalid descriptor to the tracker
+    process and fail, so the stream's `fileno` is hidden while the tracker starts."""
     stream = sys.stderr
     with suppress(Exception):  # The application's stream may raise anything.
         if sys.platform != "win32" and stream.fileno() < 0:
@@ -53,5 +56,6 @@ def start_tracker_if_stderr_is_captured() -> None:
             try:
                 resource_tracker.ensure_running()
             finally:
-                if sys.stderr is substitute:  # The host may have ended its capture meanwhile.
+                # If the application has replaced `sys.stderr` meanwhile, keep its new stream.
+                if sys.stderr is substitute:
                     sys.stderr = stream

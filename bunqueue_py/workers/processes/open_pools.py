@@ -13,8 +13,9 @@ from bunqueue_py._util import cpython
 from bunqueue_py._util.threads import spawn
 
 _DEAD_LOCK_S = 0.4
-"""The holder of a lock is dead if a message stays unread for this long. This must be well below the
-time after which a stopping worker process is killed."""
+"""If a message stays unread in a pool's queue for this long, the process that holds the queue's
+lock is considered dead. This time must be well below the time after which a stopping worker process
+is killed."""
 _POLL_S = 0.002
 
 
@@ -25,7 +26,8 @@ def open_pools_have_tasks() -> bool:
 
 
 def unlock_killed_pools() -> None:
-    """Releases the lock of each open pool in the background, if the lock's holder is dead."""
+    """For each open `multiprocessing.Pool`, starts a thread that releases the lock of the pool's
+    queue if a killed process holds that lock. Otherwise the pool could never end."""
     for pool in cpython.open_pools():
         spawn("pool-lock", partial(_release_dead_lock, pool))
 

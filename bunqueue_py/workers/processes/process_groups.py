@@ -20,10 +20,13 @@ from typing import NoReturn
 
 @contextmanager
 def own_process_group() -> Iterator[None]:
-    """Makes this worker process the leader of a new process group. On Linux, the group is killed if
-    the parent ends during the block, which surrounds all the work of the process."""
+    """Makes this worker process the leader of a new process group. On Linux, the whole group is
+    also killed if the parent process ends while the `with` block runs. The worker process does all
+    its work inside that block."""
     if sys.platform != "win32":
-        with suppress(PermissionError):  # The main module has made a group when it was imported.
+        # `setsid` fails if this process already leads a group, which the application's main module
+        # may have created when it was imported.
+        with suppress(PermissionError):
             os.setsid()
     _kill_group_with_parent(True)
     try:
@@ -33,10 +36,12 @@ def own_process_group() -> Iterator[None]:
 
 
 def _kill_group_with_parent(enabled: bool) -> None:
-    """Asks Linux to kill this group when the parent's end of multiprocessing's pipe is closed.
+    """Asks Linux to kill this process group when the parent process ends, or withdraws that
+    request. The trigger is that the parent's end of multiprocessing's pipe closes.
 
     A thread of the worker process also watches the parent, but cannot act while a handler keeps the
-    GIL. A supervisor that kills the parent's group would then leave this process running.
+    GIL. Without Linux's help, this process could survive when a supervisor kills the parent's
+    group.
     """
     parent = multiprocessing.parent_process()
     if sys.platform == "linux" and parent is not None:

@@ -62,7 +62,8 @@ def pack_error(error: BaseException, serializer: Serializer) -> tuple[Sequence[A
     exception, if the serializer can encode it."""
     values = _pack(error, _MAX_CAUSES)
     if not isinstance(serializer, JsonSerializer):
-        with suppress(BaseException):  # Without a blob, the parent uses the values.
+        # If encoding fails, the parent rebuilds the exception from `values` alone.
+        with suppress(BaseException):
             return values, serializer.dumps(error)
     return values, b""
 
@@ -136,7 +137,8 @@ def unpack_error(values: Sequence[Any], blob: bytes, serializer: Serializer) -> 
     error = _decoded(blob, serializer)
     if error is None:
         error = _rebuilt(packed)
-    # The application's class may forbid assignments, as a frozen dataclass does.
+    # Bypass the exception's own `__setattr__`, which may forbid assignments, as that of a frozen
+    # dataclass does.
     assign = object.__setattr__
     assign(error, "__traceback__", _traceback_of(packed.frames))
     if packed.notes:
