@@ -1,5 +1,6 @@
-"""Begins a transaction on a connection of the application, in the way of that connection's library.
-So the library's own bookkeeping, such as Django's `on_commit`, works inside the transaction."""
+"""Begins a transaction on the application's database connection, through the API of the library
+that the connection belongs to. That library's features, such as Django's `on_commit`, therefore
+work inside the transaction."""
 
 from __future__ import annotations
 
@@ -13,15 +14,18 @@ from bunqueue_py.storage.async_connections import is_instance
 from bunqueue_py.storage.outbox import driver_connection
 
 _in_use: dict[int, object] = {}
-"""The ids of the connections on which a transaction is beginning or open."""
+"""The connections that are inside a `reserved` block. Maps `id(connection)` to a token that
+identifies the block."""
 
 
 class _Library(Protocol):
-    """The transactions of one connection, whichever library it belongs to."""
+    """A common interface for transactions on a Django, SQLAlchemy, asyncpg or psycopg
+    connection."""
 
     @property
     def connection(self) -> object:
-        """The session or connection of this thread or task, never a proxy for it."""
+        """The actual session or connection of the current thread or task. A proxy, such as
+        SQLAlchemy's `scoped_session`, has already been resolved."""
 
     def is_in_transaction(self) -> bool: ...
 
@@ -104,7 +108,7 @@ def last_error(connection: object) -> str:
     with suppress(ValidationError):
         pgconn = getattr(driver_connection(connection), "pgconn", None)
         if pgconn is not None:
-            # Further lines may quote the application's data.
+            # Return only the first line, because the others may quote the application's data.
             return str(pgconn.error_message.decode(errors="replace").partition("\n")[0])
     return ""
 
@@ -118,8 +122,9 @@ def has_pending_changes(connection: Any) -> bool:
 
 @contextmanager
 def reserved(connection: object) -> Iterator[Any]:
-    """Yields the library's context manager for a new transaction. Raises `ValidationError` if the
-    connection is in one already, or if another thread or task is about to begin one."""
+    """Reserves the connection for one transaction, and yields a context manager that begins the
+    transaction. Raises `ValidationError` if the connection is already in a transaction, or if
+    another thread or task has reserved it."""
     library = _library_of(connection)
     key = id(library.connection)
     mine = object()

@@ -34,7 +34,8 @@ from bunqueue_py.types import JobCounts, PathInput, Report
 MAX_PROBLEMS = 100
 _BATCH = 500
 
-# Each entry has a description, and a query for the number of such rows and the id of one.
+# The inconsistencies that `verify` looks for. Each has a description, and a query that returns the
+# number of affected rows and one of their job ids.
 _INCONSISTENCIES = (
     (
         "payloads that belong to no job",
@@ -76,8 +77,8 @@ def verify(path: str, now_ms: int, decode: Callable[[StoredRow], object]) -> Rep
     """Reads all of the database at the real path `path` in one transaction, and reports up to 100
     problems. `decode` gets the row of every job, and raises if it cannot read it.
 
-    A damaged file is reported; one that cannot be read, or is not ours, raises `StorageError`. The
-    owner may use the file meanwhile, but cannot shorten its log.
+    A damaged file is reported; one that cannot be read, or is not ours, raises `StorageError`. A
+    manager may use the database meanwhile, but cannot truncate the write-ahead log.
     """
 
     def check(connection: Connection) -> tuple[int, list[str], JobCounts | None]:
@@ -181,10 +182,10 @@ def _file_size(path: str) -> int:
 
 def backup(path: str, target: PathInput, clock: Clock) -> str:
     """Copies the database at the real path `path`, as one consistent snapshot, to `target`. Returns
-    the real path of the copy once it is on disk. The owner can write meanwhile.
+    the real path of the copy once it is on disk. A manager can keep writing meanwhile.
 
     `target` is a new file, or an older backup that no manager has ever opened. The finished copy
-    replaces it in one step; after an error it is as it was.
+    replaces it in one step; after an error `target` is unchanged.
     """
     real = usable_path(absolute(target, "target"), "target")
     if not os.path.exists(path):
@@ -204,7 +205,7 @@ def backup(path: str, target: PathInput, clock: Clock) -> str:
 def _check_replaceable(real: str) -> None:
     try:
         if os.path.getsize(real) == 0 and not has_log(real):
-            return  # The caller may have created the empty file with `tempfile`.
+            return  # An empty file, such as one from `tempfile`, is safe to replace.
         if read_transaction(real, read_header).application_id != database.APPLICATION_ID:
             raise StorageError(f"{shown(real)} is a database of another application")
         if not read_transaction(real, database.is_unused_copy):
@@ -226,7 +227,8 @@ def remove_log(real: str) -> None:
     """Writes the write-ahead log into the database and deletes the log, so that SQLite cannot apply
     it to a later file of that name. Raises `StorageError` if another program has the file open."""
     with closing(open_connection(real, "mode=rw", busy_seconds=0.5)) as connection:
-        # In this mode, even another program's idle connection makes the checkpoint fail.
+        # Exclusive mode detects other users of the file: the checkpoint then fails even if another
+        # program's connection is idle.
         connection.execute("PRAGMA locking_mode = EXCLUSIVE").fetchall()
         try:
             connection.execute("PRAGMA wal_checkpoint(TRUNCATE)").fetchall()

@@ -28,15 +28,18 @@ _SQLITE_BYTES = 1 << 30, 512
 _OWNER_BYTE = sum(_SQLITE_BYTES) + 1, 1
 
 _NO_FILE = -1, -1
-"""A device and inode that no file has, so that `_open` never reuses the descriptor."""
+"""A placeholder (device, inode) for a descriptor whose `fstat` has failed. It matches no file, so
+`_open` never reuses that descriptor."""
 
 _unclosed: dict[int, tuple[int, int]] = {}
-"""Descriptors that could not be closed yet, with the device and inode of their files."""
+"""Maps each unused but still open descriptor of a database file to the file's (device, inode).
+Closing the descriptor while a connection uses the file would release that connection's locks."""
 
 
 class FileLock:
-    """A lock on a byte of the database file that SQLite never locks. The lock belongs to its
-    descriptor, not to the process. Only Linux has such locks; elsewhere this class does nothing."""
+    """Keeps other managers from opening a database, by locking a byte of the file that SQLite never
+    locks. The lock belongs to its descriptor, not to the process. Only Linux has such locks;
+    elsewhere this class does nothing."""
 
     def __init__(self, path: str) -> None:
         self._path = path
@@ -49,8 +52,9 @@ class FileLock:
                 self._descriptor = _open(self._path)
                 _control(self._descriptor, _F_OFD_SETLK, fcntl.F_WRLCK, _OWNER_BYTE)
             except OSError as error:
-                # Only EAGAIN means another owner. If the file cannot be opened, SQLite reports that
-                # later. If the file system lacks these locks, the `.lock` file still applies.
+                # Only EAGAIN means that another manager holds the lock, so ignore other errors. If
+                # the file cannot be opened, SQLite reports that later. If the file system lacks
+                # these locks, the separate `.lock` file still protects the database.
                 return error.errno != errno.EAGAIN
         return True
 
@@ -119,7 +123,8 @@ forks.on_fork(_close_inherited)
 
 
 def mount_problem(path: str) -> str | None:
-    """Returns a warning if the file at that real path is mounted without its folder."""
+    """Returns a warning if the database file is itself a mount point, as when a container mounts
+    only the file and not its folder. `path` must have no symbolic links."""
     escaped = re.sub(rb"[ \t\n\\]", lambda match: b"\\%03o" % match[0][0], os.fsencode(path))
     with suppress(OSError), open("/proc/self/mountinfo", "rb") as mounts:
         if any(line.split(b" ")[4:5] == [escaped] for line in mounts):

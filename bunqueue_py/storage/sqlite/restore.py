@@ -1,9 +1,9 @@
 """Replaces a database file by a backup, and keeps what it replaces under another name.
 
-SQLite applies a log to whichever file has the log's name, and no system call replaces several files
-at once. So the old file is first made complete without its log, and one rename then switches from
-the old state to the new one. The old files are copied aside rather than renamed, because a manager
-that found no file after a kill would begin with an empty queue.
+SQLite would apply the old write-ahead log to the restored file, and no system call replaces both
+files at once. So the log is first merged into the old database and deleted. One rename then puts
+the backup in place. The old files are copied aside rather than renamed, because a manager that
+found no file after a kill would begin with an empty queue.
 """
 
 from __future__ import annotations
@@ -58,9 +58,13 @@ class Restored(NamedTuple):
 def restore(
     backup: str, paths: unflushed.UnflushedPaths, clock: Clock, agrees: Callable[[Report], bool]
 ) -> Restored | None:
-    """Puts a copy of `backup` at `paths.path`, without migrating it. Both are real paths. Calls
-    `agrees` once the backup is verified, and returns `None` if the answer is false. After an error
-    or a kill, the database has either its old state or that of the backup."""
+    """Replaces the database at `paths.path` by a copy of `backup`, without migrating it. Both paths
+    must have no symbolic links.
+
+    After verifying the backup, calls `agrees` with the report to ask for confirmation. If `agrees`
+    returns false, changes nothing and returns `None`. After an error or a kill, the database has
+    either its old state or that of the backup.
+    """
     path = paths.path
     if backup == path:
         raise ValidationError(f"the backup must not be {shown(path)} itself")
@@ -100,9 +104,13 @@ def _replace(backup: str, paths: unflushed.UnflushedPaths, clock: Clock) -> str 
         replace_file(staged, path)
         sync_folder(os.path.dirname(path))
     finally:
-        with suppress(OSError):  # Do not hide the first error. The next restore deletes the file.
+        # A failed cleanup must not hide an error from above. The next restore deletes the leftover
+        # file.
+        with suppress(OSError):
             remove_database(staged)
-    # A kill here does no harm: `_stage` has made sure that no manager applies these old files.
+    # Clear away the old database's journal and its files of unwritten changes. If a kill prevents
+    # this, no harm is done: `_stage` has marked the restored database so that they are never
+    # applied to it.
     remove_file(path + journal.SUFFIX)
     unflushed.set_aside(paths, aside)
     return aside if _files_of(aside) else None
@@ -118,7 +126,8 @@ def _stage(backup: str, staged: str, clock: Clock, like: str) -> None:
     database.copy_database(backup, staged, like)
     with closing(connect_writable(staged)) as connection:
         connection.execute("BEGIN")
-        # The backup may be a crashed database that an earlier restore set aside with its journal.
+        # Apply the backup's own journal, if there is one. The backup may be a crashed database that
+        # an earlier restore has saved together with its journal.
         journal.replay(connection, backup, unflushed.last_opening(connection))
         unflushed.outdate_unflushed(connection, clock.wall_ms())
         database.mark_as_used(connection)
@@ -127,10 +136,15 @@ def _stage(backup: str, staged: str, clock: Clock, like: str) -> None:
 
 
 def _copy_aside(path: str, aside: str) -> None:
-    """Copies the old files byte by byte, because SQLite may be unable to read them. No connection
-    of this process is open, so closing the files ends none of SQLite's locks."""
+    """Copies the database at `path`, with its log files and journal, to the name `aside`.
+
+    Copies raw bytes, because SQLite may be unable to read a damaged database. Closing a file
+    releases this process's SQLite locks on it, which is harmless here because no connection is
+    open.
+    """
     try:
-        # The database comes last, so that an interrupted copy never lacks its log.
+        # Copy the main file last, so that an interruption never leaves a copied database without
+        # its write-ahead log.
         for name in filter(os.path.exists, (*log_files(path), path + journal.SUFFIX, path)):
             copy = aside + name.removeprefix(path)
             with open(name, "rb") as old, open(copy, "xb", opener=partial(open_like, name)) as new:
@@ -148,9 +162,13 @@ def _remove_copy(aside: str) -> None:
 
 
 def _detach_log(path: str, aside: str) -> None:
-    """Deletes the log without changing what a manager would find at `path`."""
-    # A manager refuses an empty file with a log as damaged. Do not let SQLite open such a file: it
-    # would discard the log, and the file would then pass for a new database.
+    """Deletes the write-ahead log of the database that is about to be replaced.
+
+    The restore may be interrupted afterwards, so a healthy database first gets the log's changes,
+    and a damaged database is left in a state that managers still refuse to open.
+    """
+    # Let SQLite merge the log only if the file has content. An empty file with a log is damaged,
+    # but SQLite would discard the log, and the file would then pass for a new database.
     if os.path.exists(path) and os.path.getsize(path) > 1:
         try:
             maintenance.remove_log(path)
@@ -162,8 +180,8 @@ def _detach_log(path: str, aside: str) -> None:
             _remove_copy(aside)
             raise StorageError(f"{shown(path)} was not replaced: {error}") from error
     if os.path.exists(path) and has_log(path):
-        # Overwrite the header, so that the file is still refused. Without its log, a damaged file
-        # might open and show a state that never existed.
+        # The database is damaged. Overwrite its header, so that no manager can open it. Without its
+        # log, the file might otherwise open and show a state that never existed.
         with open(path, "r+b") as file:
             file.write(_PLACEHOLDER)
         sync_file(path)
