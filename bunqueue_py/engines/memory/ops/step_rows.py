@@ -60,9 +60,9 @@ def put_step(state: State, record: JobRecord, row: StepRow, *, by_run: bool) -> 
 
 
 def prepare_retry(state: State, record: JobRecord, *, fresh: bool) -> None:
-    """Deletes the saved steps that a retry of the job must run again: the failed steps, or all
-    steps with `fresh`. Without `fresh`, a failed loop step keeps its position, and resumes from
-    there."""
+    """Deletes the saved steps that a retry of the job must run again: the failed steps that are
+    listed in `step_state.redo`, or all steps with `fresh`. Without `fresh`, a failed loop step
+    keeps its position, and resumes from there."""
     extras = record.extras
     if extras is None or extras.steps is None:
         return

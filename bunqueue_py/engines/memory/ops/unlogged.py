@@ -1,8 +1,7 @@
 """Saves log records that could not reach the application because its process had died.
 
 The records come from the keeper, a child process that owns the database file for the application.
-The next process that opens the file logs them, so that the application's log and error tracker
-learn of the crash.
+The file's next owner logs them, so that the application's log and error tracker learn of the crash.
 """
 
 from __future__ import annotations

@@ -103,9 +103,9 @@ async def wait_for_result_async(state: State, job_id: str, timeout_ms: int | Non
 
 
 def _journal_outcome(state: State, job_id: str, queue: QueueState | None) -> bool:
-    """Writes the job's outcome to the journal, so that it survives a crash. Returns `False` if the
-    journal is full; the caller must then wait for a commit. `queue` is `None` if the job is not in
-    memory."""
+    """Writes the job's outcome to the journal, if there is one, so that the outcome survives if the
+    process is killed. Returns `False` if the journal is full; the caller must then wait for a
+    commit. `queue` is `None` if the job is not in memory."""
     if state.storage is None:
         return True
     if queue is None:
