@@ -14,7 +14,7 @@ class HandlerScan(NamedTuple):
     """The result of a scan of a worker's running handlers, which is reused until `expires_ms`.
 
     - `overdue`: how many handlers still run although their runs have ended, as by a timeout.
-    - `busy_since_ms`: when the longest-running handler started.
+    - `busy_since_ms`: when the longest-running handler started, ignoring the replaced ones.
     - `replaced`: how many of the overdue handlers no longer count against `concurrency`.
     """
 

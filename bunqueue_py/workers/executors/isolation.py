@@ -101,8 +101,8 @@ class Isolation:
 
     def enter_alone(self, runner: object, clock: Clock) -> bool:
         """Returns whether `runner` may now start a job that must run alone. The job waits until no
-        other handler runs, or until the deadline. After True, the runner must call `leave`
-        later."""
+        other handler runs, or until the deadline. It also waits out any period that is reserved for
+        ordinary jobs. After True, the runner must call `leave` later."""
         with self._lock:
             if self._turn_left_s():
                 return False

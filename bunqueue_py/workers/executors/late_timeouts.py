@@ -28,10 +28,12 @@ class LateTimeouts:
         self._noticed: FIFOCache[str | None, bool] = FIFOCache(MAX_RUNS)
 
     def note_end(self, token: str, running: Job | None, *, timed_out: bool) -> Job | None:
-        """Records that the engine has ended the run with `token`, and returns the run's job so that
-        the caller can report the end. `running` is that job if its handler still runs. Otherwise
-        the job is known only if it timed out and its outcome was refused; if not, returns
-        `None`."""
+        """Records that the engine has ended the run with `token`. Returns the job whose end the
+        caller should report, or `None`.
+
+        `running` is the job, if the worker still has it. Without `running`, a job is returned only
+        if the run timed out and the engine has already refused its outcome.
+        """
         with self._lock:
             refused = self._refused.pop(token, None)
             job = refused if running is None and timed_out else running

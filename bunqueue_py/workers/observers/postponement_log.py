@@ -20,8 +20,8 @@ from bunqueue_py.workers.observers.runs import RunEnd, RunObserver
 _log = logging.getLogger("bunqueue_py.worker")
 
 WARN_AT = frozenset(10 * 2**n for n in range(40))
-"""The numbers of consecutive postponements of one job at which a warning is logged: 10, 20, 40 and
-so on."""
+"""A warning is logged when a job has raised `RateLimited`, or `DelayJob` with a negative delay,
+this many times in a row: 10, 20, 40 and so on."""
 MAX_JOBS = 10_000
 """The most jobs whose postponements are counted. The oldest counts are dropped, because another
 worker may have finished their jobs."""
