@@ -1,7 +1,7 @@
 """Warns when the system clock was set forward while this process uses a file.
 
 Stored timestamps come from the monotonic clock (`timeline_ms`) of the process that owns the file,
-and that clock ignores the jump. A new process sets its monotonic clock from the system clock, so
+and that clock ignores the jump. In a new process, `timeline_ms` starts at the system time, so
 after a restart all stored timestamps seem older by the size of the jump.
 """
 

@@ -274,8 +274,8 @@ class Committer:
     def _truncate(self, size: int) -> None:
         execute = self.connection.execute
         (timeout,) = execute("PRAGMA busy_timeout").fetchone()
-        # Wait longer for a longer log. Only reads that are already in progress block the
-        # truncation, because new readers do not need a log that has been checkpointed.
+        # Wait longer for a longer log. New readers cannot block the truncation forever: a read that
+        # begins after the whole log has been copied into the database does not use the log.
         wait_ms = READER_WAIT_MS * min(MAX_READER_WAIT_FACTOR, max(1, size // LOG_BOUND_BYTES))
         # Poll instead of using SQLite's `busy_timeout`. With a timeout, SQLite waits for one
         # particular read lock of the log. Readers share those locks, so a series of new readers

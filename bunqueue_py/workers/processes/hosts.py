@@ -19,8 +19,8 @@ ready jobs that no other worker can run either."""
 
 
 def forbids_children() -> bool:
-    # multiprocessing uses an `assert` to stop a daemonic process from starting children. `python
-    # -O` skips assertions, so children are allowed there.
+    # multiprocessing uses an `assert` to stop a daemonic process from starting children.
+    # `python -O` skips assertions, so children are allowed there.
     return __debug__ and multiprocessing.current_process().daemon
 
 
