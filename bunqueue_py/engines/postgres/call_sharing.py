@@ -96,7 +96,8 @@ class SharedCall(Generic[Request, Reply]):
         with self._lock:
             if mine not in self._callers:  # The thread that made the call has done this.
                 return
-            # With list comprehensions here, Ctrl-C can keep the lock (see locking.md).
+            # `list(...)` avoids a bug of Python 3.13 and 3.14: in a list comprehension with a
+            # filter, Ctrl-C can skip the release of the lock (see locking.md).
             done = list(caller for caller in batch if caller is mine or caller.is_answered)
             was_first = mine is self._callers[0]
             callers = list(caller for caller in self._callers if caller not in done)

@@ -44,7 +44,9 @@ class Expiries:
     def take(self, now: int) -> str | None:
         """Removes and returns a queue that is due, or returns `None`."""
         with self._lock:
-            while True:  # With a condition here, Ctrl-C can keep the lock (see locking.md).
+            # `while True` avoids a bug of Python 3.13 and 3.14: in a loop with a condition, Ctrl-C
+            # can skip the release of the lock (see locking.md).
+            while True:
                 if not self._heap:
                     return None
                 time_ms, queue = self._heap[0]
