@@ -50,8 +50,8 @@ class Isolation:
         self._runners: set[object] = set()
         #: the tokens of the jobs that must run alone, from their claim until their end
         self.tokens: set[str | None] = set()
-        #: when isolated jobs stop blocking the start of other jobs. The time is stored with its
-        #: clock, because each manager may have a different clock
+        #: The time until which a job that must run alone keeps other jobs from starting. The time
+        #: is stored with its clock, because each manager may have a different clock.
         self._deadline: tuple[Clock, int] | None = None
         #: the runner whose job has started alone, and when it did
         self._alone: object = None

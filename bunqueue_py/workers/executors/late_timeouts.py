@@ -31,8 +31,9 @@ class LateTimeouts:
         """Records that the engine has ended the run with `token`. Returns the job whose end the
         caller should report, or `None`.
 
-        `running` is the job, if the worker still has it. Without `running`, a job is returned only
-        if the run timed out and the engine has already refused its outcome.
+        - If the worker still has the job, the caller passes it as `running`, and gets it back.
+        - Otherwise the job is returned only if the run timed out, and the engine has already
+          refused the handler's late result or error.
         """
         with self._lock:
             refused = self._refused.pop(token, None)
