@@ -31,11 +31,12 @@ class Extensions(NamedTuple):
     retry_rules_of: Callable[[str], RetryRules | None] | None = None
     #: the periodic work that keeps the schedules declared in the code stored in the engine
     upkeep: Upkeep | None = None
-    #: the end of the worker's id, which tells other workers which schedules it declares
+    #: the end of the worker's id, from which other workers see whether it declares the same
+    #: schedules as they do
     id_suffix: str = ""
-    #: a function for a job that has failed only because this worker does not know its task. Returns
-    #: how many ms to delay the job, so that a worker with another version of the application can
-    #: run it, or `None` if the job should not wait
+    #: called with a job whose run has failed. If this worker does not know the job's task, the
+    #: function may return a delay in ms, so that a worker with another version of the application
+    #: can run the job. Otherwise it returns `None`
     delay_of_unknown: Callable[[Job], int | None] | None = None
     #: whether a CLI command prints the list of running workers, in which case the worker does not
     #: log its own start

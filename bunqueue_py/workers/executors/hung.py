@@ -102,7 +102,7 @@ class HungHandlers:
     @property
     def is_watching(self) -> bool:
         """Whether the last check has found a handler that still ran after the engine had ended its
-        run, as by a timeout."""
+        run. Only jobs that have a timeout count."""
         return bool(self._hung_from_ms)
 
     def _note_ended_runs(self, running: Mapping[Any, Sequence[Job]], now: int) -> None:

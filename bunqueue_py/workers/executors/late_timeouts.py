@@ -2,9 +2,9 @@
 
 If the engine is in another process, a handler that watches `job.cancelled` can return before the
 engine's notice of the timeout arrives. The worker then needs two events, which come in either
-order. The notice says that a run has timed out, but has only the run's token. The engine's refusal
-of the handler's outcome identifies the job, but not the reason. The timeout is reported at the
-second of these events.
+order. The notice says that a run has timed out, but the worker no longer finds the `Job` for it.
+When the engine refuses the handler's outcome, the worker has the `Job`, but not the reason. The
+timeout is reported at the second of these events.
 """
 
 from __future__ import annotations

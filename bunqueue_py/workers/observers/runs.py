@@ -53,7 +53,7 @@ COMPLETED = RunEnd("completed")
 
 class RunObserver:
     """Base class of the objects that are told when runs start and end. The methods are called on
-    any thread or event loop, without a lock, and must not block."""
+    any thread or event loop, possibly at the same time, and must not block."""
 
     #: whether `ended` is also called for completed jobs. False saves time for each of them
     wants_completed = True
