@@ -4,9 +4,10 @@ outage or because the process was frozen (suspended)."""
 from __future__ import annotations
 
 MIN_LEFT_MS = 5_000
-"""The minimum time that leases and timeouts have left after an outage or after the process was
-frozen, so that delayed heartbeats can still arrive. If a lease or timeout is shorter than this, the
-minimum is its full duration."""
+"""The time that delayed heartbeats get to arrive after an outage or after the process was frozen.
+A lease or timeout that is extended for this reason has at least this time left, or its full
+duration if that is shorter."""
 
 MAX_EXTENSIONS = 3
-"""How many times in a row the same lease may be extended because of an outage or a freeze."""
+"""How many times in a row the maintenance thread gives leases extra time because of an outage or a
+freeze."""
