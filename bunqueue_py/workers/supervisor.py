@@ -26,8 +26,8 @@ if TYPE_CHECKING:
 _log = logging.getLogger("bunqueue_py.worker")
 
 LISTENERS_S = 1.0
-"""How long `Worker.run` and an asynchronous close wait for the worker's event listeners to
-finish."""
+"""How long a closed worker's event listeners get to finish, at the end of `Worker.run` and of a
+close that is awaited on the handlers' event loop."""
 
 
 def by_close_timeout(workers: Sequence[Worker]) -> list[Worker]:

@@ -199,7 +199,7 @@ class CommitCoordinator:
                     return WRITE, 0.0
                 return WRITE, max(0.0, self._expected_until - now)
             if self.writing_since is not None:
-                # An application thread is writing the commit itself (see `take_if_alone`). Check
+                # A thread that needs the commit is writing it itself (see `take_if_alone`). Check
                 # again after the interval, because the writer thread must take over if Ctrl-C has
                 # interrupted that thread.
                 return WRITE, max(0.0, self.writing_since + self._interval - now)
@@ -253,8 +253,8 @@ class CommitCoordinator:
         """Records that a commit, begun at the time `began`, is on disk. Returns the `CommitWait`
         objects whose callbacks must now be called.
 
-        `by_caller` means that an application thread has written the commit itself. The list is then
-        empty, and the writer thread calls the callbacks later.
+        `by_caller` means that the thread that needed the commit has written it itself. The list is
+        then empty, and the writer thread calls the callbacks later.
         """
         with self._lock:
             self.last_committed = commit
