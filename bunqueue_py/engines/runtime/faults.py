@@ -15,8 +15,8 @@ _log = logging.getLogger("bunqueue_py.storage")
 
 
 class Faults:
-    """The ongoing errors of one engine, which `health()` reports. Any thread may call the methods,
-    with no lock held."""
+    """The ongoing errors of one engine, which `health()` reports. Any thread may call the methods.
+    They log, so the caller must not hold a shard's lock."""
 
     def __init__(self) -> None:
         self._lock = make_lock("faults", LEAF)
