@@ -132,8 +132,9 @@ def test_a_resent_outcome_waits_for_its_commit_under_another_isolation_level(
             worker = Worker("work", lambda job: 1 / 0, manager=manager).start()
             until(lambda: blocked_calls(1), "the resent failure is under way")
         until(lambda: manager.get_state(dependents[-1]) == "failed", "the failure")
-        worker.close()
+        # Count before the close, which sends the failure again if the reply is still on its way.
         assert fail.call_count == 2
+        worker.close()
 
 
 def test_a_heartbeat_renews_the_lock_of_a_job_that_is_adding_a_child(manager, sql, schema, beat_ms):
