@@ -21,6 +21,6 @@ These modules use a few terms of their own:
 - An *edge* is a job's link to one dependency or child, with its status, such as met or unmet.
 - An *effect* is a change of a job that has yet to be applied to the job's dependents.
 - A *pinned* result or tombstone is not evicted, because a dependent needs it.
-- The *fast lane* is a FIFO of ready jobs that have no priority and arrived in order, as new jobs
-  do. Other ready jobs are in a heap.
+- The *fast lane* is a FIFO of ready jobs that have no priority, are not LIFO, and arrived in
+  order, as new jobs do. Other ready jobs are in a heap.
 """
