@@ -51,7 +51,7 @@ def overlap(first, second, point):
     ("handler", "options"),
     [
         pytest.param(double, {}, id="threads"),
-        pytest.param(double_all, {"batch": BatchOptions(size=1)}, id="batches"),
+        pytest.param(double_all, {"batch": BatchOptions(2, max_wait=0)}, id="batches"),
         pytest.param(double_async, {}, id="coroutines"),
         pytest.param(double, {"executor": "process"}, id="processes", marks=pytest.mark.slow),
     ],
