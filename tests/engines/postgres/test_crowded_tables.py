@@ -5,6 +5,7 @@ from contextlib import contextmanager
 import pytest
 
 from bunqueue_py import JobSpec, PostgresStorage, QueueManager, Worker
+from bunqueue_py.model.search import ALL_JOBS
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.slow
@@ -125,3 +126,64 @@ def test_an_ignored_failure_does_not_read_the_edges_of_earlier_ones(opened, rows
         assert last.refresh().state == "waiting"
     query = "select idx_tup_read from pg_stat_user_indexes where indexrelid = %s::regclass"
     assert sql(query, [f"{schema}.edge_unmet"]).fetchone()[0] < 20 * MANY
+
+
+# -- after an ANALYZE of tables in which one key has most rows -------------------------------------
+
+
+@pytest.fixture
+def cost_after_analyze(opened, rows_read, sql, schema):
+    """`cost_after_analyze(call)` counts the jobs, edges and groups that `call(manager)` reads."""
+    tables = ["job", "edge", "lane"]
+
+    def cost(call):
+        for table in [*tables, "queue"]:
+            sql(f"analyze {schema}.{table}")
+        before = sum(map(rows_read, tables))
+        with opened(background=False) as manager:
+            call(manager)
+        return sum(map(rows_read, tables)) - before
+
+    return cost
+
+
+def test_counting_a_flow_with_many_inputs_is_linear(opened, cost_after_analyze):
+    def count(manager):
+        assert manager.get_job(last.id).flow().counts().total == MANY + 1
+
+    with opened(background=False) as manager:
+        last = manager.push("q", depends_on=manager.push_batch("q", [JobSpec("input")] * MANY))
+    assert cost_after_analyze(count) < 20 * MANY
+
+
+def test_finding_the_many_dependents_of_a_job_is_linear(opened, cost_after_analyze):
+    def find(manager):
+        assert len(manager.backend.dependents_above(root.id)[root.id]) == MANY
+
+    with opened(background=False) as manager:
+        root = manager.push("q")
+        manager.push_batch("q", [JobSpec("dependent", depends_on=[root])] * MANY)
+    assert cost_after_analyze(find) < 20 * MANY
+
+
+READS_OF_ALL_QUEUES = {
+    "overview": lambda manager: manager.overview(),
+    "task_overview": lambda manager: manager.task_overview(),
+    "search": lambda manager: manager.find_jobs(None, tag="rare"),
+    "delayed": lambda manager: manager.backend.find_delayed(None, False, ALL_JOBS, 0, MANY, MANY),
+}
+
+
+@pytest.mark.parametrize("delay", [0, 3600])
+@pytest.mark.parametrize("read", READS_OF_ALL_QUEUES)
+def test_a_large_queue_is_not_read_again_for_each_other_queue(
+    opened, cost_after_analyze, read, delay
+):
+    with opened(background=False) as manager:
+        # Mixed delays make the order of the index differ from that of the table.
+        jobs = [JobSpec("job", group=f"g{n}", delay=delay * (1 + n % 20)) for n in range(MANY)]
+        manager.push_batch("q", jobs)
+        manager.pull("q")
+        for n in range(40):
+            manager.pause(f"empty-{n}")
+    assert cost_after_analyze(READS_OF_ALL_QUEUES[read]) < 15 * MANY

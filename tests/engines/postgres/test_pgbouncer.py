@@ -65,6 +65,16 @@ def test_jobs_results_and_events_pass_between_managers(server, pooler, direct):
     assert "statement: prepare" not in server.log.read_text()
 
 
+def test_reads_by_index_leave_no_setting_in_the_sessions_of_the_pool(pooler):
+    with QueueManager(PostgresStorage(pooler), background=False) as manager:
+        last = manager.push("q", depends_on=[manager.push("q")])
+        assert last.flow().counts().total == 2
+        assert len(manager.overview()) == len(manager.task_overview()) == 1
+    with psycopg.connect(pooler, autocommit=True) as connection:
+        for _ in range(POOL):
+            assert connection.execute("show enable_seqscan").fetchone() == ("on",)
+
+
 def confirm(number):
     """A task that no worker runs."""
 
