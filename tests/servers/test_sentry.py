@@ -35,8 +35,8 @@ def init():
             if event := envelope.get_event():
                 events.append(event)
 
-    def init(has_integration=True):
-        integrations = [DedupeIntegration(), LoggingIntegration(event_level=logging.ERROR)]
+    def init(has_integration=True, others=()):
+        integrations = [DedupeIntegration(), LoggingIntegration(event_level=logging.ERROR), *others]
         if has_integration:
             integrations.append(BunqueueIntegration())
         sentry_sdk.init(
@@ -379,3 +379,23 @@ def test_each_failure_of_a_django_task_is_one_event_without_its_arguments(tmp_pa
     events = run_service(tmp_path, DJANGO_SHOP, "web", str(tmp_path / "jobs.db"))
     assert events.keys() == {"plain", "awaited", "no_json"}
     assert SECRET not in json.dumps(events)
+
+
+@pytest.mark.parametrize("name", ["plain", "async"])
+def test_the_asyncio_integration_reports_no_retry(init, name):
+    from sentry_sdk.integrations.asyncio import AsyncioIntegration
+
+    async def fail_async(job):
+        fail(job)
+
+    async def main(queue):
+        events = init(others=[AsyncioIntegration()])
+        AsyncioIntegration.setup_once()  # Sentry does that for the first loop of a process only.
+        queue.add(name, attempts=3, backoff=0)
+        async with Worker(queue, {"plain": fail, "async": fail_async}):
+            await asyncio.to_thread(queue.wait_until_empty, timeout=60)
+        return events
+
+    with QueueManager() as manager:
+        (event,) = asyncio.run(main(Queue("q", manager)))
+    assert crumbs(event) == [f"{name}3"]

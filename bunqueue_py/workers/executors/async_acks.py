@@ -9,7 +9,7 @@ from functools import partial
 
 from bunqueue_py._util.cpython import running_loop
 from bunqueue_py._util.sync import LEAF, make_lock
-from bunqueue_py._util.thread_pool import ThreadPool
+from bunqueue_py._util.thread_pool import NoThreadError, ThreadPool
 from bunqueue_py.engines.interface import Engine
 from bunqueue_py.errors import ManagerClosedError
 from bunqueue_py.job import Job
@@ -137,7 +137,11 @@ class AsyncAcks:
             except BaseException as error:  # No caller is left to get the error.
                 self._report(error)
 
-        sending = thread.submit(send)
+        try:
+            sending = thread.submit(send)
+        except NoThreadError:
+            send()  # This blocks the event loop, but a lost outcome would make the job run again.
+            return None
         self.sending.add(sending)
         sending.add_done_callback(self._note_sent)
         return sending
