@@ -1,5 +1,6 @@
 """Listeners that close while the owner of their file exits, is frozen or is far ahead."""
 
+import asyncio
 import threading
 import time
 from contextlib import ExitStack
@@ -7,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from bunqueue_py import ManagerClosedError, QueueManager, Worker
+from bunqueue_py import ManagerClosedError, QueueEvents, QueueManager, Worker
 from bunqueue_py.client import manager as manager_module
 from bunqueue_py.engines.shared import links, waits
 from tests.engines.shared.programs import OWNER, impatient, program
@@ -157,3 +158,58 @@ def test_a_forked_child_unsubscribes_without_waiting_for_its_parents_events(owne
     """
     with program(path, code) as parent:
         assert parent.read() == "waits: 0"
+
+
+@pytest.mark.parametrize("then", ["reads", "closes the manager", "loses the owner"])
+def test_an_iterator_closes_on_an_event_loop_before_its_last_events_arrive(
+    owner, path, monkeypatch, then
+):
+    has_closed = threading.Event()
+    in_time = []
+
+    def receive_after_the_close(notice):
+        in_time.append(has_closed.wait(TIMEOUT))
+        has_closed.set()
+        receive(notice)
+
+    async def read(reader):
+        return [event.job_id async for event in reader if event.type == "pushed"]
+
+    async def main():
+        with QueueEvents("mail", manager) as events:
+            reader = aiter(events)
+            ids = [manager.push("mail").id for _ in range(3)]
+        manager.push("mail", "too late")
+        if then == "loses the owner":
+            owner.kill()
+        has_closed.set()
+        if then == "closes the manager":
+            assert manager.close()
+        seen = await asyncio.wait_for(read(reader), TIMEOUT)
+        assert seen == (ids[: len(seen)] if then == "loses the owner" else ids)
+
+    monkeypatch.setattr(waits, "NOTICES_S", 2 * TIMEOUT)
+    monkeypatch.setattr(waits, "MAX_NOTICES_S", 2 * TIMEOUT)
+    with QueueManager(path, share=True) as manager:
+        receive = manager.backend._listeners.event_emitted
+        manager.backend._listeners.event_emitted = receive_after_the_close
+        asyncio.run(main())
+    assert all(in_time)
+
+
+def test_an_iterator_gets_its_last_events_if_the_system_refuses_a_thread(owner, path, monkeypatch):
+    def refuse(thread):
+        raise RuntimeError("can't start new thread")
+
+    async def main():
+        events = QueueEvents("mail", manager)
+        reader = aiter(events)
+        manager.push("mail")
+        with monkeypatch.context() as patch:
+            patch.setattr(threading.Thread, "start", refuse)
+            events.close()
+        return [event.type async for event in reader]
+
+    monkeypatch.setattr(waits, "NOTICES_S", TIMEOUT)
+    with QueueManager(path, share="join") as manager:
+        assert "pushed" in asyncio.run(asyncio.wait_for(main(), TIMEOUT))
