@@ -148,11 +148,8 @@ class Keeper:
                     log_record_of_other_process(message.attributes)
                     self._unsent.put(messages.Handled())
                 case messages.Question():
-                    # A log handler may raise while a broken back-off is logged. Without an answer,
-                    # the keeper uses the default back-off.
-                    with suppress(Exception):
-                        value = self._answer(message.subject)
-                        self._unsent.put(messages.Answer(message.number, value))
+                    value = self._answer(message.subject)
+                    self._unsent.put(messages.Answer(message.number, value))
                 case messages.Closed():
                     self._closed = message
         if self._is_inherited:  # Under gevent, this thread goes on in a forked child.
@@ -160,8 +157,7 @@ class Keeper:
         self._from_keeper.close()
         code = self._process.wait()
         if not self._is_closing:
-            with suppress(Exception):  # The application's log handlers may raise anything.
-                self._warn_of_exit(code, reason, has_opened=has_opened)
+            self._warn_of_exit(code, reason, has_opened=has_opened)
         self._note_end()
         self._sender.join()
 
@@ -202,11 +198,11 @@ class Keeper:
             return backoff.wait_ms(subject.retry, subject.error, SystemIds().random) / 1000
         try:
             body = as_json(self._serializer.loads(subject.data))
+            return math.nan if body is None else json.loads(body)
         except Exception:  # The application's serializer may raise anything.
             text = "a job's result could not be decoded for a webhook"
             log(_log, logging.ERROR, text, exc_info=True)
             return math.nan
-        return math.nan if body is None else json.loads(body)
 
 
 def _start_process(path: str) -> Any:
