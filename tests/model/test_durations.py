@@ -217,3 +217,9 @@ def test_the_password_in_a_url_is_not_shown(password: str) -> None:
 def test_an_unprintable_value_is_refused_like_any_other() -> None:
     with pytest.raises(ValidationError, match="Unprintable whose repr raised RuntimeError"):
         to_ms(Unprintable(), "delay")
+
+
+def test_a_pandas_time_beyond_the_year_9999_keeps_its_value():
+    """pandas keeps such a year only in its own fields. The standard ones say 1970."""
+    pandas = pytest.importorskip("pandas")
+    assert datetime_to_ms(pandas.Timestamp(10**12, unit="s", tz="UTC"), "run_at") == 10**15
