@@ -69,6 +69,34 @@ def test_a_queue_whose_jobs_start_and_end_between_two_checks_is_not_idle(
     assert received == []
 
 
+@pytest.mark.parametrize(
+    ("outcome", "options"),
+    [
+        ("ack", {}),
+        ("ack", {"remove_on_complete": True}),
+        ("fail", {"attempts": 1}),
+        ("fail", {"attempts": 2, "backoff": 3000}),
+    ],
+)
+def test_a_job_that_runs_between_two_checks_ends_the_idle_alarm(
+    manager, queue, clock, received, outcome, options
+):
+    def reasons_after(seconds):
+        for _ in range(seconds // 20):
+            clock.advance(seconds=20)
+            manager.run_pending()
+        return [event.reason for event in received if event.subject == "q"]
+
+    for _ in range(2):
+        queue.add("n", **options)
+    assert reasons_after(360) == ["queue_idle"]
+    queue.add("never runs").cancel()
+    assert reasons_after(40) == ["queue_idle"]
+    getattr(manager, outcome)(manager.pull(queue), "a result or an error")
+    assert reasons_after(40) == ["queue_idle", "queue_active"]
+    assert reasons_after(320) == ["queue_idle", "queue_active", "queue_idle"]
+
+
 @pytest.mark.parametrize("why", ["delayed", "paused", "limited", "running", "empty"])
 def test_a_queue_whose_jobs_may_not_start_is_not_idle(
     manager: QueueManager, clock: VirtualClock, received: list[JobEvent], why: str
