@@ -1,5 +1,7 @@
 """`ManagerConfig(dependency_timeout=...)`."""
 
+from datetime import timedelta
+
 import pytest
 
 from bunqueue_py import FlowNode, JobSpec, ManagerConfig, ValidationError, steps
@@ -34,6 +36,18 @@ def test_a_long_wait_makes_a_dead_letter_and_a_retry_waits_afresh(h):
     assert h.manager.counts("q").waiting_children == 2
     h.advance(seconds=12)
     assert h.manager.counts("q").failed == 2
+
+
+@pytest.mark.differs_on("postgres", "Clock", reason="the server has one clock")
+def test_the_wait_begins_at_run_at_after_the_clock_was_set_back(h):
+    now = h.now - timedelta(hours=1)
+    h.set_wall_clock(now)
+    first = h.manager.push("first")
+    job = h.manager.push("q", depends_on=[first], run_at=now + timedelta(seconds=200))
+    h.advance(seconds=299)
+    assert outcomes(h, job) == [WAITS]
+    h.advance(seconds=12)
+    assert outcomes(h, job) == ["ttl_expired"]
 
 
 def test_the_wait_of_a_delayed_job_begins_when_it_is_due(h):
