@@ -89,6 +89,21 @@ def test_jobs_arrive_where_no_sync_is_possible(manager, shop, monkeypatch, code)
     assert commit_job(manager, shop).refresh().state == "waiting"
 
 
+@pytest.mark.skipif(sys.version_info < (3, 12), reason="needs sqlite3's autocommit")
+def test_without_autocommit_rows_are_deleted_where_no_sync_is_possible(
+    manager, shop, clock, monkeypatch
+):
+    shop.autocommit = False
+    monkeypatch.setattr(os, "fsync", failing_with(errno.EINVAL))
+    for _ in range(4):
+        commit_job(manager, shop)
+        for _ in range(3):
+            clock.advance(seconds=1)
+            manager.run_pending()
+    assert shop.execute("SELECT count(*) FROM bunqueue_outbox").fetchall() == [(1,)]
+    assert (manager.counts().waiting, manager.health().ok) == (4, True)
+
+
 def test_a_lookup_does_not_wait_for_commits_made_during_its_sync(manager, shop, monkeypatch):
     later = []
 
