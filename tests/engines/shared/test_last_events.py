@@ -213,3 +213,16 @@ def test_an_iterator_gets_its_last_events_if_the_system_refuses_a_thread(owner, 
     monkeypatch.setattr(waits, "NOTICES_S", TIMEOUT)
     with QueueManager(path, share="join") as manager:
         assert "pushed" in asyncio.run(asyncio.wait_for(main(), TIMEOUT))
+
+
+def test_the_keeper_closes_before_the_last_wait_for_listeners(owner, path, monkeypatch):
+    steps = []
+    with QueueManager(path, share="join") as manager:
+        manager.events.subscribe(id)
+        [mailbox] = manager.backend._listeners.inboxes()
+        close = mailbox.close
+        monkeypatch.setattr(mailbox, "close", lambda _: steps.append("listener") or close(TIMEOUT))
+        monkeypatch.setattr(
+            manager._sharing, "_close_keeper", lambda _: steps.append("keeper") or (True, None)
+        )
+    assert steps == ["keeper", "listener"]
