@@ -273,7 +273,7 @@ def test_a_late_background_thread_is_reported_by_its_next_passes(clock: VirtualC
         late_pass(manager)
         manager.events.drain()
         assert [e.reason for e in received] == ["scheduler_late"]
-        assert received[0].message == "the background thread was 190 s late"
+        assert received[0].message == "the scheduler thread was 190 s late"
         for _ in range(3):
             clock.advance(milliseconds=max(0, (next_wake(manager) or 0) - clock.timeline_ms()))
             late_pass(manager)
