@@ -210,3 +210,14 @@ def test_an_input_that_is_deleted_during_the_read_gives_its_result(
         else:
             assert h.manager.get_result(first.id) == LONG
         assert h.manager.get_job(first.id) is None
+
+
+@pytest.mark.parametrize("has_file", [False, True])
+@pytest.mark.parametrize("removal", [False, True, KeepJobs(count=1)])
+def test_a_dependent_gets_its_input_although_no_results_are_kept(path, has_file, removal):
+    with Harness(path if has_file else None, config=ManagerConfig(keep_results=0)) as h:
+        job = h.queue("inputs").add("input", remove_on_complete=removal)
+        h.queue("q").add("dependent", depends_on=[job])
+        h.manager.ack(h.manager.pull("inputs"), 5)
+        traffic(h, remove_on_complete=removal)
+        assert h.manager.pull("q").children_values() == {job.id: 5}
