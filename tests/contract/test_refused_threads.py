@@ -7,7 +7,7 @@ from collections import Counter
 
 import pytest
 
-from bunqueue_py import QueueManager, Worker
+from bunqueue_py import QueueEvents, QueueManager, Worker
 from bunqueue_py._util import setting_warnings, thread_pool
 from tests.support.waiting import TIMEOUT, Gate, until
 
@@ -132,3 +132,18 @@ def test_the_search_for_an_owner_begins_once_a_thread_can_start(path, limit):
         until(lambda: limit.refusals, "the connection has ended")
         limit.names = []
         assert connected.push("q").state == "waiting"
+
+
+def test_coroutines_are_woken_after_a_wait_has_failed(queue, limit):
+    async def main():
+        limit.names = ["loop-waker"]
+        with pytest.raises(RuntimeError, match="can't start new thread"):
+            aiter(QueueEvents(queue))
+        limit.names = []
+        with QueueEvents(queue) as events:
+            event = asyncio.ensure_future(anext(aiter(events)))
+            await asyncio.sleep(0)
+            queue.add("job")
+            await asyncio.wait_for(event, TIMEOUT)
+
+    asyncio.run(main())
