@@ -2,6 +2,7 @@
 that has failed never runs."""
 
 import asyncio
+import signal
 import threading
 from collections import Counter
 
@@ -147,3 +148,32 @@ def test_coroutines_are_woken_after_a_wait_has_failed(queue, limit):
             await asyncio.wait_for(event, TIMEOUT)
 
     asyncio.run(main())
+
+
+@pytest.mark.parametrize("handler", [fetch, id])
+def test_async_with_closes_the_worker_without_a_further_thread(queue, limit, handler):
+    async def main():
+        limit.names = ["aio"]
+        async with Worker(queue, handler) as worker:
+            worker.on("closed", closed.set)
+
+    closed = threading.Event()
+    asyncio.run(main())
+    assert closed.is_set()
+
+
+def test_a_signal_ends_run_without_a_further_thread(queue, limit):
+    limit.names = ["closer"]
+    job = queue.add("stop")
+    Worker(queue, lambda job: signal.raise_signal(signal.SIGTERM)).run()
+    assert job.refresh().state == "completed"
+
+
+def test_a_workers_loop_ends_quietly_without_a_further_thread(queue, monkeypatch, caplog):
+    async def refuse(loop):
+        raise RuntimeError("can't start new thread")
+
+    monkeypatch.setattr(asyncio.BaseEventLoop, "shutdown_default_executor", refuse)
+    with Worker(queue, fetch):
+        queue.add("job").result(TIMEOUT)
+    assert "can't start new thread" not in caplog.text
