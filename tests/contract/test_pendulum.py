@@ -16,6 +16,7 @@ from bunqueue_py import (
     ManagerConfig,
     RateLimited,
     Repeat,
+    SerializationError,
     steps,
 )
 from bunqueue_py.testing import Harness
@@ -94,3 +95,9 @@ def test_a_payload_is_decoded_with_the_standard_types(queue):
     time, *decoded = queue.add("job", [when, *lengths]).refresh().data
     assert time.timestamp() == when.timestamp()
     assert decoded == [timedelta(seconds=each.total_seconds()) for each in lengths]
+
+
+def test_an_absolute_duration_is_not_stored_with_its_hidden_sign(queue):
+    two_hours = pendulum.time(5).diff(pendulum.time(3))
+    with pytest.raises(SerializationError):
+        queue.add("job", two_hours)
