@@ -177,3 +177,9 @@ def test_a_workers_loop_ends_quietly_without_a_further_thread(queue, monkeypatch
     with Worker(queue, fetch):
         queue.add("job").result(TIMEOUT)
     assert "can't start new thread" not in caplog.text
+
+
+def test_a_worker_that_could_never_be_woken_does_not_start(queue, limit):
+    limit.names = ["loop-waker"]
+    with pytest.raises(RuntimeError, match="can't start new thread"):
+        Worker(queue, fetch).start()
