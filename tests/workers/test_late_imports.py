@@ -19,8 +19,10 @@ def report(job):
 
     workers = [web.in_processes, *web.mixed, web.on_threads]
     after_import = [worker.is_running for worker in workers]
+    web.download.delay().result(30)
+    web.mixed.close()
     with web.manager, web.in_processes:
-        return *after_import, web.in_processes.is_running
+        return *after_import, web.in_processes.is_running, *web.steps
 """
 WEB = """
 import asyncio
@@ -28,6 +30,13 @@ from bunqueue_py import QueueManager, Tasks, Worker
 
 manager = QueueManager("jobs.db", share="join")
 tasks = Tasks(manager)
+steps = []
+
+@tasks.lifespan
+def session():
+    steps.append("opened")
+    yield
+    steps.append("closed")
 
 @tasks.task(queue="downloads")
 def download(): ...
@@ -47,4 +56,4 @@ mixed.run()
 def test_the_import_starts_no_process_worker_but_the_handler_may(tmp_path):
     (tmp_path / "handlers.py").write_text(HANDLERS)
     (tmp_path / "web.py").write_text(WEB)
-    assert python(tmp_path, "-c", MAIN).split() == ["False", "False", "False", "True", "True"]
+    assert python(tmp_path, "-c", MAIN).strip() == "False True False True True opened closed"
