@@ -32,7 +32,7 @@ def call_with_collector_paused(function: Callable[..., _T], *args: Any) -> _T:
 _full_runs = -1
 
 
-def age_objects() -> None:
+def move_to_oldest_generation() -> None:
     """Moves all objects into the garbage collector's oldest generation, so that its next runs do
     not examine very many new objects that will stay. Garbage among them is only found by a full
     run, so this does nothing unless there was one since the last call."""

@@ -97,7 +97,7 @@ def worn_record() -> JobRecord:
     record.custom_id = "invoice-7"
     record.unique_key, record.dedup_policy = "key", DedupPolicy(5000, EXTEND, True)
     record.dedup_policy.begin(1000)
-    extras = record.need_extras()
+    extras = record.ensure_own_extras()
     failure = Failure(FailureReason.TIMEOUT, "too slow", ("line 1", "line 2"))
     extras.by_wall_clock = True
     extras.attempts = (AttemptRow(1, None, 1050, failure), AttemptRow(2, 1100, 1200, failure))
@@ -166,7 +166,7 @@ def test_the_row_of_a_formerly_delayed_job_has_the_same_size_in_every_state(
     now = 1_800_000_000_000
     record = new_record()
     record.created_ms = record.run_at_ms = now
-    links = record.need_extras().links = Links()
+    links = record.ensure_own_extras().links = Links()
     links.add("id-0", 0, child=False)
     record.block(now, new=True)
     sizes = []

@@ -369,7 +369,7 @@ def test_a_result_in_flight_is_replaced_by_a_newer_separate_one() -> None:
 
 def test_later_changes_of_a_record_do_not_change_its_row() -> None:
     changing = record()
-    extras = changing.need_extras()
+    extras = changing.ensure_own_extras()
     extras.progress = 10
     before = row_of(changing, 7)
     extras.progress = 20

@@ -8,7 +8,7 @@ from heapq import merge, nsmallest
 from itertools import chain, islice
 from operator import itemgetter
 
-from bunqueue_py.engines.memory.ops.locking import check_open, check_status
+from bunqueue_py.engines.memory.ops.locking import check_open, check_usable
 from bunqueue_py.engines.memory.ops.payloads import matching
 from bunqueue_py.engines.memory.ops.search import chosen_queues, snapshots
 from bunqueue_py.engines.memory.shard.delayed import DelayedIndex
@@ -39,7 +39,7 @@ def find_delayed(
     parts: list[Iterator[_Keyed]] = []
     for queue in chosen_queues(state, queue_name):
         with queue.lock:
-            check_status(state, queue.shard)
+            check_usable(state, queue.shard)
             now = state.now()
             wall = state.wall()
             total += queue.count_listed(JobState.DELAYED, now, wall)

@@ -30,7 +30,7 @@ def add_failure_call(state: State, failed: JobRecord, call_id: str, now: int) ->
         call.data = state.storage._reader().copy_later(failed.id, call.id, len(failed.data))
     its_extras = failed.extras
     assert its_extras is not None
-    extras = call.need_extras()
+    extras = call.ensure_own_extras()
     extras.failed_job = "".join(encode(row_parts(row_of(failed, 0)), 0))
     extras.tags = tuple(tag for tag in its_extras.tags if tag != ON_FAILURE_TAG)
     extras.trace = its_extras.trace
@@ -40,7 +40,7 @@ def add_failure_call(state: State, failed: JobRecord, call_id: str, now: int) ->
         queue.wake(1, now)
 
 
-def has_free_start(record: JobRecord) -> bool:
+def skips_rate_limit(record: JobRecord) -> bool:
     """Whether the job's start is not counted against the queue's rate limit. This is true of a job
     that calls `on_failure` for a job that never started, for example because its ttl ran out.
 

@@ -42,7 +42,7 @@ def check_room(state: State, record: JobRecord, row: StepRow) -> None:
 
 
 def put_step(state: State, record: JobRecord, row: StepRow, *, by_run: bool) -> None:
-    extras = record.need_extras()
+    extras = record.ensure_own_extras()
     if extras.steps is None:
         extras.steps = JobSteps()
     # A run that stores a step has made progress, so earlier attempts and stalls no longer count

@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from itertools import islice
 from operator import attrgetter
 
-from bunqueue_py.engines.memory.ops.locking import check_open, check_status
+from bunqueue_py.engines.memory.ops.locking import check_open, check_usable
 from bunqueue_py.engines.memory.ops.search import chosen_queues
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.records import JobRecord
@@ -33,7 +33,7 @@ def _count_state(
 ) -> None:
     records: list[JobRecord] = []
     with queue.lock:
-        check_status(state, queue.shard)
+        check_usable(state, queue.shard)
         now = state.now()
         wall = state.wall()
         for source in _sources(queue, job_state, now, wall):

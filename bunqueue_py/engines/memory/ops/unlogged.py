@@ -14,14 +14,14 @@ from bunqueue_py.engines.memory.state import State
 UNLOGGED_KIND = "unlogged"
 
 
-def save_unlogged(state: State, records: list[dict[str, Any]]) -> None:
+def save_undelivered_logs(state: State, records: list[dict[str, Any]]) -> None:
     """Has the storage save log records that could not be delivered to the application. Each record
     is a dict of its attributes."""
     if records:
         _mark_row(state, records)
 
 
-def log_unlogged(state: State, records: list[dict[str, Any]]) -> None:
+def emit_undelivered_logs(state: State, records: list[dict[str, Any]]) -> None:
     """Logs the undelivered records that an earlier process has saved in the database file, and
     deletes them from the file."""
     # The command line lacks the application's log handlers, so it leaves the records in the file

@@ -15,14 +15,14 @@ from typing import TYPE_CHECKING, Any
 
 from bunqueue_py.engines.memory.ops import archive, reasons
 from bunqueue_py.engines.memory.ops.locking import (
-    check_status,
+    check_usable,
     journal_changes,
     journal_or_commit,
     journal_without_waiting,
     look_up,
 )
 from bunqueue_py.engines.memory.ops.query import decode_result
-from bunqueue_py.engines.memory.ops.queues import unlocked_queue
+from bunqueue_py.engines.memory.ops.queues import get_or_create_queue
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.shard import CLOSED, Watcher
 from bunqueue_py.engines.memory.state import State
@@ -162,14 +162,14 @@ def _set_in_loop(loop: asyncio.AbstractEventLoop, done: asyncio.Event) -> None:
 
 def wait_until_empty(state: State, queue_name: str, timeout_ms: int | None) -> None:
     state.outboxes.take_committed()
-    queue = unlocked_queue(state, queue_name)
+    queue = get_or_create_queue(state, queue_name)
     deadline = None if timeout_ms is None else state.now() + timeout_ms
     waiter = Waiter()
     warned = timeout_ms == 0
     try:
         while True:
             with queue.lock:
-                check_status(state, queue.shard)
+                check_usable(state, queue.shard)
                 if queue.is_idle:
                     break
                 waiter.rearm()
@@ -199,7 +199,7 @@ def _watch(state: State, job_id: str, watcher: Watcher) -> QueueState | None:
     queue = record.queue
     active = False
     with queue.lock:
-        check_status(state, queue.shard)
+        check_usable(state, queue.shard)
         if record.state == COMPLETED:
             data = state.results.get(job_id) if record.result_size >= 0 else None
             evicted = data is None and record.result_size >= 0
