@@ -13,8 +13,9 @@ IMPLIED_OPTIONS: Mapping[str, Any] = {"attempts": 1, "durable": True}
 
 
 def with_implied_options(options: Mapping[str, Any]) -> dict[str, Any]:
-    """`options` are those of the task or of one call, without defaults. Raises `ValidationError` if
-    they contradict `at_most_once`."""
+    """Returns `options` together with those that `at_most_once` implies. `options` are those of the
+    task or of one call, without defaults. Raises `ValidationError` if they contradict
+    `at_most_once`."""
     for name, implied in IMPLIED_OPTIONS.items():
         if options.get(name, implied) != implied:
             raise ValidationError(

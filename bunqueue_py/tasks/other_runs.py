@@ -56,7 +56,8 @@ def remove_leftovers(manager: QueueManager, queue: str) -> None:
 
 
 def _is_served(queue: str, owner: Engine, engines: list[Engine]) -> bool:
-    """A closed worker takes no jobs, but is listed until its last handler has returned."""
+    """Whether any worker takes jobs from the queue. Closed workers do not count, although they are
+    listed until their last handler has returned."""
     listed = [worker for worker in owner.worker_infos() if queue in worker.queues]
     attached = [cast("Worker", worker) for engine in engines for worker in engine.attached()]
     closed = [each for each in attached if each.is_closed and WorkerControl(each).queue == queue]

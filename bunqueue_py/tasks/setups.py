@@ -32,7 +32,8 @@ def checked_setup(fn: Setup | None) -> Setup | None:
 
 
 def run_once(setup: Setup) -> None:
-    """Returns when the function has finished in this process. After an error, it runs again."""
+    """Calls `setup` unless it has already succeeded in this process. Concurrent callers wait for
+    that call. If it raises, the next caller tries again."""
     key = os.getpid(), setup
     with _locks.setdefault(key, threading.RLock()):
         if key not in _finished:
