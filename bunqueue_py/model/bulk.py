@@ -20,7 +20,8 @@ Dependencies = Mapping[str, Sequence[str]]
 
 
 class Unfinished(NamedTuple):
-    """What the order of cancelling depends on."""
+    """The dependencies of unfinished jobs, and the ids of the running ones. They decide the order
+    in which `cancel_all` cancels jobs."""
 
     dependencies: Dependencies
     running: Container[str]
@@ -32,7 +33,8 @@ def batches(ids: Sequence[str], max_size: int = BATCH) -> Iterator[Sequence[str]
 
 
 def retry_all(retry: Change, ids: Container[str], dependencies: Dependencies) -> int:
-    """Dependencies come first, because a job is refused until they have been retried."""
+    """Retries the jobs in batches, and returns how many were retried. Dependencies come first,
+    because a job is refused until they have been retried."""
     ordered = [job_id for job_id in dependencies_first(dependencies) if job_id in ids]
     return sum(map(retry, batches(ordered)))
 
@@ -40,8 +42,9 @@ def retry_all(retry: Change, ids: Container[str], dependencies: Dependencies) ->
 def cancel_all(
     cancel: Change, ids: Iterable[str], jobs: Unfinished, *, may_copy_data: bool = True
 ) -> int:
-    """Dependents come first, because the failure of a dependency could start them. Running jobs
-    come last, because their workers would start the next jobs. The others keep their order."""
+    """Cancels the jobs in batches, and returns how many were cancelled. Dependents come first,
+    because the failure of a dependency could start them. Running jobs come last, because their
+    workers would start the next jobs. The others keep their order."""
     ranks = {job_id: -i for i, job_id in enumerate(dependencies_first(jobs.dependencies), 1)}
     ordered = sorted(ids, key=lambda job_id: (job_id in jobs.running, ranks.get(job_id, 0)))
     return sum(map(cancel, batches(ordered, MAX_CANCEL_BATCH if may_copy_data else BATCH)))

@@ -20,7 +20,8 @@ _Hint = tuple[Any, dict[str, Any]]
 
 
 def classes_in_hints(fn: Callable[..., Any]) -> list[type]:
-    """Goes through containers, unions, aliases and fields. Skips what cannot be resolved."""
+    """Returns the enums, dataclasses and models in the function's type hints. Looks inside
+    containers, unions, aliases and fields, and skips hints that cannot be resolved."""
     inner = inspect.unwrap(fn)
     return classes_in(_hints_of(inner, getattr(inner, "__globals__", {})))
 
@@ -29,8 +30,8 @@ _classes_by_function: WeakKeyDictionary[Callable[..., Any], list[type]] = WeakKe
 
 
 def classes_of_callable(fn: Any) -> list[type]:
-    """`classes_in_hints` for whatever a step may call, such as a method, a `partial` or a class.
-    Cached, because a job may run thousands of steps."""
+    """Returns the enums, dataclasses and models in the type hints of anything that a step may call,
+    such as a method, a `partial` or a class. Cached, because a job may run thousands of steps."""
     while not inspect.isfunction(fn):
         if isinstance(fn, type):
             return classes_in([(fn, {})])
@@ -101,7 +102,7 @@ def _hints_of(owner: Any, names: dict[str, Any]) -> list[_Hint]:
 def annotations_of(owner: Any) -> dict[str, Any]:
     try:
         return inspect.get_annotations(owner)
-    except Exception:  # since Python 3.14, this evaluates them
+    except Exception:  # Since Python 3.14, reading annotations evaluates them, which may raise.
         if sys.version_info < (3, 14):
             return {}
         else:
@@ -111,8 +112,9 @@ def annotations_of(owner: Any) -> dict[str, Any]:
 
 
 class Names(dict[str, Any]):
-    """A namespace in which a name that only type checkers know stands for `unknown`. The default,
-    `tuple`, allows `[...]` and `|`, so `Sequence[Order]` still leads to `Order`."""
+    """A namespace for evaluating type hints. An undefined name, such as one imported only under
+    `TYPE_CHECKING`, evaluates to `unknown`. The default, `tuple`, supports `[...]` and `|`, so
+    `Order` is found in `Sequence[Order]` even if `Sequence` is undefined."""
 
     def __init__(self, names: dict[str, Any], unknown: Any = tuple) -> None:
         self._names = names

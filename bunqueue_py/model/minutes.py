@@ -28,14 +28,16 @@ def last_two_hours(now: int) -> tuple[int, int]:
 
 
 def last_hour(hours: dict[int, list[int]], now: int) -> list[int]:
-    """Returns the two counts of each of the last 60 minutes, those of the current one last."""
+    """Returns the numbers of completed and failed jobs in each of the last 60 minutes, oldest
+    first, as a flat list: `[completed, failed, completed, failed, ...]`."""
     before, current = [hours.get(hour) or [0] * (2 * HOUR_MINUTES) for hour in last_two_hours(now)]
     end = 2 * (now // MINUTE_MS % HOUR_MINUTES + 1)
     return before[end:] + current[:end]
 
 
 def sum_by_hour(counts: Iterable[tuple[int, list[int]]], first: int, hours: int) -> list[list[int]]:
-    """Adds up (hour, counts of its minutes) into the result of `Queries.hour_counts`."""
+    """Returns two lists: the numbers of completed and of failed jobs in each of `hours` hours, from
+    the hour `first` on. `counts` has pairs of an hour and its counts by minute."""
     completed = [0] * hours
     failed = [0] * hours
     for hour, minutes in counts:

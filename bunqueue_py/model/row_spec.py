@@ -7,12 +7,13 @@ from bunqueue_py.model.options import JobSpec
 
 
 class BatchTooLargeError(ValidationError):
-    """The jobs would be accepted in several smaller calls, which a map then makes."""
+    """A batch has too much data for one call. `Task.map` catches this, and adds smaller batches."""
 
 
 class RowSpec(JobSpec):
-    """Engines encode the data of this class as leniently as a result. A plain `JobSpec` with the
-    same data is checked as strictly as for `push`."""
+    """The job for one row of `Task.map`, with the row's `position` in the input. Its data may
+    contain whatever a result may, such as NaN or numeric arrays. The data of a plain `JobSpec` is
+    checked as strictly as for `push`."""
 
     __slots__ = ("position",)
 
