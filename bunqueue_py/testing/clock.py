@@ -57,7 +57,7 @@ class VirtualClock:
         times[:] = times[0] + ms, times[1] + ms
 
     def effort(self) -> tuple[float, float]:
-        """See `Clock.effort`. Work takes no CPU time here."""
+        """Returns the virtual time in ms, and a CPU time of 0; see `Clock.effort`."""
         return self._times[0], 0.0
 
     def wait(self, lock: Lock, timeout_ms: int | None) -> bool:

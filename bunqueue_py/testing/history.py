@@ -157,7 +157,7 @@ class EventHistory:
                 self._packed.append(marshal.dumps(recent[:CHUNK]))
             except ValueError:  # An event has a value that is not of a plain type.
                 self._packed.append(recent[:CHUNK])
-            # the same list stays, since the event recorder appends to it
+            # Change the list in place, since the event recorder holds a reference to it.
             del recent[:CHUNK]
 
     def since(self, first: int) -> Iterator[RawEvent]:

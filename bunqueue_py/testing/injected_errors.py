@@ -24,7 +24,7 @@ class DjangoTask(Protocol):
 
 
 def queue_and_name(target: Any, name: str | None) -> tuple[str, str | None]:
-    """Checks a task, or a queue with an optional job name."""
+    """Returns the queue's name and the job name for a task, or for a queue and optional `name`."""
     if not isinstance(target, (Task, DjangoTask)):
         return name_of_queue(target), None if name is None else checked_name(name, "name")
     if name is not None:

@@ -25,7 +25,8 @@ T = TypeVar("T")
 MAX_WAITING_PULLS = 100_000
 """A loop counts as endless if more pulls than this have let time pass."""
 MAX_WAITING_PULLS_ON_POSTGRES = 5_000
-"""Each pull queries the server there, so the usual limit would take over half an hour to reach."""
+"""The lower `MAX_WAITING_PULLS` for PostgreSQL. Each pull queries the server there, so the usual
+limit would take over half an hour to reach."""
 MAX_TIMEOUTS = 1_000
 """A loop also counts as endless after this many timeouts in a row, if its queue is paused or has
 neither jobs nor schedulers."""
@@ -105,8 +106,9 @@ class PullingManager(QueueManager):
         return await simulation.off_loop(timed_pull) if needs_loop else timed_pull()
 
     async def _let_other_tasks_act(self, has_job: Callable[[], bool]) -> None:
-        """Spins instead of sleeping, because a test may have frozen the event loop's clock. A loop
-        that waits out a long delay spends the real time only on its first pull."""
+        """Gives other asyncio tasks up to `OTHER_TASKS_S` of real time to add a job. Spins instead
+        of sleeping, because a test may have frozen the event loop's clock. After a pull has timed
+        out, yields only once, so that repeated pulls do not each spend that time."""
         deadline = elapsed.monotonic() + (0 if self._timeouts else OTHER_TASKS_S)
         await asyncio.sleep(0)
         while len(asyncio.all_tasks()) > 1 and elapsed.monotonic() < deadline and not has_job():

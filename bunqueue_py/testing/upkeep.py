@@ -12,8 +12,9 @@ ACTIVE_MS = 60_000
 
 
 class SteppedUpkeep:
-    """The upkeep only runs for a while after a worker has started or ended. Otherwise a simulated
-    year would stop six million times to find that nothing has changed."""
+    """Runs the workers' periodic check of their declared schedules, but only for a while after a
+    worker has started or ended. Otherwise a simulated year would stop six million times to find
+    that nothing has changed."""
 
     def __init__(self) -> None:
         self.due_ms = NEVER
