@@ -47,7 +47,8 @@ _PRIORITIZED = JobState.PRIORITIZED
 def pack_add(
     codec: Codec, job_id: str, queue: str, name: str, data: bytes, options: dict[str, Any]
 ) -> Packed:
-    """Like every request, this one begins with its name and mode. The data is the last blob."""
+    """Packs the request that adds one job. Like every request, it begins with its name and mode.
+    The job's data is the last blob."""
     values = [ADD, "change", job_id, queue, name]
     if not options:
         return values, [data]
@@ -87,7 +88,8 @@ def _plain_tags(values: list[Any]) -> list[str] | None:
 
 
 def pack_added(codec: Codec, request_values: list[Any], job: Job) -> Packed:
-    """The reply. It has the whole job only if `job_from_summary` could not build that job."""
+    """Packs the owner's reply to an add. The reply is a short summary if `job_from_summary` can
+    build the job from that summary and the request. Otherwise it has the whole job."""
     row = job._row
     extras = row[EXTRAS]
     is_known = extras is None or (_plain_tags(request_values) and only_tags(extras))

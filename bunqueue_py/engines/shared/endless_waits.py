@@ -28,12 +28,14 @@ def explaining_timeout(why: str | None) -> Iterator[None]:
 
 
 def queue_held_up(owner: Operations, local: Workers, caller: Caller, queue: str) -> str | None:
-    """See `Caller.holds_up`. `local` has the workers of this process."""
+    """Returns a text that explains how the caller itself keeps the queue from becoming empty, or
+    `None` if it does not. `local` has the workers of this process."""
     return _held_up(owner, local, caller, queue, None, is_active=False)
 
 
 def job_held_up(owner: Operations, local: Workers, caller: Caller, job_id: str) -> str | None:
-    """Like `queue_held_up`, for a caller that waits for one job."""
+    """Returns a text that explains how the caller itself keeps the job from finishing, or `None` if
+    it does not."""
     job = owner.get_job(job_id)
     if job is None or job.state in (JobState.COMPLETED, JobState.FAILED):
         return None

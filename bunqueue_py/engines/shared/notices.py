@@ -21,7 +21,7 @@ class Notices(Mailbox):
         self._overflow: deque[Notice] = deque()
 
     def offer(self, item: Notice) -> bool:
-        """See `Mailbox.offer`."""
+        """Buffers the notice and wakes the sender. Returns whether an older event was dropped."""
         lost = False
         with self._lock:
             if len(self.items) >= self._most:

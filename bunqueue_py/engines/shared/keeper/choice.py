@@ -22,7 +22,7 @@ frozen."""
 
 
 def _setting() -> bool | None:
-    """What the environment says: always use a keeper, never, or nothing."""
+    """Reads `BUNQUEUE_KEEPER`: True to always use a keeper, False for never, `None` if unset."""
     text = os.environ.get(KEEPER, "")
     if text not in ("", "0", "1"):
         raise ValidationError(f"{KEEPER} must be 0 or 1, not {shown(text)}")
@@ -30,7 +30,8 @@ def _setting() -> bool | None:
 
 
 def _can_start_python() -> bool:
-    """A frozen program has no interpreter to start. In a server that embeds Python, such as uWSGI,
+    """Whether `sys.executable` can be used to start a keeper. A program that is frozen into an
+    executable has no interpreter to start. In a server that embeds Python, such as uWSGI,
     `sys.executable` may be the server or another installation."""
     if getattr(sys, "frozen", False) or "uwsgi" in sys.modules or "mod_wsgi" in sys.modules:
         return False
@@ -64,7 +65,8 @@ class KeeperChoice:
         self.forget_keeper()
 
     def forget_keeper(self) -> None:
-        """Also called in a forked child, which does not inherit its parent's keeper."""
+        """Resets this object to having started no keeper. Also called in a forked child, which does
+        not inherit its parent's keeper."""
         self._keeper: Keeper | None = None
         self._has_tried = False
         self._waits_since: float | None = None
@@ -80,8 +82,9 @@ class KeeperChoice:
         return self._keeper is not None and self._keeper.owns_file
 
     def start_for_service(self) -> None:
-        """A service starts its keeper even if the file has an owner. The keeper then stands by, so
-        that a takeover need not wait for its start."""
+        """Starts a keeper if the command `run` or `keep` is starting and keepers are allowed, even
+        if the file has an owner. The keeper then stands by, so that a takeover need not wait for
+        its start."""
         if self._is_allowed and is_starting_service():
             self._start(SideLock.take(f"{self._path}.keeper"))
 
@@ -91,12 +94,13 @@ class KeeperChoice:
         self._waits_since = None
 
     def _follow_keeper(self) -> None:
-        """A keeper is followed by a keeper. Otherwise a restart of the worker would leave the file
-        to a web process, which would keep it until its own exit."""
+        """Decides to use a keeper if the file's current or last owner is a keeper. Otherwise a
+        restart of the worker would leave the file to a web process, which would keep it until its
+        own exit."""
         self._is_wanted = self._is_wanted or read_owner(f"{self._path}.lock").is_keeper
 
     def stop_starting(self) -> None:
-        """A manager that is closing needs the file only for a moment, and so starts no keeper."""
+        """Prevents any later start of a keeper. A closing manager needs the file only briefly."""
         self._has_tried = True
 
     def leaves_file_to_keeper(self) -> bool:
@@ -148,6 +152,7 @@ class KeeperChoice:
         return self._keeper is not None
 
     def close(self, timeout_s: float | None) -> tuple[bool, StorageError | None]:
-        """See `Keeper.close`."""
+        """Lets the keeper, if there is one, close the file and exit. Returns whether it has
+        finished in time, and the storage's error, if any."""
         self.stop_starting()
         return (True, None) if self._keeper is None else self._keeper.close(timeout_s)

@@ -37,8 +37,8 @@ class DeleteSecurely(NamedTuple):
 
 
 class Open(NamedTuple):
-    """Starts the work. `parent` is the parent's `Greeting.process`. `config` has the fields of
-    the `ManagerConfig`, except for the serializer and tracing."""
+    """Tells the keeper to open the file. `parent` is the parent's `Greeting.process`. `config` has
+    the fields of the `ManagerConfig`, except for the serializer and tracing."""
 
     parent: str
     path: str
@@ -59,7 +59,7 @@ class Answer(NamedTuple):
 
 
 class Handled(NamedTuple):
-    """The application's log handlers have got one more `Logged`."""
+    """Confirms that the parent has passed one more `Logged` record to its log handlers."""
 
 
 class Close(NamedTuple):
@@ -109,7 +109,7 @@ class Question(NamedTuple):
 
 
 class Closed(NamedTuple):
-    """The last message. See `MemoryEngine.close` for the values."""
+    """The keeper's last message: whether its threads ended in time, and any storage error."""
 
     in_time: bool
     problem: StorageError | None

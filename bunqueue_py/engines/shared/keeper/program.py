@@ -1,4 +1,5 @@
-"""The keeper's script: `python -S program.py FILE`. The file is named only for lists of processes.
+"""The keeper's script: `python -S program.py FILE`. The script ignores `FILE`, which is there only
+so that tools such as `ps` show it.
 
 The first line of the standard input has the parent's `sys.path` and release, as JSON. That line
 and the text of a refusal are all that a keeper and a parent of different releases exchange.

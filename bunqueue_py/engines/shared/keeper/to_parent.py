@@ -74,8 +74,9 @@ class Parent:
             self.send(messages.Logged(attributes))
 
     def unhandled_warnings(self) -> list[dict[str, Any]]:
-        """The warnings and errors that the parent has not logged. An earlier keeper's are left out,
-        or a log handler that ends the process on an error would do so after every restart."""
+        """The warnings and errors that the parent has not logged. Records that were replayed from
+        an earlier keeper are left out. Otherwise a log handler that ends the process on an error
+        would do so after every restart."""
         return [
             record
             for record in self._unhandled.copy()
@@ -113,7 +114,10 @@ class Parent:
             del self._answers[number]
 
     def call_backoff(self, path: str, retry: int, error: BaseException | str) -> Any:
-        """See `ByPath.call_elsewhere`. A back-off is the only function that an owner calls."""
+        """Asks the parent to call the custom back-off at `path`, and returns the wait in seconds.
+        Without an answer, the default back-off applies. This method serves as
+        `ByPath.call_elsewhere`, since a back-off is the only function that an owner calls by
+        path."""
         default = DEFAULT_BACKOFF.wait_ms(retry, error, SystemIds().random) / 1000
         if self._is_stuck:  # Otherwise each of many lost jobs would wait for the whole limit.
             return default
