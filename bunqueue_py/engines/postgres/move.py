@@ -116,7 +116,8 @@ def move(path: PathInput, storage: PostgresStorage, clock: Clock | None = None) 
 
 @contextmanager
 def _copy_of(path: str) -> Iterator[_Copy]:
-    """Owns the file for the block, so that no manager starts on it meanwhile."""
+    """Yields an open, temporary copy of the file. Owns the original during the block, so that no
+    manager starts on it meanwhile."""
     if not os.path.isfile(path) or not os.path.getsize(path):
         raise StorageError(f"there is no file of queues at {shown(path)}")
     with ExitStack() as stack:
@@ -267,7 +268,7 @@ def _send_all(target: _Target, state: State, file: _Copy) -> None:
         target.call("add_webhook", hook.id, json.dumps(spec), interests)
         target.call("enable_webhook", hook.id, hook.enabled)
     _check_counts(state, target.call("count_moved", names), now)
-    # last, since workers of these queues wait from here to the commit
+    # The queues' settings go last, since their workers must wait from here until the commit.
     target.send("move_queues", (_settings(state.queues[name], now) for name in names))
 
 
@@ -341,7 +342,7 @@ def _job(record: JobRecord, now: int) -> Row:
         "run_at_ms": record.run_at_ms,
         "started_ms": record.started_ms,
         "attempts_made": record.attempts_made,
-        # the application's setting is not in the file
+        # The file lacks the application's `max_timeline`, so allow at least the existing entries.
         "max_timeline": max(
             _DEFAULTS.max_timeline, len(timeline) if isinstance(timeline, tuple) else 0
         ),
@@ -356,7 +357,8 @@ def _job(record: JobRecord, now: int) -> Row:
 
 
 def _edges(state: State) -> Iterator[Row]:
-    # in the order in which the jobs began to wait, which is that in which they will become ready
+    # Send the edges in the order in which the jobs began to wait, because the jobs will become
+    # ready in that order.
     for record in sorted(filter(links_of, state.index.values()), key=lambda r: seq_of(r) or 0):
         if (links := links_of(record)) is not None and links.edges:
             yield {"job": record.id, "edges": list(links.edges.items())}

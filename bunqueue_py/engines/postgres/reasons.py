@@ -30,8 +30,8 @@ QUEUE_FACTS = f"""
       where l.queue = q.name and l.name <> '' and (l.paused or l.turn is null) and {_HAS_READY_JOB}
       order by not l.paused, l.name limit {MAX_PAUSED_GROUPS}) groups
 """
-"""Columns for a query of `$.queue q`. `groups` has those with ready jobs that were not in the
-round-robin at the last claim."""
+"""The columns that explain why a queue's jobs wait, for a query of `$.queue q`. `groups` lists the
+groups that have ready jobs, but are paused or were not in the round-robin at the last claim."""
 
 _LIVING_WORKERS = """array(
   select figures - 'job_ids' from $.worker where queue = $1 and seen_ms > $._now() - $2
@@ -77,8 +77,11 @@ def _reported_load(row: WorkerRow) -> explain.WorkerLoad:
 
 
 def _workers_of(engine: PostgresEngine, queue: str) -> list[explain.WorkerLoad]:
-    """Thousands of waits may ask at once, so this sends no report of the running jobs. What only
-    those jobs can tell, such as how many hang, is as old as the last pulse."""
+    """Returns the load of each live worker of the queue, in all processes.
+
+    Thousands of waits may ask at once, so this does not first report this process's running jobs to
+    the server. Values that depend on those jobs, such as how many hang, are as old as the last
+    pulse."""
     context = engine.context
     if not engine.runs_threads:  # Without threads there is no regular pulse.
         engine.session.report_workers()
@@ -98,7 +101,8 @@ def _workers_of(engine: PostgresEngine, queue: str) -> list[explain.WorkerLoad]:
 
 
 def may_hold_up(engine: PostgresEngine, caller: explain.Caller, job_id: str | None) -> bool:
-    """Whether `held_up` can find anything. It makes no call, since each wait in a handler asks."""
+    """Whether the caller could be blocking what it waits for. Does not query the server, since
+    every wait in a handler makes this check."""
     if not any(caller):
         return False
     if caller.job is not None and job_id in (None, caller.job._id):
@@ -110,7 +114,8 @@ def may_hold_up(engine: PostgresEngine, caller: explain.Caller, job_id: str | No
 def held_up(
     engine: PostgresEngine, caller: explain.Caller, queue: str, job: Job | None
 ) -> str | None:
-    """See `Caller.holds_up`."""
+    """Returns a text that explains how the caller itself blocks the job or the queue that it waits
+    for, or `None` if it does not."""
     job_id = None if job is None else job.id
     if not may_hold_up(engine, caller, job_id):
         return None
@@ -139,7 +144,7 @@ def queue_obstacles(engine: PostgresEngine, queue: str) -> list[str]:
 def obstacles_from(
     engine: PostgresEngine, row: QueueRow, workers: list[explain.WorkerLoad]
 ) -> list[str]:
-    """`queue_obstacles` for a row with the `QUEUE_FACTS`. Makes no call."""
+    """Returns why a queue's jobs cannot start, given its row of `QUEUE_FACTS`. Makes no query."""
     groups = [
         explain.GroupFacts(name, paused, _limit(LimitsView(*limits), row["group_concurrency"]))
         for name, paused, limits in row["groups"]

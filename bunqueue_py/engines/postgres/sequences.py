@@ -29,7 +29,8 @@ _INDEXED = ("event.id", "new_event.id", "outcome.number")
 
 
 def _highest(columns: tuple[str, ...], *, exact: bool) -> str:
-    """Unless `exact`, it reads only a sample of a column that has no index."""
+    """Returns an SQL expression for the highest number in these columns. Unless `exact` is set, the
+    expression reads only a sample of a column that has no index."""
     parts = []
     for column in columns:
         table, name = column.split(".")
@@ -38,7 +39,8 @@ def _highest(columns: tuple[str, ...], *, exact: bool) -> str:
     return f"greatest({', '.join(parts)})"
 
 
-# a sequence that was just restarted has no last value, so only `nextval` can tell
+# This query names the sequences that are behind their tables. A sequence that was just restarted
+# has no last value, so only `nextval` shows its position.
 _BEHIND = " union all ".join(
     f"select '{name}' from (select {_highest(columns, exact=False)} highest) h where case"
     f" when highest >= coalesce(pg_sequence_last_value('$.{name}') + {step}, 0)"
@@ -48,8 +50,9 @@ _BEHIND = " union all ".join(
 
 
 def catch_up(value: Callable[[str], Any], place: str) -> None:
-    """`value` returns the only value of a query, in which `$.` stands for the schema. Raises
-    `StorageError` if a sequence is behind and this role may not set it."""
+    """Advances the sequences that are behind their tables, or raises `StorageError` if this role
+    may not set them. `value` returns the only value of a query, in which `$.` stands for the
+    schema."""
     behind = value(f"array({_BEHIND})")
     for name in behind:
         if not value(f"has_sequence_privilege('$.{name}', 'update')"):

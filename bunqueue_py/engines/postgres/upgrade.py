@@ -132,8 +132,8 @@ class SchemaConnection:
 
 
 class Upgrade:
-    """`read_level` reads the schema's level, and raises if the schema must not be touched.
-    `serializer` and `virtual_clock` are stored with a new version."""
+    """Creates or upgrades one schema. `read_level` reads the schema's level, and raises if the
+    schema must not be touched. `serializer` and `virtual_clock` are stored with a new version."""
 
     def __init__(
         self,
