@@ -73,7 +73,8 @@ def is_timeout_of(timer: Any, tasks: Collection[Any]) -> bool:
     callback = timer._callback
     if getattr(callback, "__name__", None) == "_on_timeout":
         return getattr(callback.__self__, "_task", None) in tasks
-    # Before Python 3.12, the timer and the end of the task call this function with one argument.
+    # Before Python 3.12, the timer and a done callback of the task both call `_release_waiter` with
+    # the same argument.
     return getattr(callback, "__name__", None) == "_release_waiter" and any(
         getattr(when_done, "args", None) == timer._args
         for task in tasks
@@ -94,8 +95,8 @@ def c_json_encoder(
     quote = getattr(json.encoder, quote_name, None)
     if make is None or quote is None:
         return None
-    # markers, default, encoder, indent, key_separator, item_separator, sort_keys, skipkeys,
-    # allow_nan
+    # The arguments are: markers, default, encoder, indent, key_separator, item_separator,
+    # sort_keys, skipkeys and allow_nan.
     encode: Callable[[Any, int], Iterable[str]] = make(
         None, default, quote, None, ":", ",", False, False, allow_nan
     )
@@ -139,7 +140,8 @@ class OpenPool(NamedTuple):
 
 
 def open_pools() -> list[OpenPool]:
-    """There is no public list of pools. If Python changes these names, no pool is found."""
+    """Returns each open `multiprocessing.Pool`. There is no public list of pools, so this searches
+    their finalizers. If Python changes these private names, no pool is found."""
     util = sys.modules.get("multiprocessing.util")
     pools = []
     for finalizer in getattr(util, "_finalizer_registry", {}).copy().values():
@@ -161,7 +163,7 @@ def register_threading_exit(function: Callable[[], object]) -> None:
 
 
 def run_threading_exits() -> None:
-    """Calls those functions now, and unregisters them."""
+    """Calls the exit functions that are registered with `threading` now, and unregisters them."""
     functions = getattr(threading, "_threading_atexits", [])
     while functions:
         functions.pop()()

@@ -34,8 +34,8 @@ barrier = threading.RLock()
 child."""
 
 WAIT_S = 10.0
-"""How long a fork waits for the locks of `wait_for` in all. A holder may be waiting for a disk
-that hangs."""
+"""How long a fork waits in total for the locks that were passed to `wait_for`. The wait needs a
+limit, because a lock's holder may be waiting for a disk that hangs."""
 
 _MADV_WIPEONFORK = 18
 
@@ -46,7 +46,8 @@ def _page_wiped_on_fork() -> mmap.mmap | None:
         with suppress(OSError):
             page = mmap.mmap(-1, 1, flags=mmap.MAP_PRIVATE)
             try:
-                page.madvise(-1)  # some emulators accept any advice, and follow none
+                # This invalid advice must fail. Some emulators accept any advice, and follow none.
+                page.madvise(-1)
             except OSError:
                 page.madvise(_MADV_WIPEONFORK)
                 page[0] = 1
@@ -54,11 +55,13 @@ def _page_wiped_on_fork() -> mmap.mmap | None:
     return None
 
 
-#: 1 until the next fork. It saves asking for the process id, which would slow a call by a fifth
+#: A byte that is 1 until a fork wipes it in the child. Reading it saves asking for the process id,
+#: which would slow a call by a fifth.
 _unforked = _page_wiped_on_fork()
 _pid = getpid()
 _renewing_pid = 0
-#: by process, since a fork may happen while another thread holds the lock
+#: The lock of `_renew`, by process id. A child needs its own, since a fork may happen while another
+#: thread holds the parent's.
 _locks: dict[int, threading.RLock] = {}
 _callbacks: dict[int, Callable[[], object]] = {}
 _numbers = count()
@@ -78,7 +81,7 @@ def wait_for(owner: object, *locks: Any) -> None:
 def on_fork(callback: Callable[[], object]) -> None:
     """Has `callback` called once in each forked child, in the order of registration. It must take
     no lock that existed before the fork. A bound method does not keep its object alive."""
-    notice()  # an earlier fork is not one that this callback is for
+    notice()  # Handle any earlier fork first, so that it does not trigger this callback.
     number = next(_numbers)
     forget = _callbacks.pop
     if isinstance(callback, MethodType):
@@ -112,7 +115,7 @@ def _renew(*, hooked: bool) -> None:
             for callback in _callbacks.copy().values():
                 try:
                     callback()
-                except Exception:  # any kind: the other managers must still be renewed
+                except Exception:  # Whatever the error, the other managers must be renewed.
                     _log.exception("a manager could not be reinitialized after a fork")
         finally:
             _pid = pid
@@ -167,5 +170,6 @@ if hasattr(os, "register_at_fork"):
         after_in_parent=_release_after_fork,
         after_in_child=_after_fork,
     )
-    # Ctrl-C during the fork is raised in the first hook, which then leaves the locks held.
+    # Register the release twice. Ctrl-C during the fork is raised in the first hook, which then
+    # leaves the locks held.
     os.register_at_fork(after_in_parent=_release_after_fork)

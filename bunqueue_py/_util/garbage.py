@@ -18,9 +18,9 @@ def call_with_collector_paused(function: Callable[..., _T], *args: Any) -> _T:
     """
     ran = gc.isenabled()
     try:
-        # Inside the `try`, so that Ctrl-C cannot leave the collector disabled. Only if it was
-        # enabled: another thread that had disabled it may have enabled it by now, and this thread
-        # would not enable it again.
+        # Disable the collector inside the `try`, so that Ctrl-C cannot leave it disabled. Do so
+        # only if it was enabled: another thread that had disabled it may have enabled it by now,
+        # and this thread would not enable it again.
         if ran:
             gc.disable()
         return function(*args)

@@ -19,13 +19,14 @@ _COMPRESSED_FILES = {
 
 
 def flush_open_files() -> None:
-    """Also closes compressed files and ZIP archives, which are unreadable without their end."""
+    """Flushes every file object that writes to a disk. Also closes compressed files and ZIP
+    archives, which are unreadable until they are closed."""
     gc.unfreeze()  # The collector does not list frozen objects.
     objects = gc.get_objects()
     classes = {cls for cls in set(map(type, objects)) if issubclass(cls, io.IOBase)}
     files = [each for each in objects if type(each) in classes and _writes_to_disk(each)]
     compressed = [getattr(sys.modules.get(m), name, None) for m, name in _COMPRESSED_FILES.items()]
-    # A compressed file may have a buffer above it, and another one below it.
+    # Flush twice, because a compressed file may both be wrapped in a buffer and write to one.
     _call_each(files, "flush")
     _call_each(_zip_archives(objects), "close")
     _call_each([file for file in files if type(file) in compressed], "close")
@@ -38,7 +39,8 @@ def _zip_archives(objects: list[Any]) -> list[Any]:
 
 
 def _writes_to_disk(file: Any) -> bool:
-    """Leaves out pipes and sockets, because flushing one of them can block forever."""
+    """Whether this is a regular file that is open for writing. Pipes and sockets do not count,
+    because flushing one of them can block forever."""
     try:
         return bool(file.writable()) and stat.S_ISREG(os.fstat(file.fileno()).st_mode)
     except Exception:  # The file is closed or in memory, or its class is the application's.

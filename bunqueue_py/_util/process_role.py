@@ -10,7 +10,8 @@ CHILD_NAME = "bunqueue-child"
 
 
 is_inspecting = threading.Event()
-"""Set while a command imports the application to learn its settings. Managers are then inert."""
+"""Set while a command imports the application to learn its settings. New managers then open nothing
+and refuse all calls."""
 
 child_is_ready = threading.Event()
 """Set in a worker's process when it has imported its handlers."""

@@ -12,7 +12,7 @@ def shown(value: object) -> str:
     password of a URL. An absolute path is not cut, since the file's name is at its end."""
     try:
         text = repr(value)
-    # the application's __repr__: an error message must not raise another error
+    # The application's `__repr__` may raise anything, but building an error message must not.
     except Exception as error:
         text = f"<{type(value).__name__} whose repr raised {type(error).__name__}>"
     before, mark, address = text.partition("://")

@@ -14,8 +14,9 @@ _is_starting: bool | None = None
 
 @contextmanager
 def starting_service() -> Iterator[None]:
-    """Put this around the import of the application, and end it before handlers run. Otherwise a
-    handler that opens a manager for each job would start a keeper each time."""
+    """Marks the block as the start of the command `run` or `keep`. Put it around the import of the
+    application, and end it before handlers run. Otherwise a handler that opens a manager for each
+    job would start a keeper each time."""
     global _is_starting
     _is_starting = True
     try:

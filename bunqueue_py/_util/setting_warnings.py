@@ -22,7 +22,8 @@ def warn_once(message: str) -> None:
 
 
 def is_new_warning(message: str) -> bool:
-    """Also asked for the records of a keeper, which checks the same options as its parent."""
+    """Remembers the warning, and returns whether it is new. After `_MAX_WARNINGS`, none is new. A
+    keeper's log records are checked here too, since it warns of the same options as its parent."""
     if message in _warnings or len(_warnings) >= _MAX_WARNINGS:
         return False
     _warnings.add(message)

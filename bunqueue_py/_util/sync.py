@@ -147,7 +147,8 @@ def make_lock(name: str, rank: int) -> AnyLock:
 
 
 def make_forks_wait(owner: object, *locks: AnyLock) -> None:
-    """`forks.wait_for`, for locks of `make_lock`. A fork takes them in any order."""
+    """Makes `os.fork` wait while another thread holds one of these locks from `make_lock`, for as
+    long as `owner` exists. A fork takes them in any order, so it bypasses the check of ranks."""
     forks.wait_for(owner, *map(_unchecked, locks))
 
 
