@@ -102,8 +102,9 @@ def test_a_healthy_worker_gets_the_retry(h):
     assert (job.result(), job.refresh().attempts_made) == ("done", 1)
 
 
-def test_a_worker_with_more_slots_still_gets_its_share_after_a_timeout(h):
-    h.worker("q", coroutine, concurrency=2)
+@pytest.mark.parametrize("options", [{"concurrency": 2}, {"concurrency": 1, "max_hung": 1}])
+def test_a_worker_with_more_slots_still_gets_its_share_after_a_timeout(h, options):
+    h.worker("q", coroutine, **options)
     h.queue("q").add("stuck", timeout=10, attempts=1)
     h.advance(seconds=10)
     h.worker("q", lambda job: "second")
@@ -152,3 +153,15 @@ def test_only_a_call_that_has_raise_errors_names_it(eager):
             h.queue("q").add("n", attempts=1)
             h.drain()
     assert ("raise_errors=False" in caught.value.__notes__[-1]) != eager
+
+
+def test_a_false_timeout_in_a_later_advance_is_explained(h, caplog):
+    def two_slow_calls(job):
+        h.advance(seconds=3)
+        h.advance(seconds=3)
+
+    h.worker("q", two_slow_calls, concurrency=2)
+    for _ in range(2):
+        h.queue("q").add("n", timeout=8, attempts=1)
+    assert h.run_until_idle().failed
+    assert "inside its advance()" in caplog.text
