@@ -91,7 +91,7 @@ def test_a_payload_is_decoded_with_the_standard_types(queue):
     when = pendulum.datetime(*TIME, tz="Europe/Paris", fold=1)
     earlier = when.subtract(months=8, hours=5)
     lengths = [pendulum.duration(months=1), -pendulum.duration(**LENGTH), when - earlier]
-    lengths.append(earlier - when)
+    lengths += [earlier - when, pendulum.duration(months=1, hours=-1)]
     time, *decoded = queue.add("job", [when, *lengths]).refresh().data
     assert time.timestamp() == when.timestamp()
     assert decoded == [timedelta(seconds=each.total_seconds()) for each in lengths]
