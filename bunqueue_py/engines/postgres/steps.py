@@ -41,10 +41,10 @@ def save_step(
     value: bytes | None,
 ) -> StepRow | None:
     max_bytes = engine.context.max_data_bytes
-    stands = engine.db.change("save_step", job_id, token, kind, name, status, value, max_bytes)
-    if stands is None:
+    existing = engine.db.change("save_step", job_id, token, kind, name, status, value, max_bytes)
+    if existing is None:
         return None
-    status, at_ms, text = stands
+    status, at_ms, text = existing
     return StepRow(kind, name, status, at_ms, None if text is None else a2b_base64(text))
 
 
