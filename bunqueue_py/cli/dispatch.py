@@ -51,7 +51,8 @@ COMMANDS: dict[str, Callable[[Namespace], int]] = {
 
 def run_command(args: Namespace) -> int:
     """Returns the exit code."""
-    # a manager's warnings, such as about the owner's different settings, are for applications
+    # Most commands hide the warnings about a shared file, such as that its owner has different
+    # settings. Those warnings are meant for applications.
     log = logging.getLogger("bunqueue_py.share")
     level = log.level
     if args.command_name not in ("run", "keep"):

@@ -18,13 +18,15 @@ from bunqueue_py.tasks.task import Task
 
 PAGE_SIZE = 500
 MAX_CHECKED = 10_000
-"""Checking more dead letters would delay a large retry, because each page filters them again."""
+"""How many dead letters of a queue are checked. More would delay a large retry, because the engine
+filters the dead letters again for each page."""
 MAX_JQ_DIGITS = 15
 """Every version of jq prints an integer of this length unchanged."""
 
 
 class KeptOptions:
-    """Warns once for each task."""
+    """Warns, once for each task, if a retried job keeps a `timeout` or `attempts` that differs from
+    what its task now declares."""
 
     def __init__(self, args: Namespace, app: App | None) -> None:
         self._args = args

@@ -16,8 +16,8 @@ INTERVAL_S = 0.5
 
 @contextmanager
 def showing_progress(action: str, total: int, count_done: Callable[[], int]) -> Iterator[None]:
-    """Keeps the line up to date during the block, and erases it afterwards. A thread does this,
-    because the block may be one long call."""
+    """Shows a line such as "retried 5 of 20" on the terminal during the `with` block, and erases it
+    afterwards. A thread updates the line, because the block may be one long call."""
     if total < 2 or not is_terminal(sys.stderr):
         yield
         return
@@ -47,7 +47,8 @@ def showing_progress(action: str, total: int, count_done: Callable[[], int]) -> 
 
 @contextmanager
 def showing_decrease(action: str, total: int, count_left: Callable[[], int]) -> Iterator[None]:
-    """Estimates the progress from the number of jobs in the state that the changed jobs leave."""
+    """Shows a progress line during the `with` block. The progress is estimated from the decrease of
+    `count_left()`, such as the number of dead letters during a retry."""
     at_start = count_left()
     with showing_progress(action, total, lambda: at_start - count_left()):
         yield
