@@ -40,7 +40,8 @@ def exact_terms(query: Query) -> SearchTerms:
 
 
 def chosen_dead_letters(manager: BaseManager, query: Query, hider: Hider) -> DeadLetters:
-    """`until` in the query of a button excludes dead letters that are newer than its page."""
+    """Returns the dead letters that the query's filters select. A button passes `until`, to exclude
+    jobs that have failed since its page was rendered."""
     until = ms_to_datetime(number_in(query, "until", 1 << 44)) if "until" in query else None
     return DeadLetters(manager, hider, exact_terms(query), until)
 
@@ -67,8 +68,11 @@ def _change_selected(manager: BaseManager, query: Query, hider: Hider) -> int:
 
 
 def _change_matching(manager: BaseManager, query: Query, hider: Hider) -> int:
-    """`until` and `last` are the time of the confirmation and the highest id that it counted. The
-    time alone would include a job that was added later in the same millisecond."""
+    """Applies a bulk action to the jobs that match the query, and returns how many it changed.
+
+    In the query, `until` is the time of the confirmation page, and `last` is the highest id that
+    the page counted. The time alone would include a job that was added later in the same
+    millisecond."""
     action = ON_MATCHING[query["do"]]
     job_list = JobList(manager, query, hider)
     until = ms_to_datetime(number_in(query, "until", 1 << 44))
@@ -107,8 +111,8 @@ def _retry_flow(manager: BaseManager, query: Query, hider: Hider) -> int:
 
 
 class Action(NamedTuple):
-    """`needs`: the required query parameters. `done`: the message on the next page, in which `{}`
-    stands for the number of jobs."""
+    """What a button does. `needs`: the required query parameters. `done`: the message on the next
+    page, in which `{}` stands for the number of jobs."""
 
     needs: tuple[str, ...]
     run: Callable[[BaseManager, Query, Hider], object]
@@ -123,7 +127,8 @@ _BOUNDS = ("until", "last")
 ACTIONS = {
     "pause": Action(_QUEUE, lambda m, q, _: m.pause(q["queue"]), "Paused. Running jobs continue."),
     "resume": Action(_QUEUE, lambda m, q, _: m.resume(q["queue"]), "The queue is resumed."),
-    # only while it is a dead letter: someone else may have retried it since the page was rendered
+    # `dlq_retry` accepts only a dead letter. Someone else may have retried the job since the page
+    # was rendered.
     "retry": Action(
         _BOTH, lambda m, q, _: m.dlq_retry(q["queue"], q["id"]), "The job will run again."
     ),

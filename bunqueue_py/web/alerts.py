@@ -45,7 +45,7 @@ class Alert(NamedTuple):
 def find_alerts(
     manager: BaseManager, queues: Sequence[QueueOverview], health: HealthReport | None, hider: Hider
 ) -> list[Alert]:
-    """`health` is `None` for a read-only view."""
+    """Returns the alerts, worst first. `health` is `None` for a read-only view."""
     hung = hung_jobs(manager)
     waiting = sorted((q for q in queues if q.ready and not q.paused), key=_wait, reverse=True)
     return [

@@ -13,8 +13,9 @@ RERUNS = {"retry": "Retry", "run-again": "Run again", "promote": "Run now"}
 
 
 def question_before(manager: BaseManager, action: Query) -> Query | None:
-    """The query of the page that asks, or `None` if the action may run. Checking when the button is
-    pressed also covers a page that was rendered before the function hung."""
+    """Returns the query of a confirmation page if the action would rerun a job whose function still
+    runs, and otherwise `None`. Checking when the button is pressed also covers a page that was
+    rendered before the function hung."""
     if action.get("do") not in RERUNS or "id" not in action or "anyway" in action:
         return None
     if not hung_jobs(manager, action["id"]):

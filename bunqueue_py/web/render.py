@@ -75,7 +75,8 @@ def link(query: Mapping[str, Any] | None = None, /, **changes: Any) -> str:
 
 
 def without_stray_spaces(query: Mapping[str, Any]) -> Mapping[str, Any]:
-    """The query of a list without spaces around its filters, which pasted text often has."""
+    """Strips the spaces around the filters of the Jobs and Dead letters pages, since pasted text
+    often has some. A query with `exact` is returned unchanged."""
     if query.get("page") not in ("jobs", "dead-letters") or "exact" in query:
         return query
     stripped = {k: v.strip() if k in _TYPED_FILTERS else v for k, v in query.items()}
@@ -83,7 +84,7 @@ def without_stray_spaces(query: Mapping[str, Any]) -> Mapping[str, Any]:
 
 
 def state_name(state: str) -> str:
-    """The name on the pages of a state, or of a step in a timeline."""
+    """Returns the dashboard's word for a job's state, or for an entry of its timeline."""
     return _NAMES.get(state, state)
 
 
@@ -99,7 +100,7 @@ def wrapping(name: str) -> str:
 
 
 def percent(fraction: float) -> str:
-    """Never rounds a part to nothing or to the whole."""
+    """Formats the fraction as a percentage, without ever rounding it to 0% or 100%."""
     if 0 < fraction < 0.01:
         return "<1%"
     return ">99%" if 0.99 < fraction < 1 else f"{fraction:.0%}"
@@ -150,7 +151,8 @@ def progress_bars(counts: JobCounts) -> list[tuple[str, float, float]]:
 def time_range(
     timelines: Iterable[Sequence[TimelineEntry]], now: datetime
 ) -> tuple[datetime, datetime]:
-    """From the first step of those jobs to the end of the last, or until now."""
+    """Returns the earliest start and the latest end of the jobs' timelines. The timeline of an
+    unfinished job ends at `now`."""
     ends = [
         (timeline[0].at, timeline[-1].at if _has_ended(timeline[-1]) else now)
         for timeline in timelines
@@ -175,7 +177,7 @@ def time_bars(
         if not _has_ended(step):
             start, end = ((s.at - first).total_seconds() / whole * 99 for s in (step, following))
             bars.append((kind, round(start, 2), round(max(end - start, 1), 2)))
-    # a short run must not be covered by the wait that follows it
+    # Draw the waits first, so that a short run is not covered by the wait that follows it.
     return sorted(bars, key=lambda bar: bar[0] not in ("later", "wait"))
 
 

@@ -27,7 +27,7 @@ class _QuietHandler(WSGIRequestHandler):
             super().handle()
 
     def log_message(self, *args: Any) -> None:
-        """Logs nothing: each line would have the token."""
+        """Logs nothing, because each line would contain the secret path of the dashboard."""
 
 
 class LocalServer(ThreadingMixIn, WSGIServer):
@@ -48,7 +48,8 @@ class LocalServer(ThreadingMixIn, WSGIServer):
         connect_for_action: Connect | None = None,
     ) -> None:
         super().__init__(("127.0.0.1", port), _QuietHandler)
-        # in the path, since a browser would send a cookie to every other port of this host, too
+        # The secret is in the path, since a browser would also send a cookie to every other port of
+        # this host.
         path = f"/{new_secret()}/"
         self.url = f"http://127.0.0.1:{self.server_port}{path}"
 
