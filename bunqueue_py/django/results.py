@@ -22,7 +22,7 @@ from bunqueue_py.model.failure import type_of_error
 from bunqueue_py.model.tracebacks import application_traceback, as_text
 from bunqueue_py.types import Attempt, JobState
 
-# Each package has its own classes.
+# `django.tasks` and its backport each have their own classes, so these types cannot be named.
 Task = Any
 TaskResult = Any
 
@@ -93,7 +93,8 @@ def result_of(job: Job, alias: str, worker: str = "") -> TaskResult:
         kwargs=data.get("kwargs", {}),
         backend=alias,
         errors=_errors_of(types, job),
-        worker_ids=[""] * forgotten + [name for _, name in runs],  # Django counts attempts by it
+        # Django takes the length of this list as the number of attempts.
+        worker_ids=[""] * forgotten + [name for _, name in runs],
     )
     return _with_value(result, job.return_value)
 
@@ -117,7 +118,8 @@ def held_result(task: Task, job_id: str, data: dict[str, Any], alias: str) -> Ta
 def finished(
     running: TaskResult, at: datetime, value: Any, error: BaseException | None
 ) -> TaskResult:
-    """Returns the result after its last run, without reading the job, which may be deleted."""
+    """Returns a copy of `running` with the value or the error of the last run. Does not read the
+    job, which may have been deleted."""
     types = package_of(running.task).types
     status = types.TaskResultStatus.SUCCESSFUL
     errors = running.errors
@@ -147,8 +149,9 @@ def _errors_of(types: Any, job: Job) -> list[Any]:
 
 
 def _traceback_of(run: Attempt, stack: list[str]) -> str:
-    """Returns what `format_exception` gives, as far as it is stored. The stored line of the
-    exception lacks the module of its class, and the end of a long message."""
+    """Returns the traceback of a failed run in Python's usual format, as far as it is stored. The
+    exception's own line is rebuilt, because the stored line lacks the module of the class, and the
+    end of a long message."""
     error_line = with_error_type(run.error, run.error_type).removeprefix("__main__.")
     if not stack:
         return f"{error_line}\n"

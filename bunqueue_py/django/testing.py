@@ -20,7 +20,8 @@ __all__ = ["EagerRaisingRunner", "EagerRunner", "RecordingRunner"]
 
 
 class _Result:
-    """Stands for the runner's result, which is told when each test starts and stops."""
+    """A proxy for unittest's result object. It uses `startTest` and `stopTest` to give each test
+    its own Harness."""
 
     _result: Any
     _suite: Suite
@@ -46,8 +47,8 @@ class _Result:
 
 
 class _RecordingTests(unittest.TestSuite):
-    """With `--parallel`, only the tests and their class of suite reach the other processes. So the
-    class has the mode, and begins a `Suite` itself."""
+    """Runs its tests inside a `Suite` with the class's `mode`. The runner cannot do that, because
+    with `--parallel` only the tests and their `TestSuite` class reach the other processes."""
 
     mode = Mode.RECORDING
 
@@ -82,8 +83,8 @@ def _record_until_exit(*args: object) -> None:
 
 
 class _ParallelTests(ParallelTestSuite):
-    """A spawned process imports the tests again before it runs them. Without a `Suite`, those
-    imports would open the real storage."""
+    """Begins a `Suite` in each process that `--parallel` spawns. Such a process imports the tests
+    again, and without a `Suite` those imports would open the real storage."""
 
     process_setup = _record_until_exit
 
