@@ -62,7 +62,8 @@ class _ServedMetrics(CollectorRegistry):
         self._names = None if names is None else set(names)
 
     def restricted_registry(self, names: Iterable[str]) -> Any:
-        """For `?name[]=`. The base class knows only the names that exist at registration."""
+        """Returns a registry with only these samples, for a scrape with `?name[]=`. The inherited
+        method would know only the names that exist when a collector is registered."""
         return _ServedMetrics(self._collector, names)
 
     def collect(self) -> Iterator[Metric]:
@@ -75,8 +76,9 @@ class _ServedMetrics(CollectorRegistry):
                 yield restricted
 
     def _all(self) -> Iterable[Metric]:
-        # No name may come twice. The default registry may have a collector of the same manager, and
-        # it has only this process's share of the metrics of all processes.
+        # No name may appear twice, so these metrics replace those of the default registry. That
+        # registry may have a collector of the same manager, and in multiprocess mode it has only
+        # this process's share of each metric.
         own = self._collector.collect()
         replacing = {metric.name: metric for metric in (*_of_all_processes(), *own)}
         others = [metric for metric in REGISTRY.collect() if metric.name not in replacing]

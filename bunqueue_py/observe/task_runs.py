@@ -13,7 +13,8 @@ OUTCOMES = ("completed", "failed", "timeout", "lost", "postponed", "cancelled")
 BOUNDS_S = (0.005, 0.025, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30, 60, 120, 300, 900, 3600, 10800, 43200)
 _FIRST_BOUND_NS = round(BOUNDS_S[0] * 1e9)
 MAX_TASKS = 500
-"""Maximum number of tasks with labels of their own. Each job may have another name."""
+"""Maximum number of tasks with labels of their own. Without a limit, an application that gives each
+job a different name would create labels without end."""
 OTHERS = "(other)"
 """The label of all queues and tasks beyond their limits. It is not a valid queue name."""
 
@@ -54,8 +55,10 @@ class _Counts:
 
 
 class TaskRuns:
-    """A worker only appends each run's duration to a list, without a lock. The durations are
-    counted in bulk, because a lock and a search for each run would slow short jobs down."""
+    """The outcomes and durations of runs, by queue and task.
+
+    A worker only appends each run's duration to a list, without a lock. The durations are counted
+    in bulk, because a lock and a search for each run would slow short jobs down."""
 
     def __init__(self) -> None:
         self._lock = make_lock("task runs", LEAF)
@@ -68,7 +71,8 @@ class TaskRuns:
             self.pending(queue, name, "completed")
 
     def pending(self, queue: str, name: str, outcome: str) -> list[int]:
-        """The list for the durations of such runs, in nanoseconds. The caller may keep the list."""
+        """Returns the list to which a worker appends the duration, in nanoseconds, of each run of
+        this task with this outcome. The caller may keep the list."""
         key = (queue, name)
         with self._lock:
             if key not in self._counts and len(self._counts) >= MAX_TASKS:
@@ -78,7 +82,8 @@ class TaskRuns:
             return self._counts[key].pending[outcome]
 
     def count_pending(self) -> None:
-        """Keeps the lists short if nobody reads the metrics."""
+        """Moves the pending durations into the counters, so that their lists stay short even if
+        nobody reads the metrics."""
         for counts in self._counts.copy().values():
             with self._lock:
                 counts.count_pending()

@@ -42,8 +42,8 @@ SYSTEM = "bunqueue_py"
 
 
 def tracers_for(provider: Any) -> tuple[AddTracer, Tracing]:
-    """Returns what traces a manager's adds, and its handlers. `provider`: a `TracerProvider`, or
-    True for the global one."""
+    """Returns the tracer for calls that add jobs, and the tracing for handlers. `provider` is a
+    `TracerProvider`, or True for the global one."""
     tracer_provider = None if provider is True else provider
     tracer = trace.get_tracer(SYSTEM, tracer_provider=tracer_provider)
     of_handlers = Tracing(_HandlerTracer(tracer), f"{__name__}:in_process", _current_context)
@@ -151,7 +151,7 @@ def _traced_plan(plan: FlowPlan) -> FlowPlan:
 
 
 def _with_trace(spec: object, context: str) -> object:
-    # push_batch itself refuses what is no spec, and says which one
+    # An invalid entry is returned unchanged, because `push_batch` refuses it and names its index.
     if isinstance(spec, JobSpec):
         traced = copy(spec) if isinstance(spec, RowSpec) else JobSpec(spec.name, spec.data)
         traced.options = {**spec.options, TRACE: context}
@@ -246,9 +246,9 @@ def _context_of(job: Job) -> Context:
 
 
 def in_process(handler: Callable[[Any], Any]) -> Callable[[Any], Any]:
-    """Wraps a handler for a process of a worker: the handler runs in the context of the span that
-    the worker has started for it, so its own spans become children of that. Nothing is traced there
-    unless the application has set a provider in that process."""
+    """Wraps a handler that runs in a worker's child process, so that the handler's spans become
+    children of the span that the worker has started for the run. Nothing is traced in the child
+    process unless the application has set a provider there."""
 
     def call(job_or_batch: Job | list[Job]) -> Any:
         context = _context_of(job_or_batch[0] if isinstance(job_or_batch, list) else job_or_batch)
@@ -280,7 +280,7 @@ def _end(span: Span, error: BaseException | None) -> None:
         span.set_attribute("bunqueue.job.given_back", type(parts[0]).__name__)  # no failure
     elif error is not None:
         span.set_attribute("error.type", _error_type(error))
-        # the text of an application's exception may raise anything
+        # Recording calls `str()` on the application's exception, which may raise anything.
         with suppress(Exception):
             span.record_exception(error)
         span.set_status(Status(StatusCode.ERROR, type(error).__name__))
