@@ -1,4 +1,5 @@
-"""Adds what no import names: the dashboard's templates, the SQL files and the package's version."""
+"""Bundles the files that PyInstaller cannot find by following imports: the dashboard's templates,
+the SQL files, and the metadata with the package's version."""
 
 from PyInstaller.utils.hooks import collect_data_files, copy_metadata
 
