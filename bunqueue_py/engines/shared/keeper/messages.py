@@ -37,8 +37,9 @@ class DeleteSecurely(NamedTuple):
 
 
 class Open(NamedTuple):
-    """Tells the keeper to open the file. `parent` is the parent's `Greeting.process`. `config` has
-    the fields of the `ManagerConfig`, except for the serializer and tracing."""
+    """Tells the keeper to open the file, or to connect to its owner. `parent` is the parent's
+    `Greeting.process`. `config` has the fields of the `ManagerConfig`, except for the serializer
+    and tracing."""
 
     parent: str
     path: str
