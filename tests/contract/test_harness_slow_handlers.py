@@ -1,6 +1,7 @@
 """Handlers that hang or are slow on the harness, and the messages where production differs."""
 
 import sys
+from datetime import timedelta
 
 import pytest
 
@@ -93,9 +94,10 @@ def test_an_expired_lock_frees_no_slot(h):
     assert job.refresh().state == "waiting"
 
 
-def test_a_healthy_worker_gets_the_retry(h):
-    h.worker("q", coroutine)
-    job = h.queue("q").add("stuck", timeout=10)
+@pytest.mark.parametrize(("max_hung", "backoff"), [(None, 10), (2, 0)])
+def test_a_healthy_worker_gets_the_retry(h, max_hung, backoff):
+    h.worker("q", coroutine, max_hung=max_hung)
+    job = h.queue("q").add("stuck", timeout=10, backoff=backoff)
     h.run_until_idle()
     h.worker("q", lambda job: "done")
     h.drain()
@@ -106,7 +108,7 @@ def test_a_healthy_worker_gets_the_retry(h):
 def test_a_worker_with_more_slots_still_gets_its_share_after_a_timeout(h, options):
     h.worker("q", coroutine, **options)
     h.queue("q").add("stuck", timeout=10, attempts=1)
-    h.advance(seconds=10)
+    h.advance(seconds=12)
     h.worker("q", lambda job: "second")
     jobs = [h.queue("q").add("quick") for _ in range(4)]
     h.run_until_idle()
@@ -165,3 +167,16 @@ def test_a_false_timeout_in_a_later_advance_is_explained(h, caplog):
         h.queue("q").add("n", timeout=8, attempts=1)
     assert h.run_until_idle().failed
     assert "inside its advance()" in caplog.text
+
+
+def test_an_advance_to_a_time_beyond_the_timeout_is_not_blamed_on_others(h, caplog):
+    def too_slow(job):
+        h.queue("other").add("n")
+        h.advance(seconds=1)
+        h.advance(to=job.started_at + timedelta(seconds=11))
+
+    h.worker("q", too_slow)
+    h.worker("other", lambda job: h.advance(seconds=5))
+    h.queue("q").add("n", timeout=10, attempts=1)
+    assert h.run_until_idle().failed
+    assert "inside its advance()" not in caplog.text
