@@ -327,6 +327,10 @@ def test_pushes_are_accepted_up_to_max_unflushed_while_the_disk_fails(
     clock = None if threads else VirtualClock()
     with QueueManager(storage, clock=clock, background=threads) as manager:
         failing(manager, disk)
+        if threads:
+            # Hold the writer in its next try. While it moves changes, their count is not exact.
+            disk.gate.clear()
+            assert disk.reached.wait(TIMEOUT)
         added = 1
         with pytest.raises(StorageFullError, match="max_unflushed") as raised:
             while added < 100:
@@ -342,6 +346,7 @@ def test_pushes_are_accepted_up_to_max_unflushed_while_the_disk_fails(
             manager.push_batch("new", [("n", 1)])
         assert manager.counts("q").total == 19
         assert manager.queues() == ["other", "q"]
+        disk.gate.set()
         # The existing jobs can still run.
         held = manager.pull("q")
         assert held is not None
