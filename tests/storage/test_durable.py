@@ -30,6 +30,7 @@ from bunqueue_py.testing import VirtualClock
 from tests.support.faulty_disk import Disk, on_disk
 from tests.support.internals import memory_engine
 from tests.support.journal import copy_as_killed
+from tests.support.waiting import TIMEOUT
 
 PENDING, COMPLETED, FAILED = 0, 3, 4  # The file stores the states as these numbers.
 HOUR = 3600
