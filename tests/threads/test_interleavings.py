@@ -31,7 +31,7 @@ CHANGES = {
     "completed": ["remove", "retry", "trim", "clean", "obliterate"],
     "void": ["remove", "trim"],
     "failed": ["remove", "retry"],
-    "deleted": ["add_dependent"],
+    "deleted": ["add_dependent", "add_and_remove_dependent"],
 }
 
 # The calls in other shards, by the state of the dependent that the input has at the start.
@@ -112,6 +112,10 @@ class Scene:
 
     def add_dependent(self):
         self.manager.push(LATE, name="late", depends_on=[self.input])
+
+    def add_and_remove_dependent(self):
+        """Unpins the input's tombstone, if the other call has just removed the last dependent."""
+        return self.manager.push(LATE, name="brief", depends_on=[self.input]).remove()
 
     def add_patient_dependent(self):
         self.manager.push(
@@ -235,8 +239,8 @@ def _no_logs():
     logging.disable(logging.NOTSET)
 
 
-# Each of these cases fails without one of the precautions in the engine. Some cases with
-# `read_inputs` need a switch between two lines for that, which the slow test makes.
+# Each of these cases fails without one of the precautions in the engine. Some cases need a switch
+# between two lines for that, which the slow test makes.
 DELICATE = [
     Case("waiting", "pending", "remove", "ack_unrelated"),
     Case("waiting", "none", "drain", "add_dependent"),
@@ -250,6 +254,7 @@ DELICATE = [
     Case("completed", "pending", "retry", "read_inputs"),
     Case("void", "pending", "read_inputs", "remove"),
     Case("deleted", "pending", "detach", "add_dependent"),
+    Case("deleted", "pending", "detach", "add_and_remove_dependent"),
 ]
 STORING_TOMBSTONES = [case for case in DELICATE if case.input in ("transient", "deleted")]
 
