@@ -33,7 +33,7 @@ def limit(manager, monkeypatch):
         start(thread)
 
     monkeypatch.setattr("bunqueue_py._util.threads.LibraryThread.start", start_unless_refused)
-    monkeypatch.setattr(thread_pool, "_RETRY_S", 0.01, raising=False)
+    monkeypatch.setattr(thread_pool, "_RETRY_S", 0.01)
     monkeypatch.setattr(setting_warnings, "_warnings", set())
     return limit
 

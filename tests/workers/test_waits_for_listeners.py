@@ -33,7 +33,7 @@ def test_a_busy_listener_gets_more_than_the_minimum(run, monkeypatch):
         worker.close()
 
     monkeypatch.setattr(supervisor, "LISTENERS_S", 0)
-    monkeypatch.setattr(supervisor, "LISTENERS_UNTIL_MS", TIMEOUT * 1000, raising=False)
+    monkeypatch.setattr(supervisor, "LISTENERS_UNTIL_MS", TIMEOUT * 1000)
     heard = []
     with QueueManager() as manager:
         worker = Worker("mail", close, manager=manager)
