@@ -169,11 +169,15 @@ def test_a_false_timeout_in_a_later_advance_is_explained(h, caplog):
     assert "inside its advance()" in caplog.text
 
 
-def test_an_advance_to_a_time_beyond_the_timeout_is_not_blamed_on_others(h, caplog):
+@pytest.mark.parametrize(("until", "further"), [(11, 0), (8, 3)])
+def test_a_true_timeout_after_an_advance_to_a_time_is_not_blamed_on_others(
+    h, caplog, until, further
+):
     def too_slow(job):
         h.queue("other").add("n")
         h.advance(seconds=1)
-        h.advance(to=job.started_at + timedelta(seconds=11))
+        h.advance(to=job.started_at + timedelta(seconds=until))
+        h.advance(seconds=further)
 
     h.worker("q", too_slow)
     h.worker("other", lambda job: h.advance(seconds=5))
