@@ -131,7 +131,7 @@ def test_an_endless_iterator_is_refused_at_the_limit(manager, name):
 def test_tags_are_bounded_and_stored_jobs_with_more_still_open(tmp_path, monkeypatch):
     tags = tuple(map(str, range(10_001)))
     with monkeypatch.context() as earlier_release, Harness(tmp_path / "jobs.db") as h:
-        earlier_release.setattr("bunqueue_py.model.options.MAX_TAGS", 20_000, raising=False)
+        earlier_release.setattr("bunqueue_py.model.options.MAX_TAGS", 20_000)
         h.queue("q").add("stored", tags=tags)
         h.queue("q").schedulers.upsert("often", every=60, job=JobSpec("planned", tags=tags))
     with Harness(tmp_path / "jobs.db") as h:

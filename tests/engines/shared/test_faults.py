@@ -48,9 +48,9 @@ on_linux = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
 
 @pytest.fixture(autouse=True)
 def short_periods(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(server, "CHECK_S", 0.05, raising=False)
+    monkeypatch.setattr(server, "CHECK_S", 0.05)
     monkeypatch.setattr(links, "WARN_AFTER_S", 0.1)
-    monkeypatch.setattr(links, "IDLE_S", 0.05, raising=False)
+    monkeypatch.setattr(links, "IDLE_S", 0.05)
 
 
 @pytest.fixture
