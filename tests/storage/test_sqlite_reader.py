@@ -133,21 +133,21 @@ def test_a_reader_follows_its_owner_through_checkpoints_closing_and_opening(path
             for _ in range(2):
                 manager.push("emails")
                 number += 1
-                assert view.counts().waiting == number
+                assert view.counts().total == number
                 assert look(path, "PRAGMA wal_checkpoint(TRUNCATE)")[0][0] == 0
-                assert view.counts().waiting == number
+                assert view.counts().total == number
         assert names(path.parent) == ["jobs.db"]
-        assert view.counts().waiting == number
+        assert view.counts().total == number
         assert names(path.parent) == ["jobs.db"]
 
 
 def test_a_replaced_file_is_read_again(path: Path, tmp_path: Path) -> None:
     filled(path, 3)
     view = open_readonly(path)
-    assert view.counts().waiting == 3
+    assert view.counts().total == 3
     filled(tmp_path / "other.db", 5)
     os.replace(tmp_path / "other.db", path)
-    assert view.counts().waiting == 5
+    assert view.counts().total == 5
 
 
 def test_reading_leaves_no_trace(path: Path, tmp_path: Path) -> None:
