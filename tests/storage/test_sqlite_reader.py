@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from bunqueue_py import QueueManager, SqliteStorage, StorageCorruptError, StorageError
+from tests.support.clocks import WallClock
 from tests.support.sqlite_files import (
     NOT_FOUND,
     as_root,
@@ -127,27 +128,27 @@ def test_ids_are_values_and_never_part_of_a_query(path: Path) -> None:
 
 def test_a_reader_follows_its_owner_through_checkpoints_closing_and_opening(path: Path) -> None:
     filled(path, 0)
-    view, number = open_readonly(path), 0
+    view, number = open_readonly(path, clock=WallClock()), 0
     for _ in range(2):
         with managed(path) as manager:
             for _ in range(2):
                 manager.push("emails")
                 number += 1
-                assert view.counts().total == number
+                assert view.counts().waiting == number
                 assert look(path, "PRAGMA wal_checkpoint(TRUNCATE)")[0][0] == 0
-                assert view.counts().total == number
+                assert view.counts().waiting == number
         assert names(path.parent) == ["jobs.db"]
-        assert view.counts().total == number
+        assert view.counts().waiting == number
         assert names(path.parent) == ["jobs.db"]
 
 
 def test_a_replaced_file_is_read_again(path: Path, tmp_path: Path) -> None:
     filled(path, 3)
-    view = open_readonly(path)
-    assert view.counts().total == 3
+    view = open_readonly(path, clock=WallClock())
+    assert view.counts().waiting == 3
     filled(tmp_path / "other.db", 5)
     os.replace(tmp_path / "other.db", path)
-    assert view.counts().total == 5
+    assert view.counts().waiting == 5
 
 
 def test_reading_leaves_no_trace(path: Path, tmp_path: Path) -> None:
