@@ -31,3 +31,15 @@ def repeated(queue, options):
 def test_a_job_keeps_a_value_that_is_its_only_option(queue, name, make):
     value = NOT_TEXT.get(name, "x")
     assert make(queue, {name: value}).refresh().to_dict()[name] == value
+
+
+def test_jobs_with_the_same_tags_change_independently(h):
+    queue = h.queue("q")
+    first, second = (queue.add("job", n, tags=["a"], attempts=1) for n in range(2))
+    assert first.tags == second.tags == queue.add("job", 2, tags=("a",), group="g").tags
+    running = h.manager.pull(queue, group=None)
+    running.update_progress(50)
+    h.manager.fail(running, "a bug")
+    assert (list(first.refresh().tags), first.progress, first.state) == (["a"], 50, "failed")
+    assert (list(second.refresh().tags), second.progress, second.attempts_made) == (["a"], 0, 0)
+    assert second.failed_reason is None

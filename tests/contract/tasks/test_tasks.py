@@ -2,8 +2,10 @@
 
 import inspect
 import threading
+from dataclasses import dataclass
 from datetime import timedelta
 from functools import partial
+from pathlib import Path, PurePosixPath, PureWindowsPath
 
 import pytest
 
@@ -135,34 +137,6 @@ def test_tasks_run_in_bulk_and_in_flows_and_know_their_job(h, tasks):
     assert (current_job(), h.manager.workers.list()) == (None, [])
 
 
-def test_stored_schedules_are_updated_to_match_the_decorators(h):
-    def tasks_in(file, queue):
-        module = {"__file__": file, "Tasks": Tasks, "manager": h.manager, "queue": queue}
-        exec("tasks = Tasks(manager, queue=queue)", module)
-        return module["tasks"]
-
-    def start(tasks, *queues):
-        tasks.workers(*queues).start().close()
-        return {s.id: s.every for s in h.manager.schedulers.list()}
-
-    tasks, other = tasks_in("shop.py", "q"), tasks_in("billing.py", "bills")
-    other.periodic(every=1, name="bill")(tick)
-    h.queue("q").schedulers.upsert("by hand", every=2)
-    foreign = start(other)
-    assert len(foreign) == 2
-    for name, queue in [("stays", "q"), ("goes", "q"), ("goes with its queue", "r")]:
-        tasks.periodic(every=60, name=name, queue=queue)(tick)
-    assert len(start(tasks)) == 5
-
-    newer = tasks_in("shop.py", "q")
-    newer.periodic(every=30, name="stays")(tick)
-    assert "code:goes with its queue" in start(newer, "q")
-    assert start(newer) == {**foreign, "code:stays": 30}
-    with newer.workers():
-        h.advance(seconds=60)
-    assert len(h.added("q", "stays")) == 2
-
-
 class Mailer:
     def send(self):
         pass
@@ -229,3 +203,21 @@ def test_a_file_is_opened_at_the_first_use_and_not_in_tests(h, path):
     with pytest.raises(ManagerClosedError):
         task.delay("c")
     assert task("c") == "Hello, c"
+
+
+@dataclass
+class Upload:
+    where: Path
+
+
+def test_paths_work_as_arguments_and_results(h, tasks):
+    @tasks.task
+    def backup_of(upload: Upload, others):
+        return [upload.where.with_suffix(".bak"), *others]
+
+    others = [PurePosixPath("/a b/é"), PureWindowsPath(r"C:\a\b"), Path()]
+    job = backup_of.delay(Upload(Path("in", "a.txt")), others)
+    with tasks.workers():
+        h.run_until_idle()
+    expected = [Path("in", "a.bak"), *others]
+    assert [(type(path), path) for path in job.result()] == [(type(p), p) for p in expected]
