@@ -33,8 +33,8 @@ def changing_deque(items):
     return lambda: items.append(items.popleft())
 
 
-def changing_dict(items, value=None):
-    items.update(dict.fromkeys(map(str, range(SIZE)), value))
+def changing_dict(items, value=None, size=SIZE):
+    items.update(dict.fromkeys(map(str, range(size)), value))
     return lambda: items.pop("new") if "new" in items else items.update(new=value)
 
 
@@ -92,7 +92,8 @@ def dependents_of_a_job():
 
 def dependents_in_a_shard():
     state, ids = SimpleNamespace(index={}), {}
-    return lambda: dependents._dependents_in_shard(state, None, ids), changing_dict(ids)
+    change = changing_dict(ids, size=dependents._MOST_AT_ONCE - 1)  # More would not be read.
+    return lambda: dependents._few_dependents_in_shard(state, None, ids), change
 
 
 def edges_for_a_retry():
