@@ -92,7 +92,8 @@ def dependents_of_a_job():
 
 def dependents_in_a_shard():
     state, ids = SimpleNamespace(index={}), {}
-    change = changing_dict(ids, size=dependents._MOST_AT_ONCE - 1)  # More would not be read.
+    # The function does not read a larger collection, so the test would check nothing.
+    change = changing_dict(ids, size=dependents._MOST_AT_ONCE - 1)
     return lambda: dependents._few_dependents_in_shard(state, None, ids), change
 
 

@@ -7,7 +7,7 @@ from bunqueue_py import RateLimit, Tasks, ValidationError
 
 @pytest.fixture
 def tasks(h):
-    return Tasks(h.manager, queue="q", attempts=3, backoff=0)
+    return Tasks(h.manager, queue="q")
 
 
 def echo(value=None):

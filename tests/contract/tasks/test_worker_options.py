@@ -5,12 +5,12 @@ import pytest
 from bunqueue_py import Recycle, Tasks, ValidationError
 
 
-def report(region, pages=1):
-    return [region, pages]
+def report(region):
+    return region
 
 
-def application(where, *queues, **defaults):
-    tasks = Tasks(where, **defaults)
+def application(where, *queues):
+    tasks = Tasks(where)
     return tasks, *(tasks.task(queue=queue)(report) for queue in queues or ["q"])
 
 
