@@ -33,6 +33,7 @@ LEVELS = {
     "0.13": (2, 10),
     "0.14": (2, 10),
     "0.15": (2, 10),
+    "0.16": (2, 10),
 }
 OLDER_DUMPS = [
     dump for dump in find_stored("postgres.sql.gz") if LEVELS[dump.parent.name] < CURRENT
