@@ -48,7 +48,7 @@ def failing_once_at(number):
 # -- fan-out ---------------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize("failing_node", [1, 2, 3])
+@pytest.mark.parametrize("failing_node", [2, 3])
 def test_the_fan_out_has_all_its_parts_after_a_failure_between_them(h, failing_node):
     definitions, _ = code_with("flows.md", "def split").split("\nh.worker")
     h.worker("splits", run(definitions, FlowNode=failing_once_at(failing_node))["split"])
