@@ -162,7 +162,11 @@ class Everywhere(Trap):
 
 
 @pytest.mark.parametrize(
-    "call", [persist_module.close_shards, lambda state: persist_module.collect(state, list)]
+    "call",
+    [
+        lambda state: persist_module.close_shards(state, bool),
+        lambda state: persist_module.collect(state, list),
+    ],
 )
 @pytest.mark.slow
 def test_an_interrupted_call_over_all_shards_releases_every_lock(

@@ -69,6 +69,8 @@ class Sharers:
         self.second = Survivor(self.owner, self.clock)
         #: The survivors report to a new owner in this order.
         self.survivors = [self.joined, self.second]
+        #: whether a closing owner stores the survivors' running jobs as waiting, as before 0.17
+        self.requeues_runs = False
 
     def _path(self, number: int) -> Path:
         return self._folder / f"{number}.db"
@@ -94,9 +96,13 @@ class Sharers:
 
     def close_owner(self) -> None:
         """The owner ends its connections and closes. Call `change_owner` next."""
-        for survivor in self.survivors:
-            survivor._engine.calls.link.peer.notices.drain()
-            survivor._engine.calls.link.peer.disconnect()
+        peers = [survivor._engine.calls.link.peer for survivor in self.survivors]
+        for peer in peers:
+            peer.notices.drain()
+            peer.disconnect()
+        if not self.requeues_runs:
+            engine = memory_engine(self.owner)
+            engine.runs_elsewhere = lambda token: any(peer.holds_token(token) for peer in peers)
         self.owner.close()
 
     def die_after_next_reply(self) -> None:
