@@ -5,6 +5,7 @@ is closed or killed between calls. No model is needed, so no model can copy a fa
 
 `histories.py` writes the calls, `app.py` has their tasks, `twin.py` makes them, and `compare.py`
 finds and shrinks a difference. `allowed.py` names everything that a restart may change.
+`guests.py` has a second pair of twins, whose calls come from connected processes.
 
-    python -m tests.stateful.twins --histories 1000
+    python -m tests.stateful.twins --histories 1000 [--guests]
 """
