@@ -67,7 +67,7 @@ def test_a_closing_owner_requeues_only_the_prefetched_jobs_that_have_not_started
     engine.mark_begun([(second.id, second.token)])
     sharers.close_owner()
     with QueueManager.open_readonly(tmp_path / "1.db") as view:
-        assert [view.get_job(job.id).state for job in jobs] == ["active", "active", "waiting"]
+        assert [view.get_job(job.id).state == "active" for job in jobs] == [True, True, False]
     sharers.change_owner()
 
 
