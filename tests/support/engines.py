@@ -195,8 +195,11 @@ class Schemas:
         self._sql = sql
         self._names = set()
 
+    def name_of(self, number):
+        return f"bunqueue_suite_{os.getpid()}_{number}"
+
     def empty(self, number, serializer, virtual_clock):
-        name = f"bunqueue_suite_{os.getpid()}_{number}"
+        name = self.name_of(number)
         self._names.add(name)
         tables = self._sql(
             "select tablename from pg_tables where schemaname = %s", [name]

@@ -4,7 +4,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from bunqueue_py import JobSpec, ManagerConfig, PostgresStorage, QueueManager, Worker
+from bunqueue_py import JobSpec, ManagerConfig, PostgresStorage, Queue, QueueManager, Worker
 from bunqueue_py.model.search import ALL_JOBS
 from bunqueue_py.testing import VirtualClock
 from tests.support.waiting import until
@@ -188,6 +188,40 @@ def test_a_large_queue_is_not_read_again_for_each_other_queue(
         for n in range(40):
             manager.pause(f"empty-{n}")
     assert cost_after_analyze(READS_OF_ALL_QUEUES[read]) < 15 * MANY
+
+
+def test_a_clean_up_reads_only_the_expired_starts_of_a_rate_limit(opened, rows_read, sql, schema):
+    clock = VirtualClock()
+    with opened(clock=clock, background=False) as manager:
+        Queue("q", manager).limits.set_rate_limit(MANY, per=3600)
+        for count in (5, 200):
+            manager.push_batch("q", [JobSpec("call")] * count)
+            while job := manager.pull("q"):
+                manager.ack(job)
+            clock.advance(minutes=31)
+    before = rows_read("lane_start")
+    with opened(duties=True, clock=clock, background=False) as manager:
+        manager.run_pending()
+        assert Queue("q", manager).limits.status().used == 200
+    assert rows_read("lane_start") - before < 50
+    assert sql(f"select count(*) from {schema}.lane_start").fetchone() == (200,)
+
+
+def test_a_clean_up_keeps_only_the_starts_that_still_count(opened, sql, schema):
+    clock = VirtualClock()
+    with opened(duties=True, clock=clock, background=False) as manager:
+        queue = Queue("q", manager)
+        queue.limits.set_rate_limit(100, per=9000, ttl=50)
+        for group, per in ("short", 30), ("long", 9000), ("cleared", 9000):
+            queue.groups[group].set_rate_limit(1, per=per)
+            queue.add("call", group=group)
+            manager.ack(manager.pull("q"))
+        # This start lies in the future, as if the server's clock had been set back.
+        sql(f"update {schema}.lane_start set at_ms = at_ms + 1e9 where lane = 'cleared'")
+        queue.groups["cleared"].clear_rate_limit()
+        clock.advance(hours=1)
+        manager.run_pending()
+    assert sql(f"select lane from {schema}.lane_start").fetchall() == [("long",)]
 
 
 @pytest.mark.parametrize("overdue", [0, 50])
