@@ -10,6 +10,8 @@ from typing import Any
 
 import pytest
 
+from bunqueue_py import QueueManager, StorageError
+
 COMMITS = (
     "BEGIN IMMEDIATE",
     "INSERT INTO jobs",
@@ -98,3 +100,18 @@ def on_disk(path: Any) -> dict[str, int]:
     """The states of the jobs in the file by id, read through another connection."""
     with closing(sqlite3.connect(f"file:{path}?mode=ro", uri=True)) as outside:
         return dict(outside.execute("SELECT id, state FROM jobs").fetchall())
+
+
+def close_with_a_failing_disk(path, disk):
+    """Closes the owner of a shared file while another manager runs a job with one attempt. The
+    owner has to save its last changes beside the file. Returns the job."""
+    with QueueManager(path, share=True) as owner, QueueManager(path, share="join") as guest:
+        job = owner.push("q", attempts=1)
+        guest.pull("q")
+        owner.flush()
+        disk.fail()
+        owner.push("other")
+        with pytest.raises(StorageError, match="unflushed"):
+            owner.close(0)
+    disk.mend()
+    return job

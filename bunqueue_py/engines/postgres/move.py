@@ -160,7 +160,9 @@ class _Copy:
         connection.execute("BEGIN")
         paths = UnflushedPaths(path)
         # An unflushed file has every change, also those in the journal.
-        if not any(file.applied for file in apply_unflushed(connection, paths)):
+        if any(file.applied for file in apply_unflushed(connection, paths)):
+            self._clean = True  # Only a close writes such a file.
+        else:
             journal.replay(connection, path, paths.opening - 1)
 
     def restore(self, clock: Clock) -> State:

@@ -34,6 +34,7 @@ from bunqueue_py.testing import Harness, VirtualClock
 from tests.engines.postgres import tools
 from tests.released.releases import FILES, STORIES, TABLE_FILES, assert_same, copied, program_of
 from tests.support.commands import files
+from tests.support.faulty_disk import close_with_a_failing_disk
 from tests.support.internals import memory_engine
 from tests.support.sqlite_files import kill_with_a_journal
 from tests.support.waiting import until
@@ -374,3 +375,10 @@ def test_the_journal_of_a_killed_process_is_moved_too(run, url, path, tmp_path):
     assert run("move", path, url)[0] == 0
     with QueueManager(url) as manager:
         assert [job.name for job in manager.get_jobs("q")] == ["early", "recent"]
+
+
+def test_a_job_that_ran_during_a_close_with_a_failing_disk_keeps_its_attempt(run, path, url, disk):
+    job = close_with_a_failing_disk(path, disk)
+    assert run("move", path, url)[0] == 0
+    with QueueManager(url) as manager:
+        assert manager.pull("q").id == job.id

@@ -8,6 +8,7 @@ import pytest
 
 from bunqueue_py import Deduplication, JobSpec, Queue, QueueManager, Tasks
 from tests.engines.shared.sharers import Sharers
+from tests.support.faulty_disk import close_with_a_failing_disk
 from tests.support.internals import claim_with_prefetch
 
 
@@ -25,6 +26,12 @@ def test_a_closing_owner_leaves_the_runs_of_connected_processes_active(path: Pat
         assert [view.get_job(job.id).state for job in jobs] == ["active", "waiting", "waiting"]
     with QueueManager(path) as manager:
         assert manager.pull_batch("q", 3) == jobs
+
+
+def test_a_close_that_cannot_write_the_file_uses_no_attempt_of_another_process(path, disk) -> None:
+    job = close_with_a_failing_disk(path, disk)
+    with QueueManager(path) as manager:
+        assert manager.pull("q") == job
 
 
 def test_a_resent_add_does_not_replace_a_running_job(sharers: Sharers) -> None:
