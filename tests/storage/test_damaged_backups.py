@@ -41,6 +41,10 @@ def drop_a_table(path):
     change(path, "DROP TABLE rest")
 
 
+def change_the_name_of_a_column(path):
+    damage(path, path.read_bytes().index(b"priority INTEGER"), b"q")
+
+
 def zero_a_page_of_the_application(path):
     change(path, "CREATE TABLE people (name)")
     ((page,),) = look(path, "SELECT rootpage FROM sqlite_master WHERE name = 'people'")
@@ -54,6 +58,7 @@ with_damage = pytest.mark.parametrize(
         change_an_id,
         cut_the_last_page,
         drop_a_table,
+        change_the_name_of_a_column,
         zero_a_page_of_the_application,
     ],
 )
