@@ -45,6 +45,10 @@ def change_the_name_of_a_column(path):
     damage(path, path.read_bytes().index(b"priority INTEGER"), b"q")
 
 
+def change_the_case_of_a_table(path):
+    damage(path, path.read_bytes().index(b"tablemetameta"), b"tableMeta")
+
+
 def zero_a_page_of_the_application(path):
     change(path, "CREATE TABLE people (name)")
     ((page,),) = look(path, "SELECT rootpage FROM sqlite_master WHERE name = 'people'")
@@ -58,6 +62,7 @@ with_damage = pytest.mark.parametrize(
         change_an_id,
         cut_the_last_page,
         drop_a_table,
+        change_the_case_of_a_table,
         change_the_name_of_a_column,
         zero_a_page_of_the_application,
     ],
