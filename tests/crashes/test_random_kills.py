@@ -63,54 +63,38 @@ def test_processes_that_are_stopped_and_killed_at_random_lose_no_job(
 ) -> None:
     dice = random.Random(7)
     before = own_threads(), open_files()
-    over = threading.Event()
+    signals = [signal.SIGSTOP, signal.SIGKILL] * slow_rounds(2, 40)
+    dice.shuffle(signals)
     pids: set[int] = set()
 
-    def children(worker: Worker) -> list[Any]:
-        return list(worker._executor._children.values())  # type: ignore[union-attr]
-
-    def torment(worker: Worker) -> None:
-        while not over.wait(dice.uniform(0, 0.4)):
-            living = [child for child in children(worker) if child.is_ready]
-            if living:
-                pid = dice.choice(living)._process.pid
-                pids.add(pid)
-                # The worker kills a suspended process when its job times out.
-                try:
-                    os.kill(pid, dice.choice((signal.SIGSTOP, signal.SIGKILL)))
-                except ProcessLookupError:
-                    pass
+    def healthy_pids(worker: Worker) -> list[int]:
+        children = list(worker._executor._children.values())  # type: ignore[union-attr]
+        return sorted({child._process.pid for child in children if child.is_ready} - pids)
 
     with QueueManager(tmp_path / "jobs.db", config=ManagerConfig(shards=1)) as manager:
         queue = Queue("q", manager, defaults=settings())
         books = Books(manager)
-        jobs = [queue.add("n", 0.03, timeout=2) for _ in range(slow_rounds(30, 600))]
+        jobs = []
         with Worker(queue, handlers.slowly, executor="process", concurrency=3) as worker:
-            tormentor = threading.Thread(target=torment, args=(worker,))
-            tormentor.start()
-            try:
-                left = len(jobs) // 5
-                until_few(queue, left)
-            finally:
-                over.set()
-                tormentor.join(TIMEOUT)
+            # Each signal gets new jobs. Otherwise the worker could finish before the first signal.
+            for signal_number in signals:
+                jobs += [queue.add("n", 0.03, timeout=2) for _ in range(8)]
+                until(
+                    lambda: len(queue) < 8 and healthy_pids(worker),
+                    "a healthy process works on the new jobs",
+                    4 * TIMEOUT,
+                )
+                pid = dice.choice(healthy_pids(worker))
+                pids.add(pid)
+                threading.Event().wait(dice.uniform(0, 0.04))
+                # The worker kills a suspended process when its job times out.
+                os.kill(pid, signal_number)
             books.balance(queue, jobs)
-    assert pids
     until(lambda: not any(map(exists, pids)), "no process is left")
     with QueueManager(tmp_path / "jobs.db") as manager:
         assert manager.verify().ok
         assert manager.counts("q").completed == len(jobs)
     assert (own_threads(), open_files()) == before
-
-
-def until_few(queue: Queue, left: int) -> None:
-    for _ in range(60):
-        try:
-            until(lambda: len(queue) <= left, "most are done")
-            return
-        except AssertionError:
-            continue
-    raise AssertionError(f"{queue.counts()} after ten minutes")
 
 
 async def coroutine(job: Job) -> Any:
