@@ -10,6 +10,8 @@ import signal
 import threading
 from collections import Counter
 from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
 from multiprocessing import resource_tracker
 from pathlib import Path
 from typing import Any
@@ -67,9 +69,18 @@ def test_processes_that_are_stopped_and_killed_at_random_lose_no_job(
     dice.shuffle(signals)
     pids: set[int] = set()
 
-    def healthy_pids(worker: Worker) -> list[int]:
+    def signal_a_process(worker: Worker, signal_number: int) -> bool:
+        """Signals a ready process that has had no signal yet. Returns whether there was one."""
         children = list(worker._executor._children.values())  # type: ignore[union-attr]
-        return sorted({child._process.pid for child in children if child.is_ready} - pids)
+        dice.shuffle(children)
+        for child in children:
+            # The worker may have ended and closed the process meanwhile.
+            with suppress(ProcessLookupError, ValueError):
+                if child.is_ready and (pid := child._process.pid) not in pids:
+                    os.kill(pid, signal_number)
+                    pids.add(pid)
+                    return True
+        return False
 
     with QueueManager(tmp_path / "jobs.db", config=ManagerConfig(shards=1)) as manager:
         queue = Queue("q", manager, defaults=settings())
@@ -79,16 +90,10 @@ def test_processes_that_are_stopped_and_killed_at_random_lose_no_job(
             # Each signal gets new jobs. Otherwise the worker could finish before the first signal.
             for signal_number in signals:
                 jobs += [queue.add("n", 0.03, timeout=2) for _ in range(8)]
-                until(
-                    lambda: len(queue) < 8 and healthy_pids(worker),
-                    "a healthy process works on the new jobs",
-                    4 * TIMEOUT,
-                )
-                pid = dice.choice(healthy_pids(worker))
-                pids.add(pid)
+                until(lambda: len(queue) < 8, "the worker has reached the new jobs", 4 * TIMEOUT)
                 threading.Event().wait(dice.uniform(0, 0.04))
                 # The worker kills a suspended process when its job times out.
-                os.kill(pid, signal_number)
+                until(partial(signal_a_process, worker, signal_number), "a process gets the signal")
             books.balance(queue, jobs)
     until(lambda: not any(map(exists, pids)), "no process is left")
     with QueueManager(tmp_path / "jobs.db") as manager:
