@@ -90,7 +90,7 @@ def test_processes_that_are_stopped_and_killed_at_random_lose_no_job(
             # Each signal gets new jobs. Otherwise the worker could finish before the first signal.
             for signal_number in signals:
                 jobs += [queue.add("n", 0.03, timeout=2) for _ in range(8)]
-                until(lambda: len(queue) < 8, "the worker has reached the new jobs", 4 * TIMEOUT)
+                until(lambda: len(queue) < 8, "the worker has reached the new jobs")
                 threading.Event().wait(dice.uniform(0, 0.04))
                 # The worker kills a suspended process when its job times out.
                 until(partial(signal_a_process, worker, signal_number), "a process gets the signal")
