@@ -1,10 +1,15 @@
 """A local HTTP server whose path says how it answers, and which keeps all requests."""
 
+import shutil
 import socket
 import ssl
+import subprocess
 import threading
+from pathlib import Path
 from types import TracebackType
 from typing import Any, NamedTuple
+
+import pytest
 
 ANSWERS = {
     "/ok": b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok",
@@ -36,7 +41,8 @@ class HookServer:
         self._accepting = threading.Thread(target=self._accept, daemon=True)
 
     def url(self, path: str) -> str:
-        return f"http://127.0.0.1:{self.port}{path}"
+        scheme = "http" if self._context is None else "https"
+        return f"{scheme}://127.0.0.1:{self.port}{path}"
 
     def __enter__(self) -> "HookServer":
         self._accepting.start()
@@ -101,6 +107,23 @@ class HookServer:
             sock.sendall(b"HTTP/1.1 200 OK\r\n\r\n")
             while not self.release.is_set():
                 sock.sendall(b"x" * 65_536)
+
+
+def https_server(cert: Path) -> HookServer:
+    """Returns a server with a new certificate for hook.example and 127.0.0.1, saved at `cert`."""
+    key = cert.with_suffix(".key")
+    openssl = shutil.which("openssl")
+    if openssl is None:
+        pytest.skip("makes its certificate with openssl, which is not here")
+    make = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 2"
+    names = ["-subj", "/CN=hook.example", "-addext", "subjectAltName=DNS:hook.example,IP:127.0.0.1"]
+    config = cert.with_suffix(".cnf")  # On Windows, openssl often has no default configuration.
+    config.write_text("[req]\ndistinguished_name = names\n[names]\n")
+    files = ["-config", str(config), "-out", str(cert), "-keyout", str(key)]
+    subprocess.run([openssl, *make.split(), *names, *files], check=True, capture_output=True)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(cert, key)
+    return HookServer(context)
 
 
 def _read(sock: socket.socket) -> Request | None:

@@ -4,10 +4,7 @@ import hashlib
 import hmac
 import json
 import logging
-import shutil
 import socket
-import ssl
-import subprocess
 import threading
 from base64 import b64encode
 from collections.abc import Iterator
@@ -20,7 +17,7 @@ import pytest
 from bunqueue_py import JobEvent, ManagerConfig, Queue, QueueManager, Worker
 from tests.support.checks import webhook_sender
 from tests.support.waiting import TIMEOUT, until
-from tests.support.webhook_server import ANSWERS, HookServer
+from tests.support.webhook_server import ANSWERS, HookServer, https_server
 
 PRIVATE = ManagerConfig(allow_private_webhooks=True)
 SECRET = "only the two of us know"
@@ -325,19 +322,8 @@ def test_a_server_without_a_known_certificate_is_refused(
 def test_tls_is_checked_against_the_known_certificates(
     manager: QueueManager, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    cert, key = tmp_path / "cert.pem", tmp_path / "key.pem"
-    openssl = shutil.which("openssl")
-    if openssl is None:
-        pytest.skip("makes its certificate with openssl, which is not here")
-    make = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 2"
-    names = ["-subj", "/CN=hook.example", "-addext", "subjectAltName=DNS:hook.example"]
-    config = tmp_path / "openssl.cnf"  # On Windows, openssl often has no default configuration.
-    config.write_text("[req]\ndistinguished_name = names\n[names]\n")
-    files = ["-config", str(config), "-out", str(cert), "-keyout", str(key)]
-    subprocess.run([openssl, *make.split(), *names, *files], check=True, capture_output=True)
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.load_cert_chain(cert, key)
-    with HookServer(context) as server:
+    cert = tmp_path / "cert.pem"
+    with https_server(cert) as server:
         address = (socket.AF_INET, socket.SOCK_STREAM, 6, "", ("127.0.0.1", server.port))
         webhook_sender(manager)._resolve = lambda *given: [address]
         good = manager.webhooks.add(f"https://hook.example:{server.port}/ok", "job.pushed")
