@@ -176,6 +176,18 @@ def test_a_role_needs_no_privilege_on_functions_added_by_others(server):
         assert manager.push("q") == manager.pull("q")
 
 
+def test_a_role_that_may_read_and_write_all_data_needs_no_grants(server):
+    QueueManager(PostgresStorage(server.address, schema="all_data")).close()
+    server.sql("grant pg_read_all_data, pg_write_all_data to ann")
+    try:
+        with QueueManager(PostgresStorage(as_ann(server), schema="all_data")) as manager:
+            mail = Queue("mail", manager)
+            with Worker(mail, lambda job: "sent"):
+                assert mail.add("welcome", group="acme").result(TIMEOUT) == "sent"
+    finally:
+        server.sql("revoke pg_read_all_data, pg_write_all_data from ann")
+
+
 def test_a_renamed_schema_uses_its_own_tables_once_its_owner_has_opened_it(server, refused):
     def opened(schema, address=server.address):
         return QueueManager(PostgresStorage(address, schema=schema), background=False)
