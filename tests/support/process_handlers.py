@@ -414,3 +414,14 @@ def sum_children_when_told(job):
 
 def planned_time(job):
     return job.planned_at.isoformat()
+
+
+def empty_the_batch(jobs: list[Job]) -> list[Any]:
+    results = []
+    while jobs:
+        results.append(jobs.pop(0).data)
+    return results
+
+
+async def empty_the_batch_async(jobs: list[Job]) -> list[Any]:
+    return empty_the_batch(jobs)

@@ -65,6 +65,16 @@ def test_a_batch_in_a_process_is_one_call_and_its_jobs_finish_individually(queue
         until(lambda: counted() == (2, 4, 0), "the worker has counted them")
 
 
+@pytest.mark.parametrize("executor", [None, "process"])
+@pytest.mark.parametrize("handler", [handlers.empty_the_batch, handlers.empty_the_batch_async])
+def test_a_batch_handler_may_change_its_list(queue: Queue, handler: Any, executor: Any) -> None:
+    jobs = queue.add_bulk([("n", to) for to in "abc"])
+    options = {"executor": executor} if executor else {}
+    with Worker(queue, handler, batch=BatchOptions(3, max_wait=TIMEOUT), **options):
+        assert [job.result(timeout=TIMEOUT) for job in jobs] == ["a", "b", "c"]
+    assert [job.refresh().attempts_made for job in jobs] == [0, 0, 0]
+
+
 def test_an_exception_of_a_batch_in_a_process_fails_all_of_its_jobs(
     queue: Queue,
 ) -> None:
