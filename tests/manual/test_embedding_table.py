@@ -41,3 +41,21 @@ def test_the_code_in_the_table_runs(h, code):
     }
     with suppress(UnrecoverableError):
         exec(code, names)
+
+
+def test_the_progress_listener_hears_the_last_report_and_leaves_the_handlers_data_alone(h):
+    (code,) = (code for code in code_in_the_table() if '"progress"' in code)
+    printed, results = [], []
+
+    def handler(job):
+        job.data["checked"] = True
+        job.update_progress(100)
+        results.append(job.data)
+
+    mail = h.queue("mail")
+    worker = Worker(mail, handler)
+    exec(code, {"manager": h.manager, "mail": mail, "worker": worker, "print": printed.append})
+    with worker:
+        mail.add("welcome", {}, remove_on_complete=True)
+        h.run_until_idle()
+    assert (printed, results) == ([100], [{"checked": True}])
