@@ -179,3 +179,14 @@ def test_only_replace_adds_a_job_during_the_run_as_a_queueing_lock_does(h, app, 
         once.delay()
         h.run_until_idle()
         assert once.delay().duplicate is duplicate
+
+
+@pytest.mark.parametrize("app", ["dramatiq"], indirect=True)
+def test_the_example_retries_for_weeks_as_dramatiq_does(h, app):
+    app.body = lambda: 1 / 0
+    with app.workers():
+        job = app.work.delay()
+        h.advance(days=14)
+        assert job.refresh().state == "delayed"
+        h.advance(days=60)
+        assert app.runs == 21
