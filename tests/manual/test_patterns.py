@@ -4,19 +4,36 @@ Each test takes its program from the page or the example, and disturbs it.
 """
 
 import io
+import logging
 import lzma
 import re
 import runpy
+import shlex
 import subprocess
 import sys
+from contextlib import suppress
 from datetime import datetime, timedelta, timezone
 from hashlib import shake_128
 from types import SimpleNamespace
 from unittest.mock import Mock, patch
+from wsgiref.util import setup_testing_defaults
 
 import pytest
 
-from bunqueue_py import FlowNode, FlowProducer, Job, JobSpec, Repeat, Tasks, Worker
+from bunqueue_py import (
+    FlowNode,
+    FlowProducer,
+    Job,
+    JobSpec,
+    ManagerConfig,
+    QueueManager,
+    Repeat,
+    SqliteStorage,
+    StorageError,
+    Tasks,
+    Worker,
+)
+from bunqueue_py.cli import main
 from bunqueue_py.testing import Harness, hang
 from tests.support import ROOT
 from tests.support.manual import code_with
@@ -97,6 +114,51 @@ def test_a_renamed_task_with_at_most_once_is_not_repeated_after_a_shutdown(h):
     assert (send.call_count, h.manager.get_state(names["job_id"])) == (1, "failed")
 
 
+def test_the_command_for_a_renamed_task_retries_only_the_jobs_that_lacked_a_handler(path):
+    page = (ROOT / "docs/recipes/renaming_a_task.md").read_text(encoding="utf-8")
+    arguments = shlex.split(re.search(r"`bunqueue-py (retry .+?)`", page)[1])
+    sent = []
+
+    def mail(address):
+        sent.append(address)
+        if address == "ada":
+            raise TimeoutError("the mail has left, but the server's reply was lost")
+
+    def deploy(name, seed, enqueue=lambda task: None, enqueue_at_the_end=lambda task: None):
+        with Harness(path, start=NOON + timedelta(minutes=seed), seed=seed) as h:
+            tasks = Tasks(h.manager)
+            task = tasks.task(name=name, at_most_once=True)(mail)
+            enqueue(task)
+            with tasks.workers():
+                h.advance(seconds=30)
+            enqueue_at_the_end(task)
+
+    def send_and_cancel(task):
+        task.delay("ada")
+        task.delay("bob").cancel()
+
+    deploy("mail", 1, send_and_cancel, lambda task: task.delay("cy"))
+    deploy("send_welcome", 2)
+    assert main([*arguments, "--at", str(path), "--yes"]) == 0
+    deploy("mail", 3)
+    assert sent == ["ada", "cy"]
+
+
+def test_the_debounced_index_ends_with_the_latest_text_after_a_slow_run(h):
+    code = code_with("deduplication.md", "debounce=5").split("for _ in")[0]
+    tasks, work = Tasks(h.manager), Mock(side_effect=[hang(), None])
+    index = run(code.replace("None: ...", "None: return work()"), tasks=tasks, work=work)["index"]
+    with tasks.workers(concurrency=4, close_timeout=0):
+        slow = index.delay(7)
+        h.advance(seconds=10)
+        latest = index.delay(7)
+        h.advance(seconds=10)
+        assert work.call_count == 1
+        slow.cancel()
+        h.advance(seconds=10)
+        assert latest.refresh().state == "completed"
+
+
 # -- schedules -------------------------------------------------------------------------------------
 
 
@@ -114,6 +176,20 @@ def test_a_series_stops_although_its_run_completes_right_after_the_lookup(h):
     run(stop, polls=SimpleNamespace(get_job=get_job), manager=Mock())
     h.advance(minutes=10)
     assert len(runs) == 1
+
+
+def test_a_series_that_is_stopped_during_an_outage_is_not_revived_with_the_dead_letters(h):
+    *_, stop = code_with("schedulers.md", "current.cancel()").split("\n\n")
+    polls, poll = h.queue("polls"), Mock(side_effect=ConnectionError("the feed is down"))
+    h.worker(polls, poll)
+    polls.add("poll", repeat=Repeat(every=60), custom_id="feed:7")
+    h.advance(minutes=2)
+    for _ in range(2):
+        run(stop, polls=polls, manager=Mock())
+    poll.reset_mock(side_effect=True)
+    polls.dlq.retry_all(skip_cancelled=True)
+    h.advance(hours=1)
+    assert poll.call_count == 0
 
 
 def test_the_daily_report_covers_the_days_on_which_only_the_workers_were_down():
@@ -141,6 +217,95 @@ def test_the_first_schedule_runs_in_a_program_that_is_closed_at_its_time(path):
             with Worker(mail, runs.append):
                 h.advance(seconds=5)
     assert len(runs) == 2
+
+
+# -- operating -------------------------------------------------------------------------------------
+
+
+@pytest.fixture
+def enqueue_alerts(h):
+    """Installs the page's log handler. Returns a function that enqueues the records so far."""
+    code, _ = code_with("observability.md", "class Alerts").split("\nwith QueueManager")
+    names = run(code, manager=h.manager)
+
+    def enqueue():
+        names["listener"].start()
+        names["listener"].stop()
+
+    logging.getLogger().addHandler(names["handler"])
+    yield enqueue
+    logging.getLogger().removeHandler(names["handler"])
+
+
+@pytest.mark.parametrize("logs_its_error", [False, True])
+def test_an_alert_that_cannot_be_sent_adds_no_further_alert(h, enqueue_alerts, logs_its_error):
+    def send(job):
+        if logs_its_error:
+            logging.getLogger("shop").error("could not send the alert")
+        raise ConnectionError("the mail server is down")
+
+    h.worker("alerts", send)
+    h.worker("bills", Mock(side_effect=ConnectionError("the bank does not answer")))
+    h.queue("bills").add("charge")
+    for _ in range(6):
+        enqueue_alerts()
+        h.advance(seconds=10)
+    (alert,) = h.manager.iter_jobs("alerts")
+    assert "the bank does not answer" in alert.data
+
+
+def test_the_dashboard_uses_the_manager_of_the_application(tmp_path, monkeypatch):
+    """A manager of its own would apply the default limits, and delete the completed jobs."""
+    monkeypatch.chdir(tmp_path)
+    tasks = Tasks("jobs.db", config=ManagerConfig(keep_completed=None))
+    monkeypatch.setitem(sys.modules, "shop.jobs", SimpleNamespace(tasks=tasks))
+    with patch.object(QueueManager, "__init__", side_effect=AssertionError("opens a manager")):
+        dashboard = run(code_with("dashboard.md", "def who_may"))["dashboard"]
+
+    class Request(dict):
+        user = SimpleNamespace(is_superuser=False, is_staff=True)
+
+    setup_testing_defaults(request := Request())
+    try:
+        tasks.manager.push("invoices")
+        assert b"invoices" in b"".join(dashboard.wsgi(request, Mock()))
+    finally:
+        tasks.close()
+
+
+@pytest.mark.parametrize(
+    "pattern", [r"bunqueue-py backup \S+ --at \S+", r"SqliteStorage.+backup.+"]
+)
+def test_a_backup_works_beside_the_application_and_is_kept_if_the_file_is_missing(
+    pattern, tmp_path, monkeypatch
+):
+    monkeypatch.chdir(tmp_path)
+    page = (ROOT / "docs/durability.md").read_text(encoding="utf-8")
+    introduction = page.partition("## Backups\n\n")[2].partition("\n\n")[0]
+    (code,) = (text for text in introduction.split("`") if re.fullmatch(pattern, text))
+
+    def back_up():
+        if code.startswith("bunqueue-py"):
+            return main(code.split()[1:])
+        with suppress(StorageError):
+            run(code, SqliteStorage=SqliteStorage)
+
+    with QueueManager("jobs.db", share=True) as manager:
+        manager.push("emails", durable=True)
+        back_up()
+    for file in tmp_path.glob("jobs.db*"):
+        file.unlink()
+    back_up()
+    assert SqliteStorage("copy.db").verify().jobs.waiting == 1
+
+
+@pytest.mark.slow
+def test_two_notebooks_in_one_folder_do_not_see_each_others_jobs(tmp_path):
+    """Each process stands for a kernel."""
+    first_cell, _ = code_with("desktop.md", "# cell 1").split("# cell 2")
+    for last_cell in ("tasks.manager.push('default')", "assert not tasks.manager.pull('default')"):
+        command = [sys.executable, "-c", first_cell + last_cell]
+        subprocess.run(command, cwd=tmp_path, check=True, capture_output=True, timeout=TIMEOUT)
 
 
 # -- examples --------------------------------------------------------------------------------------
