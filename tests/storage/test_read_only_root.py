@@ -14,7 +14,7 @@ from bunqueue_py import StorageError
 from bunqueue_py.storage.sqlite.connection import read_transaction
 from tests.support import ROOT
 from tests.support.manual import blocks_of
-from tests.support.sqlite_files import change, make_file, managed, waiting_in
+from tests.support.sqlite_files import change, damage, look, make_file, managed, waiting_in
 
 #: Makes every temporary folder and the current folder read-only, except for the volume `$1`.
 CONTAINER = """
@@ -62,6 +62,12 @@ INSERT INTO jobs SELECT substr(id, 1, 24) || printf('%012x', i), queue, seq + i,
 """
 
 
+def make_large_file(path):
+    with managed(path) as manager:
+        manager.push("mail" * 25, "x")  # With a long name, fewer jobs exceed SQLite's sort buffer.
+    change(path, COPY_THE_JOB)
+
+
 @pytest.fixture
 def in_container(path):
     """Returns a function that runs a program, with `path` as its argument, and returns stdout."""
@@ -101,10 +107,29 @@ def test_a_shared_file_commits_many_rows_at_once(in_container, path):
 @pytest.mark.slow
 @pytest.mark.posix
 def test_a_large_file_is_viewed_verified_backed_up_and_restored(in_container, path):
-    with managed(path) as manager:
-        manager.push("mail" * 25, "x")  # With a long name, fewer jobs exceed SQLite's sort buffer.
-    change(path, COPY_THE_JOB)
+    make_large_file(path)
     assert "25,001" in in_container(COMMANDS)
+
+
+VERIFY = """
+import sys
+from bunqueue_py import SqliteStorage
+
+report = SqliteStorage(sys.argv[1]).verify()
+print(report.jobs.total, *report.problems, sep="\\n")
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.posix
+def test_verify_reports_only_the_real_damage_of_a_large_file(in_container, path):
+    make_large_file(path)
+    change(path, "CREATE TABLE orders (item)")
+    ((page,),) = look(path, "SELECT rootpage FROM sqlite_master WHERE name = 'orders'")
+    damage(path, (page - 1) * 4096, bytes(4096))
+    printed = in_container(VERIFY)
+    assert printed.startswith("25001\n*** in database")
+    assert "the disk" not in printed
 
 
 def test_a_read_sorts_in_the_temporary_folder_unless_that_fails(path):
