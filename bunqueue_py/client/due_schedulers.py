@@ -1,5 +1,5 @@
 """The part of `wait_until_empty` that waits for the jobs of due schedulers. Without it, a short
-program could find its queue empty and exit before the maintenance thread has added those jobs."""
+program could find its queue empty and exit before the scheduler thread has added those jobs."""
 
 from __future__ import annotations
 

@@ -9,5 +9,5 @@ A lease or timeout that is extended for this reason has at least this time left,
 duration if that is shorter."""
 
 MAX_EXTENSIONS = 3
-"""How many times in a row the maintenance thread gives leases extra time because of an outage or a
+"""How many times in a row the scheduler thread gives leases extra time because of an outage or a
 freeze."""

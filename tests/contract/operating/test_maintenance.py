@@ -151,7 +151,7 @@ def test_the_background_thread_survives_every_exception_of_a_task(
     assert ran == [1]
     stepped = MaintenanceLoop("test", clock, Alarm(), threaded=False)
     stepped.add(MaintenanceTask("breaks", breaks))
-    # Without a background thread, the exception reaches the caller, since it may be an interrupt.
+    # Without a scheduler thread, the exception reaches the caller, since it may be an interrupt.
     with pytest.raises(type(error)):
         stepped.run_pass()
 

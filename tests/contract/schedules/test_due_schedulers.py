@@ -85,7 +85,7 @@ def test_a_scheduler_that_became_due_after_the_wait_began_does_not_count(manager
 
 
 class OversleepingClock(SystemClock):
-    """A long sleep of the maintenance thread lasts until another thread ends it."""
+    """A long sleep of the scheduler thread lasts until another thread ends it."""
 
     def __init__(self):
         super().__init__()

@@ -633,7 +633,7 @@ def test_the_background_thread_knows_how_late_its_pass_is(clock: VirtualClock) -
 
 @pytest.mark.differs_on("postgres", "Frozen processes", reason="other processes carry on")
 def test_a_frozen_scheduler_thread_loses_no_job(clock: VirtualClock) -> None:
-    """The test calls the manager's maintenance loop as the background thread would."""
+    """The test calls the manager's maintenance loop as the scheduler thread would."""
     with QueueManager(clock=clock, background=False) as manager:
         manager.push("q", 1)
         job = pulled(manager)

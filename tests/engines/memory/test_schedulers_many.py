@@ -25,7 +25,7 @@ def fill(manager: QueueManager, n: int, **when: Any) -> None:
 
 
 BITE = 256
-"""How many schedulers fire in one pass of the background thread at most."""
+"""How many schedulers fire in one pass of the scheduler thread at most."""
 
 
 def fires_each_once(n: int, path: Path | None, when: dict[str, Any]) -> None:

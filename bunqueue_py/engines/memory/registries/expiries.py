@@ -30,7 +30,7 @@ class Expiries:
             self.due.arm(time_ms)
 
     def note(self, queue: str, time_ms: int) -> None:
-        """Records when the queue needs a clean-up, without waking or starting the maintenance
+        """Records when the queue needs a clean-up, without waking or starting the scheduler
         thread. The thread sees this time only when it next cleans up, as after a call of `plan` for
         any queue."""
         if time_ms >= self._times_ms.get(queue, NEVER):
