@@ -15,8 +15,8 @@ from bunqueue_py.model.failure import CANCELLED_REASONS
 from bunqueue_py.model.search import SearchTerms
 from bunqueue_py.web.bulk import ON_MATCHING, ON_SELECTED
 from bunqueue_py.web.dead_letters import DeadLetters
-from bunqueue_py.web.hiding import Hider
 from bunqueue_py.web.job_list import JobList
+from bunqueue_py.web.redaction import Hider
 
 Query = Mapping[str, str]
 

@@ -15,7 +15,7 @@ from bunqueue_py.model.failure import one_line
 from bunqueue_py.model.figures import HealthReport, QueueOverview
 from bunqueue_py.model.search import ALL_JOBS
 from bunqueue_py.storage.sqlite.ownership import read_owner
-from bunqueue_py.web.hiding import Hider, RedactedJob
+from bunqueue_py.web.redaction import Hider, RedactedJob
 from bunqueue_py.web.render import link, relative_time
 
 LONG_WAIT = 300
