@@ -6,7 +6,7 @@ import io
 import sys
 from collections.abc import Sequence
 
-from bunqueue_py._util.signals import end_on_sigterm_as_process_1
+from bunqueue_py._util.concurrency.signals import end_on_sigterm_as_process_1
 from bunqueue_py.cli.arguments import parse
 
 

@@ -6,18 +6,18 @@ import logging
 from argparse import Namespace
 from collections.abc import Callable
 
-from bunqueue_py.cli import (
-    adding,
+from bunqueue_py.cli.commands import (
+    add,
     job_list,
     jobs,
+    long_running,
     monitoring,
     schedules,
-    services,
     storage,
     task_overview,
 )
-from bunqueue_py.cli.ending import exit_code_of
 from bunqueue_py.cli.output import EXIT_USAGE, say, without_password
+from bunqueue_py.cli.service.shutdown import exit_code_of
 from bunqueue_py.errors import BunqueueError, SerializationError, ValidationError
 
 EXIT_INTERRUPTED = 130
@@ -30,7 +30,7 @@ COMMANDS: dict[str, Callable[[Namespace], int]] = {
     "events": monitoring.follow_events,
     "jobs": job_list.show_jobs,
     "job": jobs.show_job,
-    "add": adding.add_jobs,
+    "add": add.add_jobs,
     "retry": jobs.retry_jobs,
     "remove": jobs.remove_jobs,
     "cancel": jobs.cancel_jobs,
@@ -43,9 +43,9 @@ COMMANDS: dict[str, Callable[[Namespace], int]] = {
     "restore": storage.restore_backup,
     "upgrade": storage.upgrade_storage,
     "move": storage.move_queues,
-    "run": services.run_workers,
-    "keep": services.keep_file,
-    "web": services.serve_dashboard,
+    "run": long_running.run_workers,
+    "keep": long_running.keep_file,
+    "web": long_running.serve_dashboard,
 }
 
 

@@ -7,7 +7,7 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 
-from bunqueue_py._util.threads import spawn
+from bunqueue_py._util.concurrency.threads import spawn
 from bunqueue_py.cli.output import is_terminal, print_to
 from bunqueue_py.errors import BunqueueError
 

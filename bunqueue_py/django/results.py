@@ -15,7 +15,7 @@ from django.utils import timezone
 from django.utils.module_loading import import_string
 
 from bunqueue_py._util.display import with_error_type
-from bunqueue_py._util.numpy_scalars import from_numpy
+from bunqueue_py._util.serialization.numpy_scalars import from_numpy
 from bunqueue_py.django.packages import MAIN, InvalidTask, package_of
 from bunqueue_py.job import Job
 from bunqueue_py.model.failure import type_of_error

@@ -6,7 +6,7 @@ from bisect import bisect_left
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from bunqueue_py._util.sync import LEAF, make_lock
+from bunqueue_py._util.concurrency.locks import LEAF, make_lock
 from bunqueue_py.model.figures import Distribution
 
 OUTCOMES = ("completed", "failed", "timeout", "lost", "postponed", "cancelled")

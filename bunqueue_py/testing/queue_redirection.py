@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from unittest.mock import patch
 
-from bunqueue_py.client import redirection
+from bunqueue_py.client.lifecycle import harness_override
 from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.client.queue import Queue
 
@@ -17,16 +17,20 @@ def redirecting_queues() -> Iterator[None]:
     # The property exists only in such a suite, since it would slow down every call in production.
     with (
         patch.object(Queue, "_manager", property(_get_manager, _set_manager), create=True),
-        patch.object(redirection, "redirects_queues", True),
+        patch.object(harness_override, "redirects_queues", True),
     ):
         yield
 
 
 def _get_manager(queue: Queue) -> object:
     manager = vars(queue)["_manager"]
-    if not (queue._is_global and redirection.running_suites and isinstance(manager, QueueManager)):
+    if not (
+        queue._is_global and harness_override.running_suites and isinstance(manager, QueueManager)
+    ):
         return manager
-    return redirection.manager_for(redirection.Application("global queues", manager, None))
+    return harness_override.manager_for(
+        harness_override.Application("global queues", manager, None)
+    )
 
 
 def _set_manager(queue: Queue, manager: object) -> None:

@@ -8,11 +8,11 @@ from typing import Any, NamedTuple
 
 from bunqueue_py._util.durations import ms_to_datetime
 from bunqueue_py.client.base_manager import BaseManager
-from bunqueue_py.client.flow_report import retry_flow
 from bunqueue_py.errors import JobStateError, ValidationError
 from bunqueue_py.model.checks import checked_name
 from bunqueue_py.model.failure import CANCELLED_REASONS
 from bunqueue_py.model.search import SearchTerms
+from bunqueue_py.reports.flow_status import retry_flow
 from bunqueue_py.web.bulk import ON_MATCHING, ON_SELECTED
 from bunqueue_py.web.dead_letters import DeadLetters
 from bunqueue_py.web.job_list import JobList

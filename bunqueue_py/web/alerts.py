@@ -8,12 +8,12 @@ from typing import NamedTuple
 
 from bunqueue_py._util.display import counted, time_span
 from bunqueue_py.client.base_manager import BaseManager
-from bunqueue_py.client.hung_jobs import HungJob, hung_jobs, other_problems
 from bunqueue_py.client.readonly import ReadonlyManager
 from bunqueue_py.job import Job
 from bunqueue_py.model.failure import one_line
 from bunqueue_py.model.figures import HealthReport, QueueOverview
 from bunqueue_py.model.search import ALL_JOBS
+from bunqueue_py.reports.hung_jobs import HungJob, hung_jobs, other_problems
 from bunqueue_py.storage.sqlite.ownership import read_owner
 from bunqueue_py.web.redaction import Hider, RedactedJob
 from bunqueue_py.web.render import link, relative_time

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Container
 
 from bunqueue_py.client.base_manager import BaseManager
-from bunqueue_py.client.hung_jobs import HungJob, hung_jobs
+from bunqueue_py.reports.hung_jobs import HungJob, hung_jobs
 from bunqueue_py.web.actions import Query
 
 RERUNS = {"retry": "Retry", "run-again": "Run again", "promote": "Run now"}

@@ -17,9 +17,9 @@ from contextvars import Context
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from bunqueue_py._util.concurrency.threads import join_thread, spawn
 from bunqueue_py._util.cpython import running_loop
 from bunqueue_py._util.log_calls import log
-from bunqueue_py._util.threads import join_thread, spawn
 from bunqueue_py.client.django_connections import like_a_request
 from bunqueue_py.client.listeners import check_process
 from bunqueue_py.clock import wait_in_steps

@@ -193,7 +193,7 @@ def test_a_restart_of_keep_alone_does_not_wait_for_a_running_job():
 
 
 def test_the_wait_for_stopping_workers_is_limited():
-    setup = "from bunqueue_py.cli import keeping; keeping.STOP_S = 0.5"
+    setup = "from bunqueue_py.cli.service import keeping; keeping.STOP_S = 0.5"
     with running_job(setup=setup) as (keep, worker):
         worker.send()
         assert keep.stop() == 0
@@ -229,7 +229,7 @@ def test_an_idle_worker_exits_without_waiting_for_an_owner(keep_has_left):
 SLOW_OWNER = """
 import os, time
 from bunqueue_py import QueueManager
-from bunqueue_py.engines.shared.server import Server
+from bunqueue_py.engines.shared.owner.server import Server
 
 def listen_late(*arguments, listen=Server.__init__):
     print("loading", flush=True)

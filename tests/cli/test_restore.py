@@ -216,7 +216,7 @@ def test_a_restore_needs_confirmation_and_owns_the_file_meanwhile(run, path, bac
             QueueManager(path)
         return False
 
-    monkeypatch.setattr("bunqueue_py.cli.storage.confirm", decline)
+    monkeypatch.setattr("bunqueue_py.cli.commands.storage.confirm", decline)
     assert (run("restore", backup)[0], files(path)) == (1, before)
 
 

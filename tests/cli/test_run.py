@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from bunqueue_py import QueueManager, RateLimit, Tasks, Worker
-from bunqueue_py.cli.announcement import Announcement
+from bunqueue_py.cli.service.banner import Announcement
 from tests.engines.shared.keepers import service, write_app
 from tests.support import ROOT
 from tests.support.commands import COMMAND
@@ -24,7 +24,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.posix]
 RUN = [*COMMAND, "run", "shop:tasks"]
 APP = """
 import asyncio
-from bunqueue_py.cli import liveness
+from bunqueue_py.cli.service import liveness
 
 liveness.INTERVAL_S = liveness.LOOP_S = 0.2
 tasks = Tasks("jobs.db", attempts=1)

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 import bunqueue_py.engines.memory.engine as engine_module
-import bunqueue_py.engines.memory.ops.persist as persist_module
+import bunqueue_py.engines.memory.ops.persistence.persist as persist_module
 import bunqueue_py.storage.sqlite.storage as storage_module
 from bunqueue_py import (
     ManagerConfig,

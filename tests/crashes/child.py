@@ -24,7 +24,7 @@ from bunqueue_py import (
     ManagerConfig,
     QueueManager,
 )
-from bunqueue_py.engines.memory.ops import persist
+from bunqueue_py.engines.memory.ops.persistence import persist
 from bunqueue_py.engines.memory.shard import counters
 from bunqueue_py.engines.memory.shard.dirty import Dirty
 from bunqueue_py.storage.sqlite.commits import Committer

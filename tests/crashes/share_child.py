@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Any
 
 from bunqueue_py import FlowNode, FlowProducer, Queue, QueueManager, StorageError, Worker
-from bunqueue_py.engines.shared import takeover
+from bunqueue_py.engines.shared.owner import takeover
 
 QUEUE = "jobs"
 

@@ -17,7 +17,7 @@ from functools import partial
 from uuid import uuid4
 
 from bunqueue_py import FlowNode, ManagerConfig, QueueManager, Worker, current_job, steps
-from bunqueue_py.engines.shared import takeover
+from bunqueue_py.engines.shared.owner import takeover
 
 LEDGER, VERSION, BANK = "STEP_ROUNDS_LEDGER", "STEP_ROUNDS_VERSION", "STEP_ROUNDS_BANK"
 """Variables of the environment, which handler processes inherit. `BANK` is the address of a

@@ -9,9 +9,9 @@ from typing import Any
 
 import pytest
 
-from bunqueue_py._util import sync
+from bunqueue_py._util.concurrency import locks
 from bunqueue_py.model.failure import Failure
-from bunqueue_py.model.job import STATE_NAMES, IllegalTransition, JobRecord, new_delivery
+from bunqueue_py.model.job_record import STATE_NAMES, IllegalTransition, JobRecord, new_delivery
 from bunqueue_py.model.options import Options
 from bunqueue_py.types import FailureReason
 from tests.support import ROOT
@@ -93,13 +93,13 @@ def test_every_name_on_the_pages_is_in_the_code() -> None:
 def test_the_documented_lock_ranks_match_the_code() -> None:
     ranks = re.findall(r"^\| (\d+)", PROSE["docs/internals/locking.md"], flags=re.M)
     assert [int(rank) for rank in ranks] == [
-        sync.MANAGER,
-        sync.WORKER,
-        sync.RECALL,
-        sync.STORAGE,
-        sync.SHARD,
-        sync.LEAF,
-        sync.CONNECTION,
+        locks.MANAGER,
+        locks.WORKER,
+        locks.RECALL,
+        locks.STORAGE,
+        locks.SHARD,
+        locks.LEAF,
+        locks.CONNECTION,
     ]
 
 

@@ -5,7 +5,7 @@ import threading
 
 import pytest
 
-from bunqueue_py._util.sync import (
+from bunqueue_py._util.concurrency.locks import (
     CONNECTION,
     LEAF,
     MANAGER,
@@ -19,7 +19,7 @@ from bunqueue_py._util.sync import (
     contention,
     make_lock,
 )
-from bunqueue_py._util.threads import spawn
+from bunqueue_py._util.concurrency.threads import spawn
 
 ALLOWED = [
     (MANAGER, WORKER),

@@ -20,7 +20,7 @@ from bunqueue_py import (
     SerializationError,
     Tasks,
 )
-from bunqueue_py.tasks.digests import _LEVEL_NAME
+from bunqueue_py.tasks.maps.digests import _LEVEL_NAME
 
 np = pytest.importorskip("numpy")
 pd = pytest.importorskip("pandas")

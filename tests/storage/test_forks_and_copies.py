@@ -216,7 +216,7 @@ def test_a_daemon_keeps_the_files_that_got_the_numbers_of_sqlites_descriptors(tm
 
 def test_a_child_closes_no_connection_that_was_in_use_during_the_fork(tmp_path):
     program = """
-        from bunqueue_py._util import forks
+        from bunqueue_py._util.concurrency import forks
         forks.WAIT_S = 0
         storage = SqliteStorage("jobs.db")
         with QueueManager(storage):

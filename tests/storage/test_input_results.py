@@ -6,7 +6,8 @@ from contextlib import closing
 import pytest
 
 from bunqueue_py import FlowNode, FlowProducer, KeepJobs, ManagerConfig, ResultExpiredError
-from bunqueue_py.engines.memory.ops import archive, cleanup, push
+from bunqueue_py.engines.memory.ops import cleanup, push
+from bunqueue_py.engines.memory.ops.persistence import archive
 from bunqueue_py.engines.memory.registries.results import TombstoneStore
 from bunqueue_py.testing import Harness
 from tests.support.checks import peak_bytes

@@ -28,7 +28,11 @@ def test_a_file_above_the_limit_opens_with_a_warning(path, caplog):
 
 
 @pytest.mark.parametrize(
-    "step", ["storage.sqlite.storage.stored_metadata", "engines.memory.ops.restore.record_from"]
+    "step",
+    [
+        "storage.sqlite.storage.stored_metadata",
+        "engines.memory.ops.persistence.restore.record_from",
+    ],
 )
 def test_a_memory_error_becomes_an_error_with_the_size_of_the_file(path, monkeypatch, step):
     def run_out_of_memory(*args):

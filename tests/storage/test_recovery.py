@@ -620,7 +620,9 @@ def test_a_failed_recovery_changes_nothing_and_frees_the_file(
         def fails(*arguments: object) -> None:
             raise MemoryError
 
-        patched.setattr("bunqueue_py.engines.memory.ops.restore._remember_starts", fails)
+        patched.setattr(
+            "bunqueue_py.engines.memory.ops.persistence.restore._remember_starts", fails
+        )
         with pytest.raises(StorageError, match="not enough memory"):
             bench.open()
     again = bench.open()

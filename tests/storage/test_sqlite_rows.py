@@ -15,7 +15,7 @@ from bunqueue_py.model.codec import read_options
 from bunqueue_py.model.deduplication import EXTEND, DedupPolicy
 from bunqueue_py.model.failure import Failure
 from bunqueue_py.model.import_path import ByPath, checked_importable, import_path
-from bunqueue_py.model.job import (
+from bunqueue_py.model.job_record import (
     ACTIVE,
     COMPLETED,
     PENDING,

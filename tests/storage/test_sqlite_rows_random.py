@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from bunqueue_py import Backoff, FailureReason
 from bunqueue_py.model.deduplication import EXTEND, REPLACE, SKIP, AnyDedupPolicy, DedupPolicy
 from bunqueue_py.model.failure import Failure
-from bunqueue_py.model.job import (
+from bunqueue_py.model.job_record import (
     COMPLETED,
     FAILED,
     PENDING,

@@ -15,16 +15,16 @@ from typing import Any
 import pytest
 
 from bunqueue_py import StorageError, StorageFullError, WaitTimeoutError
-from bunqueue_py._util.sync import SHARD, LockOrderError, make_lock
-from bunqueue_py._util.threads import spawn
+from bunqueue_py._util.concurrency.locks import SHARD, LockOrderError, make_lock
+from bunqueue_py._util.concurrency.threads import spawn
 from bunqueue_py.engines.memory.shard.dirty import Dirty
-from bunqueue_py.model.job import COMPLETED, JobRecord
+from bunqueue_py.model.job_record import COMPLETED, JobRecord
 from bunqueue_py.model.options import Options
 from bunqueue_py.model.rows import INLINE_BYTES, Marks
-from bunqueue_py.storage.sqlite import commits, coordinator
+from bunqueue_py.storage.sqlite import commit_coordinator, commits
+from bunqueue_py.storage.sqlite.commit_coordinator import WRITE
 from bunqueue_py.storage.sqlite.commits import Committer
 from bunqueue_py.storage.sqlite.connection import connect_writable
-from bunqueue_py.storage.sqlite.coordinator import WRITE
 from bunqueue_py.storage.sqlite.database import open_database
 from bunqueue_py.storage.sqlite.rows import MAX_ROWS
 from bunqueue_py.storage.sqlite.unflushed import UnflushedPaths
@@ -629,7 +629,7 @@ def test_without_a_writer_thread_admit_retries_only_when_the_retry_is_due(bench:
     bench.add("b")
     bench.writer.wait_for_writer()
     assert bench.ids() == []
-    bench.clock.now += coordinator.FIRST_DISK_RETRY
+    bench.clock.now += commit_coordinator.FIRST_DISK_RETRY
     bench.writer.wait_for_writer()
     assert bench.ids() == ["a", "b"]
 
@@ -925,11 +925,13 @@ def test_a_thread_of_the_application_waits_whatever_its_name(make: Callable[...,
 def test_marks_being_written_do_not_shorten_the_interval(bench: Bench) -> None:
     writer = bench.writer
     writer._threaded, writer._coordinator.row_limit = True, 1e9
-    writer._merged = Marks(dict.fromkeys(map(str, range(coordinator.COMMIT_ROWS))), {}, {}, {})
+    writer._merged = Marks(
+        dict.fromkeys(map(str, range(commit_coordinator.COMMIT_ROWS))), {}, {}, {}
+    )
     bench.add("a")
     writer.wait_for_writer()
     assert writer._coordinator.next_action(bench.clock.now) == (WRITE, pytest.approx(0.01))
-    bench.add_many(coordinator.COMMIT_ROWS)
+    bench.add_many(commit_coordinator.COMMIT_ROWS)
     bench.clock.now += 0.001  # The writer checks its backlog once per millisecond.
     writer.wait_for_writer()
     assert writer._coordinator.next_action(bench.clock.now) == (WRITE, 0.0)

@@ -5,7 +5,7 @@ import asyncio
 import pytest
 
 from bunqueue_py import FlowNode, QueueManager, SqliteStorage
-from bunqueue_py.engines.memory.ops import flows
+from bunqueue_py.engines.memory.ops.workflows import flows
 
 
 @pytest.mark.parametrize("is_async", [False, True], ids=["thread", "coroutine"])

@@ -9,7 +9,7 @@ from unittest.mock import Mock
 import pytest
 
 from bunqueue_py import Queue, QueueManager
-from bunqueue_py.storage.sqlite import commits, coordinator
+from bunqueue_py.storage.sqlite import commit_coordinator, commits
 from bunqueue_py.testing import Harness
 from tests.support.faulty_disk import before_statement
 
@@ -34,7 +34,7 @@ def test_the_write_ahead_log_is_bounded(manager, path):
 
 
 def test_run_pending_shortens_the_log_and_frees_space_when_idle(manager, path, monkeypatch):
-    monkeypatch.setattr(coordinator, "IDLE_AFTER", 0)
+    monkeypatch.setattr(commit_coordinator, "IDLE_AFTER", 0)
     queue = Queue("q", manager)
     queue.add_bulk([("scan", "x" * 500_000)] * 60)
     queue.drain()

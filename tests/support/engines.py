@@ -10,12 +10,12 @@ import threading
 
 from bunqueue_py import ManagerConfig, PostgresStorage, QueueManager, SqliteStorage
 from bunqueue_py.client import manager as manager_module
+from bunqueue_py.engines.shared.connected.waits import _Watch
 from bunqueue_py.engines.shared.engine import SharedEngine
 from bunqueue_py.engines.shared.links import SocketLink
+from bunqueue_py.engines.shared.owner.server import Server
+from bunqueue_py.engines.shared.owner.takeover import Takeover
 from bunqueue_py.engines.shared.protocol import PROTOCOL, Greeting
-from bunqueue_py.engines.shared.server import Server
-from bunqueue_py.engines.shared.takeover import Takeover
-from bunqueue_py.engines.shared.waits import _Watch
 from bunqueue_py.storage.sqlite.database import VERSION as SCHEMA
 from bunqueue_py.storage.sqlite.writer import Writer
 from bunqueue_py.testing import Harness

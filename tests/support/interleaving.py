@@ -7,11 +7,11 @@ from itertools import count
 
 import pytest
 
-from bunqueue_py._util.sync import CheckingLock
+from bunqueue_py._util.concurrency.locks import CheckingLock
 from bunqueue_py.engines import memory
-from bunqueue_py.model import job
+from bunqueue_py.model import job_record
 
-_SOURCES = (os.path.dirname(memory.__file__), job.__file__)
+_SOURCES = (os.path.dirname(memory.__file__), job_record.__file__)
 _PATIENCE = 100  # These seconds only end a test that hangs.
 
 

@@ -5,14 +5,14 @@ from contextlib import contextmanager
 
 import pytest
 
-from bunqueue_py._util import sync
+from bunqueue_py._util.concurrency import locks
 
 
 @contextmanager
 def no_lock_left():
     """Releases the locks that this thread takes in the block and still holds after it, as Ctrl-C
     can cause. Otherwise every later test of the process would raise `LockOrderError`."""
-    held = sync._held.locks
+    held = locks._held.locks
     before = list(held)
     try:
         yield

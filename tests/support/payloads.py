@@ -1,6 +1,6 @@
 """The option `--payloads-on-disk` of the tests."""
 
-from bunqueue_py.engines.memory.ops import archive
+from bunqueue_py.engines.memory.ops.persistence import archive
 from bunqueue_py.engines.memory.registries import payloads
 from bunqueue_py.engines.memory.shard import dirty
 from bunqueue_py.model import rows

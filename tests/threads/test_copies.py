@@ -12,7 +12,9 @@ from unittest.mock import Mock
 
 import pytest
 
-from bunqueue_py.engines.memory.ops import dependents, journaling, query
+from bunqueue_py.engines.memory.ops.persistence import journaling
+from bunqueue_py.engines.memory.ops.queries import query
+from bunqueue_py.engines.memory.ops.workflows import dependents
 from bunqueue_py.engines.memory.registries.dependencies import Dependencies
 from bunqueue_py.engines.memory.webhooks import DeliveryQueue
 from bunqueue_py.workers.executors.acks import PendingAcks

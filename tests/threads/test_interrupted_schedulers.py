@@ -13,7 +13,11 @@ from tests.threads.interruption import PACKAGE, Trap, World
 
 SWEPT = tuple(
     os.path.join(PACKAGE, "engines", "memory", *parts)
-    for parts in (("registries", "schedules.py"), ("ops", "schedule.py"), ("ops", "marks.py"))
+    for parts in (
+        ("registries", "schedules.py"),
+        ("ops", "schedule.py"),
+        ("ops", "persistence", "marks.py"),
+    )
 )
 
 

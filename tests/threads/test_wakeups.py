@@ -11,12 +11,12 @@ from typing import Any
 
 import pytest
 
-from bunqueue_py._util.threads import spawn
+from bunqueue_py._util.concurrency.threads import spawn
 from bunqueue_py.clock import SystemClock
 from bunqueue_py.engines.runtime.alarms import Alarm
 from bunqueue_py.engines.runtime.loop import MaintenanceLoop, MaintenanceTask, PassResult
 from bunqueue_py.model.mailbox import Mailbox
-from bunqueue_py.storage.sqlite.coordinator import CommitCoordinator
+from bunqueue_py.storage.sqlite.commit_coordinator import CommitCoordinator
 
 HERE = tuple(
     map(
@@ -25,7 +25,7 @@ HERE = tuple(
             "engines/runtime/alarms.py",
             "model/mailbox.py",
             "sqlite/writer.py",
-            "sqlite/coordinator.py",
+            "sqlite/commit_coordinator.py",
         ),
     )
 )

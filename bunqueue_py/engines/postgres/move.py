@@ -21,9 +21,9 @@ from bunqueue_py._util.reprs import shown
 from bunqueue_py.clock import Clock, SystemClock, SystemIds
 from bunqueue_py.config import ManagerConfig
 from bunqueue_py.engines.memory.ops.counters import totals_of
-from bunqueue_py.engines.memory.ops.dependencies import apply_effects
-from bunqueue_py.engines.memory.ops.outbox import take_row
-from bunqueue_py.engines.memory.ops.restore import restore
+from bunqueue_py.engines.memory.ops.persistence.outbox import take_row
+from bunqueue_py.engines.memory.ops.persistence.restore import restore
+from bunqueue_py.engines.memory.ops.workflows.dependencies import apply_effects
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.ready_queue import seq_of
 from bunqueue_py.engines.memory.shard.records import JobRecord
@@ -36,9 +36,9 @@ from bunqueue_py.engines.postgres.schema import prepare
 from bunqueue_py.engines.postgres.upgrade import SchemaConnection
 from bunqueue_py.errors import BunqueueError, StorageError, StorageLockedError
 from bunqueue_py.model.codec import extras_parts, options_text
-from bunqueue_py.model.job import extras_row, links_of
+from bunqueue_py.model.job_record import extras_row, links_of
 from bunqueue_py.model.limits import Limits
-from bunqueue_py.model.minutes import MINUTE_MS, unpacked
+from bunqueue_py.model.minute_counts import MINUTE_MS, unpacked
 from bunqueue_py.model.options import Options
 from bunqueue_py.model.payloads import in_memory
 from bunqueue_py.model.rows import dedup_row

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import logging
 
+from bunqueue_py._util.concurrency.locks import LEAF, make_lock
 from bunqueue_py._util.log_calls import log
-from bunqueue_py._util.sync import LEAF, make_lock
 
 _log = logging.getLogger("bunqueue_py.storage")
 

@@ -16,7 +16,7 @@ import struct
 import sys
 from contextlib import suppress
 
-from bunqueue_py._util import forks
+from bunqueue_py._util.concurrency import forks
 
 if sys.platform == "linux":
     import fcntl

@@ -7,9 +7,9 @@ import contextlib
 from collections.abc import Callable
 from functools import partial
 
+from bunqueue_py._util.concurrency.locks import LEAF, make_lock
+from bunqueue_py._util.concurrency.thread_pool import NoThreadError, ThreadPool
 from bunqueue_py._util.cpython import running_loop
-from bunqueue_py._util.sync import LEAF, make_lock
-from bunqueue_py._util.thread_pool import NoThreadError, ThreadPool
 from bunqueue_py.engines.interface import Engine
 from bunqueue_py.errors import ManagerClosedError
 from bunqueue_py.job import Job

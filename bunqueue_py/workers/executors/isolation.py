@@ -14,8 +14,8 @@ isolated jobs of the process have ended.
 
 from __future__ import annotations
 
-from bunqueue_py._util import forks
-from bunqueue_py._util.sync import LEAF, make_lock
+from bunqueue_py._util.concurrency import forks
+from bunqueue_py._util.concurrency.locks import LEAF, make_lock
 from bunqueue_py.clock import Clock, elapsed
 
 LIMIT_MS = 60_000

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from cachetools import FIFOCache
 
-from bunqueue_py._util.sync import LEAF, make_lock
+from bunqueue_py._util.concurrency.locks import LEAF, make_lock
 from bunqueue_py.job import Job
 
 MAX_RUNS = 256

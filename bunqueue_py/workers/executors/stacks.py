@@ -15,7 +15,7 @@ from traceback import format_list
 from types import FrameType
 from typing import Any
 
-from bunqueue_py._util.garbage import call_with_collector_paused
+from bunqueue_py._util.gc_tuning import call_with_collector_paused
 from bunqueue_py.model.tracebacks import is_caller
 
 Stack = Sequence[tuple[str, int, str]]

@@ -10,8 +10,8 @@ from __future__ import annotations
 import logging
 from collections.abc import Callable, Sequence
 
+from bunqueue_py._util.concurrency.locks import LEAF, make_lock
 from bunqueue_py._util.log_calls import log
-from bunqueue_py._util.sync import LEAF, make_lock
 from bunqueue_py.errors import DelayJob, RateLimited
 from bunqueue_py.job import Job
 from bunqueue_py.model.failure import describe, one_line, plain_attribute

@@ -10,7 +10,7 @@ from contextlib import suppress
 from functools import partial
 
 from bunqueue_py._util import cpython
-from bunqueue_py._util.threads import spawn
+from bunqueue_py._util.concurrency.threads import spawn
 
 _DEAD_LOCK_S = 0.4
 """If a message stays unread in a pool's queue for this long, the process that holds the queue's

@@ -3,7 +3,7 @@
 import pytest
 
 from bunqueue_py import JobOptions, JobSpec, Repeat
-from bunqueue_py.model.job import ExtrasRow
+from bunqueue_py.model.job_record import ExtrasRow
 from bunqueue_py.model.options import PER_JOB
 
 NAMES = sorted(PER_JOB & set(ExtrasRow._fields) & set(JobOptions.__annotations__))

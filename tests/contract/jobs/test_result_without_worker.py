@@ -26,7 +26,7 @@ each_wait = pytest.mark.parametrize(
 def checks(manager, monkeypatch):
     """Shortens the ten seconds. Returns the jobs whose waits have checked."""
     monkeypatch.setattr("bunqueue_py.client.base_manager.WARN_AFTER_MS", 1)
-    monkeypatch.setattr("bunqueue_py.client.missing_worker.GATHER_S", 0.01)
+    monkeypatch.setattr("bunqueue_py.client.diagnostics.missing_worker.GATHER_S", 0.01)
     checked = []
     check = manager._missing_worker._check
 
@@ -104,7 +104,7 @@ def test_many_waits_share_a_check_that_warns_for_each_queue(manager, wait, caplo
 def test_handlers_that_wait_in_all_slots_cause_one_warning(
     manager, kind, slots, caplog, monkeypatch, tmp_path
 ):
-    monkeypatch.setattr("bunqueue_py.tasks.resuming.WARN_AFTER_MS", 1)
+    monkeypatch.setattr("bunqueue_py.tasks.maps.resumable_calls.WARN_AFTER_MS", 1)
     tasks = Tasks(manager)
     go = threading.Event()
 

@@ -7,8 +7,8 @@ from types import SimpleNamespace
 import pytest
 
 from bunqueue_py import JobState, UnrecoverableError
-from bunqueue_py.cli import bulk
-from bunqueue_py.cli import jobs as job_commands
+from bunqueue_py.cli.commands import bulk
+from bunqueue_py.cli.commands import jobs as job_commands
 from tests.support.commands import run_command
 
 #: A command, the state of the jobs that it selects, and their state afterwards.

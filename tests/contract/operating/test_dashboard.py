@@ -7,7 +7,7 @@ from html import unescape
 import pytest
 
 from bunqueue_py import FlowNode, Queue, QueueManager, StepFailedError, steps
-from bunqueue_py.engines.shared.calls import OwnerCalls
+from bunqueue_py.engines.shared.connected.calls import OwnerCalls
 from bunqueue_py.testing import hang
 from bunqueue_py.web.pages import PAGES
 from bunqueue_py.web.render import link

@@ -7,7 +7,7 @@ from contextlib import suppress
 import pytest
 
 from bunqueue_py import ManagerClosedError, QueueEvents, QueueManager, StorageError, Worker
-from bunqueue_py.client import last_events
+from bunqueue_py.client.lifecycle import last_events
 from tests.support.waiting import TIMEOUT, until
 
 
@@ -15,7 +15,7 @@ from tests.support.waiting import TIMEOUT, until
 def long_waits(monkeypatch):
     """On a busy machine, the real limits could decide a test."""
     monkeypatch.setattr(last_events, "MAX_WAIT_S", 2 * TIMEOUT)
-    monkeypatch.setattr("bunqueue_py.engines.shared.waits.NOTICES_S", TIMEOUT)
+    monkeypatch.setattr("bunqueue_py.engines.shared.connected.waits.NOTICES_S", TIMEOUT)
 
 
 @pytest.fixture(autouse=True)

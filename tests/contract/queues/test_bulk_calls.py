@@ -7,7 +7,7 @@ from datetime import timedelta
 import pytest
 
 from bunqueue_py import JobSpec, QueueManager, Repeat
-from bunqueue_py.engines.memory.ops import change, control, dead_letters
+from bunqueue_py.engines.memory.ops.control import dead_letters, job_changes, queue_changes
 from tests.support.checks import break_off, check, peak_bytes, watch_lock
 from tests.support.internals import postgres_engine
 
@@ -29,17 +29,17 @@ def between_pages(manager, monkeypatch):
     """`with between_pages(act):` makes pages small, and calls `act` after each of them, as another
     thread could. On PostgreSQL, `act` follows every statement that changes jobs."""
     if engine := postgres_engine(manager):
-        sizes = ["postgres.change.PAGE", "postgres.query.PAGE"]
+        sizes = ["postgres.ops.change.PAGE", "postgres.ops.query.PAGE"]
         ends = [(engine.db, "change"), (engine.db, "change_by_query")]
     else:
         sizes = [
-            "memory.ops.change._BATCH",
-            "memory.ops.control._CLEAN_BATCH",
-            "memory.ops.control._DRAIN_BATCH",
-            "memory.ops.dead_letters._DEAD_LETTERS_AT_ONCE",
+            "memory.ops.control.job_changes._BATCH",
+            "memory.ops.control.queue_changes._CLEAN_BATCH",
+            "memory.ops.control.queue_changes._DRAIN_BATCH",
+            "memory.ops.control.dead_letters._DEAD_LETTERS_AT_ONCE",
         ]
-        ends = [(module, "after_change") for module in (change, control, dead_letters)]
-        ends.append((change, "wait_for_writer"))
+        ends = [(module, "after_change") for module in (job_changes, queue_changes, dead_letters)]
+        ends.append((job_changes, "wait_for_writer"))
 
     @contextmanager
     def between_pages(act):

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 import pytest
 
 from bunqueue_py import StorageError, Worker
-from bunqueue_py.client import unserved_queue
+from bunqueue_py.client.diagnostics import unserved_queue
 from tests.support.waiting import TIMEOUT, until
 
 pytestmark = pytest.mark.threads

@@ -6,7 +6,7 @@ import threading
 import pytest
 
 from bunqueue_py import Queue, QueueManager, WaitTimeoutError, Worker
-from bunqueue_py.client import due_schedulers
+from bunqueue_py.client.waiting import due_schedulers
 from bunqueue_py.clock import SystemClock
 from bunqueue_py.engines.runtime.loop import MaintenanceLoop
 from tests.support.waiting import TIMEOUT

@@ -40,13 +40,13 @@ def quick_checks(manager, monkeypatch, tmp_path):
         "client.base_manager.WARN_AFTER_MS",
         "client.base_manager.FIRST_CHECK_MS",
         "client.completion.RECHECK_MS",
-        "client.failed_setups.CHECK_EVERY_MS",
-        "client.failed_setups.FIRST_CHECK_MS",
-        "tasks.resuming.FIRST_CHECK_MS",
+        "client.waiting.failed_setups.CHECK_EVERY_MS",
+        "client.waiting.failed_setups.FIRST_CHECK_MS",
+        "tasks.maps.resumable_calls.FIRST_CHECK_MS",
         "workers.processes.parent.SETUP_PAUSE_MS",
     ):
         monkeypatch.setattr(f"bunqueue_py.{name}", 10)
-    monkeypatch.setattr("bunqueue_py.client.missing_worker.GATHER_S", 0)
+    monkeypatch.setattr("bunqueue_py.client.diagnostics.missing_worker.GATHER_S", 0)
     monkeypatch.chdir(tmp_path)
     with tasks.on(manager):
         yield

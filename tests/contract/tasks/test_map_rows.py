@@ -122,7 +122,7 @@ def test_an_empty_cell_that_group_by_refuses_names_its_row(tasks):
 
 @pytest.mark.not_on("memory file shared", reason="only PostgreSQL limits the bytes of one call")
 def test_rows_that_are_too_large_for_one_call_are_added_in_parts(mapped, monkeypatch, caplog):
-    monkeypatch.setattr("bunqueue_py.engines.postgres.push.MAX_CALL_BYTES", 1000)
+    monkeypatch.setattr("bunqueue_py.engines.postgres.ops.push.MAX_CALL_BYTES", 1000)
     rows = ["x" * 300] * 9
     assert mapped(rows) == rows
     assert caplog.text.count("window=") == 1
@@ -165,7 +165,7 @@ def test_equal_rows_with_nan_cause_no_warning_about_their_key(echo, caplog):
 def test_large_rows_in_the_default_window_cause_one_warning(
     mapped, monkeypatch, caplog, size, options, warnings
 ):
-    monkeypatch.setattr("bunqueue_py.tasks.map_jobs._LARGE_WINDOW_BYTES", 100_000)
+    monkeypatch.setattr("bunqueue_py.tasks.maps.jobs._LARGE_WINDOW_BYTES", 100_000)
     mapped(["title", *["x" * size] * 9], **options)
     assert caplog.text.count("window=") == warnings
 

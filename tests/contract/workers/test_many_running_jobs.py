@@ -26,7 +26,11 @@ async def wait_for_other_jobs(queue):
 @pytest.fixture
 def scans(queue, monkeypatch):
     """Fills a worker with jobs, and returns the list that notes each scan of them."""
-    for module in "workers.executors.base", "engines.shared.workers", "engines.memory.ops.reasons":
+    for module in (
+        "workers.executors.base",
+        "engines.shared.connected.workers",
+        "engines.memory.ops.queries.wait_reasons",
+    ):
         # With a long interval, the speed of the machine does not change the count.
         monkeypatch.setattr(f"bunqueue_py.{module}.scan_interval_ms", lambda jobs: jobs * 60_000)
     started, scans = [], []
@@ -67,7 +71,9 @@ def test_ended_runs_and_the_claims_after_them_share_a_scan(queue, scans):
 
 
 def test_waits_inside_a_handler_do_not_scan(queue, scans, monkeypatch):
-    monkeypatch.setattr("bunqueue_py.engines.memory.ops.reasons.scan_interval_ms", lambda jobs: 0)
+    monkeypatch.setattr(
+        "bunqueue_py.engines.memory.ops.queries.wait_reasons.scan_interval_ms", lambda jobs: 0
+    )
     listings = Mock(wraps=queue.manager.backend.worker_infos)
     monkeypatch.setattr(queue.manager.backend, "worker_infos", listings)
     next(queue.iter_jobs("active")).cancel()

@@ -9,7 +9,8 @@ from collections import Counter
 import pytest
 
 from bunqueue_py import QueueEvents, QueueManager, Worker
-from bunqueue_py._util import setting_warnings, thread_pool
+from bunqueue_py._util import setting_warnings
+from bunqueue_py._util.concurrency import thread_pool
 from tests.support.waiting import TIMEOUT, Gate, until
 
 pytestmark = pytest.mark.threads
@@ -32,7 +33,9 @@ def limit(manager, monkeypatch):
             raise RuntimeError("can't start new thread")
         start(thread)
 
-    monkeypatch.setattr("bunqueue_py._util.threads.LibraryThread.start", start_unless_refused)
+    monkeypatch.setattr(
+        "bunqueue_py._util.concurrency.threads.LibraryThread.start", start_unless_refused
+    )
     monkeypatch.setattr(thread_pool, "_RETRY_S", 0.01)
     monkeypatch.setattr(setting_warnings, "_warnings", set())
     return limit

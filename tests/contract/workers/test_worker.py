@@ -31,7 +31,7 @@ from bunqueue_py import (
     ValidationError,
     Worker,
 )
-from bunqueue_py._util.threads import join_thread
+from bunqueue_py._util.concurrency.threads import join_thread
 from bunqueue_py.testing import Harness, VirtualClock
 from tests.support.checks import check
 from tests.support.waiting import TIMEOUT, Gate, until

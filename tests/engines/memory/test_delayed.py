@@ -11,7 +11,7 @@ from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, pr
 
 from bunqueue_py.engines.memory.shard.delayed import AdmissionOrder, DelayedIndex
 from bunqueue_py.engines.memory.shard.ready_queue import SEQ_BITS
-from bunqueue_py.model.job import JobRecord
+from bunqueue_py.model.job_record import JobRecord
 from bunqueue_py.model.options import Options
 from tests.support.invariants import check_structure
 

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from bunqueue_py import FlowNode, FlowProducer, JobSpec, ManagerConfig, Queue, QueueManager
-from bunqueue_py._util.sync import CheckingLock, LockOrderError
+from bunqueue_py._util.concurrency.locks import CheckingLock, LockOrderError
 from bunqueue_py.engines.memory.ops.cleanup import delete_unused_queue
 from bunqueue_py.engines.memory.ops.queues import ensure_queue
 from bunqueue_py.engines.memory.ops.schedule import fire_due

@@ -5,7 +5,7 @@ from collections.abc import Callable
 import pytest
 
 from bunqueue_py.engines.memory.shard.dirty import MAX_CHANGED, Dirty
-from bunqueue_py.model.job import ACTIVE, COMPLETED, PENDING, JobRecord, new_delivery
+from bunqueue_py.model.job_record import ACTIVE, COMPLETED, PENDING, JobRecord, new_delivery
 from bunqueue_py.model.options import Options
 from bunqueue_py.model.rows import (
     ID,

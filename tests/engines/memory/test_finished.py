@@ -9,7 +9,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, 
 
 from bunqueue_py.engines.memory.registries.results import Tombstone, TombstoneStore
 from bunqueue_py.engines.memory.shard.finished import CHUNK, Finished
-from bunqueue_py.model.job import COMPLETED, JobRecord
+from bunqueue_py.model.job_record import COMPLETED, JobRecord
 from bunqueue_py.model.options import Options
 from tests.support.invariants import check_structure
 

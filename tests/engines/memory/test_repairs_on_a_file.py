@@ -16,7 +16,9 @@ from bunqueue_py import (
     SqliteStorage,
     StorageError,
 )
-from bunqueue_py.engines.memory.ops import admit, job_logs, persist, schedule, step_rows
+from bunqueue_py.engines.memory.ops import admit, job_logs, schedule
+from bunqueue_py.engines.memory.ops.persistence import persist
+from bunqueue_py.engines.memory.ops.workflows import step_rows
 from bunqueue_py.engines.memory.registries.outboxes import Outboxes
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.model.links import INLINE_EDGES

@@ -103,7 +103,7 @@ def test_reading_commands_work_and_only_an_action_upgrades(run, old, tmp_path_fa
 def test_events_ends_at_ctrl_c_and_has_upgraded_nothing(run, old, monkeypatch):
     before = definition(old)
     interrupt = Mock(side_effect=KeyboardInterrupt)
-    monkeypatch.setattr("bunqueue_py.cli.monitoring.wait_for_event", interrupt)
+    monkeypatch.setattr("bunqueue_py.cli.commands.monitoring.wait_for_event", interrupt)
     assert (run("events")[0], interrupt.call_count) == (0, 1)
     assert definition(old) == before
 

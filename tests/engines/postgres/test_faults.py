@@ -15,7 +15,7 @@ from bunqueue_py import (
 )
 from bunqueue_py.clock import SystemClock
 from bunqueue_py.engines.interface import ClaimSpec
-from bunqueue_py.engines.postgres import schedules
+from bunqueue_py.engines.postgres.ops import schedules
 from bunqueue_py.testing import VirtualClock
 from tests.support.waiting import TIMEOUT, Gate, until
 from tests.support.webhook_server import HookServer

@@ -21,7 +21,7 @@ from bunqueue_py import (
     Repeat,
     Worker,
 )
-from bunqueue_py.client import due_schedulers
+from bunqueue_py.client.waiting import due_schedulers
 from tests.support.checks import check
 from tests.support.waiting import TIMEOUT, Gate, until
 from tests.support.webhook_server import HookServer

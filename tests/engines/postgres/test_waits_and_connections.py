@@ -152,7 +152,7 @@ def test_claims_and_acks_do_not_queue_up_behind_a_gather(url, monkeypatch):
                 may_answer.set()
         return await results
 
-    monkeypatch.setattr("bunqueue_py.engines.postgres.wait.SLOT_WAIT_S", TIMEOUT)
+    monkeypatch.setattr("bunqueue_py.engines.postgres.ops.wait.SLOT_WAIT_S", TIMEOUT)
     monkeypatch.setattr(Database, "rows", delay_outcomes)
     with QueueManager(url) as manager:
         assert asyncio.run(main()) == [1] * WAITS

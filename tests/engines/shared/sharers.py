@@ -9,9 +9,9 @@ from typing import Any
 
 from bunqueue_py import ManagerConfig, QueueManager
 from bunqueue_py.engines.shared.engine import SharedEngine
+from bunqueue_py.engines.shared.ipc.transport import Disconnected
 from bunqueue_py.engines.shared.links import MemoryLink
-from bunqueue_py.engines.shared.takeover import Takeover
-from bunqueue_py.engines.shared.transport import Disconnected
+from bunqueue_py.engines.shared.owner.takeover import Takeover
 from bunqueue_py.testing import VirtualClock
 from tests.support.internals import memory_engine
 

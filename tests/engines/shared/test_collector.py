@@ -11,7 +11,7 @@ import pytest
 
 from bunqueue_py import JobSpec, Queue, QueueManager
 from bunqueue_py.engines.shared.keeper import collector, to_keeper
-from bunqueue_py.model.job import JobRecord
+from bunqueue_py.model.job_record import JobRecord
 from tests.engines.shared.keepers import APP, service, write_app
 from tests.support.commands import COMMAND
 from tests.support.waiting import until

@@ -8,7 +8,7 @@ import pytest
 
 from bunqueue_py import ManagerConfig, Queue, QueueEvents, QueueManager, Worker
 from bunqueue_py.engines.memory.engine import MemoryEngine
-from bunqueue_py.engines.shared.handlers import PeerChanges
+from bunqueue_py.engines.shared.owner.handlers import PeerChanges
 from bunqueue_py.testing import Harness, VirtualClock
 from tests.engines.shared import restart_trial
 from tests.engines.shared.programs import address_file, program
@@ -101,7 +101,7 @@ def test_a_prefetched_job_that_is_released_in_a_takeover_has_no_active_event(sha
 @pytest.mark.slow
 @pytest.mark.threads
 def test_a_listener_hears_of_a_change_that_the_owner_is_making_when_it_closes(path, monkeypatch):
-    monkeypatch.setattr("bunqueue_py.engines.shared.server.LAST_CHANGES_S", TIMEOUT)
+    monkeypatch.setattr("bunqueue_py.engines.shared.owner.server.LAST_CHANGES_S", TIMEOUT)
     make, heard, is_making = PeerChanges.make, [], threading.Event()
 
     def slow_make(changes, *args):
@@ -151,7 +151,7 @@ def test_refusals_of_a_private_address_disable_a_webhook_only_for_that_owner(pat
 @pytest.mark.slow
 @pytest.mark.threads
 def test_a_close_with_a_timeout_does_not_wait_for_a_change_that_hangs(path, monkeypatch):
-    monkeypatch.setattr("bunqueue_py.engines.shared.server.LAST_CHANGES_S", 3600)
+    monkeypatch.setattr("bunqueue_py.engines.shared.owner.server.LAST_CHANGES_S", 3600)
     is_making, may_end = threading.Event(), threading.Event()
 
     def hanging_make(changes, *args):

@@ -7,7 +7,7 @@ import threading
 import pytest
 
 from bunqueue_py import Backoff, Queue, QueueManager, Worker
-from bunqueue_py.engines.shared.claims import Claims
+from bunqueue_py.engines.shared.connected.claims import Claims
 from tests.engines.shared.programs import OWNER, program
 from tests.support.waiting import TIMEOUT, until
 

@@ -35,8 +35,10 @@ from bunqueue_py import (
     WaitTimeoutError,
     Worker,
 )
-from bunqueue_py.engines.shared import engine, links, server, sockets
-from bunqueue_py.engines.shared.channel import OwnerSilent
+from bunqueue_py.engines.shared import engine, links
+from bunqueue_py.engines.shared.ipc import sockets
+from bunqueue_py.engines.shared.ipc.channel import OwnerSilent
+from bunqueue_py.engines.shared.owner import server
 from tests.engines.shared.programs import OWNER, Program, address_file, impatient, problems, program
 from tests.support import ROOT
 from tests.support.faulty_disk import Disk

@@ -6,7 +6,7 @@ import time
 import pytest
 
 from bunqueue_py import BatchOptions, DelayJob, QueueManager, Worker
-from bunqueue_py.engines.shared import claims, workers
+from bunqueue_py.engines.shared.connected import claims, workers
 from tests.support.waiting import TIMEOUT, until
 
 pytestmark = pytest.mark.slow

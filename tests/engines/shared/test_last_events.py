@@ -10,7 +10,8 @@ import pytest
 
 from bunqueue_py import ManagerClosedError, QueueEvents, QueueManager, Worker
 from bunqueue_py.client import manager as manager_module
-from bunqueue_py.engines.shared import links, waits
+from bunqueue_py.engines.shared import links
+from bunqueue_py.engines.shared.connected import waits
 from tests.engines.shared.programs import OWNER, impatient, program
 from tests.support.waiting import TIMEOUT, until
 
@@ -145,7 +146,7 @@ def test_a_close_succeeds_if_the_owner_freezes_while_the_listeners_finish(owner,
 def test_a_forked_child_unsubscribes_without_waiting_for_its_parents_events(owner, path):
     code = """
     from unittest.mock import patch
-    from bunqueue_py.engines.shared import waits
+    from bunqueue_py.engines.shared.connected import waits
 
     with QueueManager(path, share="join") as manager:
         unsubscribe = manager.events.subscribe(id)

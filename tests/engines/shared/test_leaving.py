@@ -5,7 +5,7 @@ from contextlib import closing
 
 from bunqueue_py import QueueManager, Tasks
 from bunqueue_py.engines.shared import links
-from bunqueue_py.engines.shared.channel import Connection
+from bunqueue_py.engines.shared.ipc.channel import Connection
 from tests.support.waiting import TIMEOUT
 
 

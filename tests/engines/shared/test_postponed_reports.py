@@ -12,7 +12,9 @@ pytestmark = pytest.mark.threads
 
 
 def test_a_postponed_report_arrives_without_another_claim_or_heartbeat(tmp_path, monkeypatch):
-    monkeypatch.setattr("bunqueue_py.engines.shared.workers.scan_interval_ms", lambda jobs: 300)
+    monkeypatch.setattr(
+        "bunqueue_py.engines.shared.connected.workers.scan_interval_ms", lambda jobs: 300
+    )
 
     async def handle(job):
         await asyncio.sleep(3_600)

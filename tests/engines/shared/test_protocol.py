@@ -6,14 +6,15 @@ import pytest
 
 from bunqueue_py import QueueManager, StorageError
 from bunqueue_py.engines.runtime.webhooks import Webhooks
-from bunqueue_py.engines.shared import peer, protocol
+from bunqueue_py.engines.shared import protocol
+from bunqueue_py.engines.shared.owner import peer
 from bunqueue_py.engines.shared.protocol import Request
 from tests.support.type_errors import run_mypy
 
 PROGRAM = """
 from bunqueue_py.engines.operations import Operations
-from bunqueue_py.engines.shared.calls import OwnerCalls
-from bunqueue_py.engines.shared.handlers import PeerRuns, PeerWorkers
+from bunqueue_py.engines.shared.connected.calls import OwnerCalls
+from bunqueue_py.engines.shared.owner.handlers import PeerRuns, PeerWorkers
 from bunqueue_py.engines.shared.protocol import Claim, Notice, Request, RunRevoked, message
 
 
@@ -69,7 +70,7 @@ def test_an_older_owner_refuses_a_new_operation_and_keeps_the_connection(
 
     # Disable the pings that follow a slow call. On a busy machine, they would open another
     # connection.
-    monkeypatch.setattr("bunqueue_py.engines.shared.slow_owner.spawn", lambda *args: None)
+    monkeypatch.setattr("bunqueue_py.engines.shared.connected.slow_owner.spawn", lambda *args: None)
     path = tmp_path / "jobs.db"
     with QueueManager(path, share=True), QueueManager(path, share="join") as connected:
         connected.push("q")

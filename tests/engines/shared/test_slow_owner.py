@@ -14,8 +14,8 @@ from contextlib import closing, contextmanager, suppress
 import pytest
 
 from bunqueue_py import QueueManager
-from bunqueue_py.engines.shared import slow_owner
-from bunqueue_py.engines.shared.channel import Connection
+from bunqueue_py.engines.shared.connected import slow_owner
+from bunqueue_py.engines.shared.ipc.channel import Connection
 from tests.engines.shared.programs import OWNER, program
 from tests.support import ROOT
 from tests.support.waiting import TIMEOUT, until

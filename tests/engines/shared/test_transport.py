@@ -20,8 +20,10 @@ from typing import Any
 import pytest
 
 from bunqueue_py import QueueManager, SqliteStorage, StorageError, StorageLockedError
-from bunqueue_py.engines.shared import channel, links, pipes, server, sockets
-from bunqueue_py.engines.shared.transport import Stream
+from bunqueue_py.engines.shared import links
+from bunqueue_py.engines.shared.ipc import channel, pipes, sockets
+from bunqueue_py.engines.shared.ipc.transport import Stream
+from bunqueue_py.engines.shared.owner import server
 from tests.engines.shared.programs import OWNER, address_file, impatient, problems, program
 from tests.support.waiting import TIMEOUT, until
 

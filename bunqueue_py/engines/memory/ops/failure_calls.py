@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import json
 
-from bunqueue_py.engines.memory.ops.marks import mark_new
 from bunqueue_py.engines.memory.ops.notify import emit
+from bunqueue_py.engines.memory.ops.persistence.marks import mark_new
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.records import JobRecord
 from bunqueue_py.engines.memory.state import State

@@ -7,8 +7,8 @@ from collections.abc import Sequence
 from functools import partial
 from math import inf
 
+from bunqueue_py._util.concurrency.locks import LEAF, make_lock
 from bunqueue_py._util.log_calls import log
-from bunqueue_py._util.sync import LEAF, make_lock
 from bunqueue_py.engines.memory.shard.shard import Shard
 from bunqueue_py.engines.rules.health import NORMAL_SHARE
 from bunqueue_py.engines.runtime.alarms import DueTime

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from heapq import heappop, heappush
 
-from bunqueue_py._util.sync import LEAF, make_lock
+from bunqueue_py._util.concurrency.locks import LEAF, make_lock
 from bunqueue_py.engines.runtime.alarms import NEVER, Alarm, DueTime
 
 

@@ -18,7 +18,7 @@ def main() -> None:
     import signal
     from contextlib import suppress
 
-    # The parent decides when the keeper ends; see `_util/signals.py`.
+    # The parent decides when the keeper ends; see `_util/concurrency/signals.py`.
     for name in ("SIGINT", "SIGTERM", "SIGHUP", "SIGBREAK"):
         if hasattr(signal, name):
             signal.signal(getattr(signal, name), signal.SIG_IGN)

@@ -14,10 +14,10 @@ from contextlib import suppress
 from dataclasses import fields
 from typing import IO, Any, cast
 
-from bunqueue_py._util import forks
+from bunqueue_py._util.concurrency import forks
+from bunqueue_py._util.concurrency.threads import join_thread, spawn
 from bunqueue_py._util.log_calls import log
 from bunqueue_py._util.loggers import log_record_of_other_process
-from bunqueue_py._util.threads import join_thread, spawn
 from bunqueue_py.clock import SystemIds, elapsed
 from bunqueue_py.config import ManagerConfig
 from bunqueue_py.engines.runtime.webhooks import as_json

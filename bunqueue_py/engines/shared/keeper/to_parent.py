@@ -14,8 +14,8 @@ from itertools import count
 from queue import Empty, SimpleQueue
 from typing import IO, Any
 
-from bunqueue_py._util import logs
-from bunqueue_py._util.threads import spawn
+from bunqueue_py._util import stderr_handler
+from bunqueue_py._util.concurrency.threads import spawn
 from bunqueue_py.clock import SystemIds, elapsed
 from bunqueue_py.engines.shared.keeper import messages
 from bunqueue_py.model.timing import DEFAULT_BACKOFF
@@ -152,7 +152,7 @@ class Parent:
 def _print_warning(record: logging.LogRecord) -> None:
     if record.levelno >= logging.WARNING and sys.stderr is not None:
         with suppress(OSError):
-            print(logs.Formatter().format(record), file=sys.stderr, flush=True)
+            print(stderr_handler.Formatter().format(record), file=sys.stderr, flush=True)
 
 
 class ParentsLog(logging.Handler):

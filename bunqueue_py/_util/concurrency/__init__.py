@@ -1,0 +1,1 @@
+"""Locks, threads, forks and signals."""

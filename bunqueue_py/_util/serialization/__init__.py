@@ -1,0 +1,1 @@
+"""The tagged JSON of `JsonSerializer`, with its support for pydantic, numpy and pandas."""

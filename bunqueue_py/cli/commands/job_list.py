@@ -1,0 +1,106 @@
+"""The command `jobs`: one line for each job."""
+
+from __future__ import annotations
+
+from argparse import Namespace
+from collections.abc import Sequence
+from datetime import datetime
+from typing import Any
+
+from bunqueue_py._util.display import time_span
+from bunqueue_py.cli.commands.jobs import job_fields, search_terms
+from bunqueue_py.cli.inputs import require_queues
+from bunqueue_py.cli.location import find_location
+from bunqueue_py.cli.output import (
+    EXIT_NEGATIVE,
+    EXIT_OK,
+    Alert,
+    is_screen,
+    print_json,
+    print_table,
+    say,
+)
+from bunqueue_py.cli.values import STATES
+from bunqueue_py.client.arguments import MAX_PAGE
+from bunqueue_py.errors import ValidationError
+from bunqueue_py.job import Job
+from bunqueue_py.model.checks import checked_int
+from bunqueue_py.model.state_words import STATES_BY_WORD
+from bunqueue_py.reports.delayed_jobs import find_later
+from bunqueue_py.reports.flow_status import FirstFailures
+
+_WORDS: dict[str, str] = {
+    state: word for word, states in STATES_BY_WORD.items() for state in states
+}
+_SHORT_ID = 8
+"""A terminal shows only this many last characters of an id. Commands accept that short form."""
+
+
+def show_jobs(args: Namespace) -> int:
+    if args.retrying and args.state is not None:
+        raise ValidationError("give --retrying or --state, not both")
+    # Scripts rely on the newest job coming first in the JSON of --state later.
+    is_by_due_time = args.retrying or (args.state == "later" and not args.json)
+    options: dict[str, Any] = {
+        "limit": checked_int(args.limit, "--limit", 0, MAX_PAGE),
+        "look_at": checked_int(max(args.look_at, args.limit), "--look-at", 1, MAX_PAGE),
+        **search_terms(args),
+    }
+    with find_location(args).open_for_reading() as manager:
+        now = manager.now
+        if is_by_due_time:
+            search = find_later(manager, args.queue, retrying=args.retrying, **options)
+        else:
+            search = manager.find_jobs(args.queue, STATES.get(args.state), **options)
+        if not search.total and args.queue is not None:
+            require_queues([args.queue], manager.queues())
+        failures = FirstFailures(manager)
+        rows = [] if args.json else [_cells(failures, job, now) for job in search.jobs]
+    if args.json:
+        print_json([job_fields(job) for job in search.jobs])
+    elif search.jobs:
+        _print_jobs(args, rows)
+    if not search.matches:
+        say("no job was found")
+    elif args.limit < search.matches:
+        say(f"{len(search.jobs):,} of {search.matches:,} are shown; --limit shows more")
+    if search.looked_at < search.total:
+        part = f"{search.looked_at:,}" if is_by_due_time else f"the newest {search.looked_at:,}"
+        say(f"searched {part} of {search.total:,}; --look-at searches more")
+    return EXIT_OK if search.matches else EXIT_NEGATIVE
+
+
+def _print_jobs(args: Namespace, rows: Sequence[dict[str, str]]) -> None:
+    has_due = any(row["state"] == "later" for row in rows)
+    is_shown = {
+        "queue": args.queue is None,
+        "state": not args.retrying,
+        "since": not args.retrying,
+        "attempt": args.retrying,
+        "due": has_due,
+    }
+    head = [title for title in rows[0] if is_shown.get(title, True)]
+    optional = ["since", "queue"] if has_due else ["queue"]
+    if args.state is not None:
+        optional.insert(0, "state")
+    print_table(head, [[row[title] for title in head] for row in rows], ["since"], optional)
+
+
+def _cells(failures: FirstFailures, job: Job, now: datetime) -> dict[str, str]:
+    word = _WORDS[job.state]
+    return {
+        "id": job.id[-_SHORT_ID:] if is_screen() else job.id,
+        "queue": job.queue,
+        "name": job.name,
+        "state": Alert(word) if word == "dead" else word,
+        "since": time_span((now - job.entered_at).total_seconds()),
+        "attempt": f"{job.attempt} of {job.max_attempts}",
+        "due": _due(job, now),
+        "last error": failures.summary(job.failed_reason, job.error),
+    }
+
+
+def _due(job: Job, now: datetime) -> str:
+    if job.state == "delayed":
+        return f"in {time_span((job.run_at - now).total_seconds())}"
+    return "after other jobs" if job.state == "waiting-children" else "-"

@@ -1,0 +1,283 @@
+"""The commands that show whether jobs are running: `status`, `health`, `workers` and `events`."""
+
+from __future__ import annotations
+
+import json
+import threading
+from argparse import Namespace
+from contextlib import suppress
+from datetime import datetime, timedelta
+from typing import Any
+
+from bunqueue_py._util.concurrency.threads import wait_for_event
+from bunqueue_py._util.display import as_json_value, counted, time_span
+from bunqueue_py._util.serialization.json_tags import for_display
+from bunqueue_py.cli.commands.schedules import blocked_schedules
+from bunqueue_py.cli.inputs import require_queues
+from bunqueue_py.cli.location import NOT_OPEN, DatabaseLocation, Location, find_location
+from bunqueue_py.cli.output import (
+    EXIT_NEGATIVE,
+    EXIT_OK,
+    Alert,
+    clear_screen,
+    local_time,
+    print_json,
+    print_lines,
+    print_table,
+    say,
+)
+from bunqueue_py.client.base_manager import BaseManager
+from bunqueue_py.errors import BunqueueError, SerializationError, StorageError
+from bunqueue_py.model.events import FIELDS, JobEvent
+from bunqueue_py.model.figures import QueueOverview, WorkerInfo
+from bunqueue_py.reports.delayed_jobs import find_later
+from bunqueue_py.reports.hung_jobs import hung_jobs, other_problems
+from bunqueue_py.tasks.registry import PERIODIC_PREFIX
+
+WATCH_SECONDS = 2
+
+# -- status ----------------------------------------------------------------------------------------
+
+
+def show_status(args: Namespace) -> int:
+    location = find_location(args)
+    if not args.watch:
+        return _show_once(args, location)[0]
+    with suppress(KeyboardInterrupt):
+        while _show_once(args, location)[1]:
+            wait_for_event(threading.Event(), WATCH_SECONDS)
+    return EXIT_OK
+
+
+def _show_once(args: Namespace, location: Location) -> tuple[int, bool]:
+    """Returns the exit code, and whether stdout still has a reader."""
+    with location.open_for_reading() as manager:
+        queues = manager.overview()
+        overdue = _overdue_schedules(args, manager)
+        delayed = {queue.name for queue in queues if queue.counts.delayed}
+        chosen = delayed.intersection(args.queues) if args.queues else delayed
+        blocked = _blocked_schedules(manager, chosen) if chosen and not args.json else []
+    if args.queues:
+        require_queues(args.queues, sorted({queue.name for queue in queues} | overdue.keys()))
+        queues = [queue for queue in queues if queue.name in args.queues]
+    has_reader = _print_queues(args, location, queues)
+    exceeded = _exceeded_thresholds(args, queues)
+    exceeded += [text for name in args.queues or overdue for text in overdue.get(name, ())]
+    for text in blocked + exceeded:
+        say(text)
+    return EXIT_NEGATIVE if exceeded else EXIT_OK, has_reader
+
+
+def _blocked_schedules(manager: BaseManager, queues: set[str]) -> list[str]:
+    """Names the blocked schedules of these queues. Reading thousands of schedulers takes seconds,
+    so this reads them only if a scheduled job may be waiting for a retry over a minute away."""
+    soon = manager.now + timedelta(minutes=1)
+    # Several queues share one search, since each search of a closed file reads all jobs.
+    only_queue = next(iter(queues)) if len(queues) == 1 else None
+    found = find_later(manager, only_queue, retrying=True, limit=1_000, look_at=1_000)
+    retries = [job for job in found.jobs if job.queue in queues]
+    has_distant = any(job.planned_at and job.run_at > soon for job in retries)
+    is_needed = has_distant or found.looked_at < found.total
+    stored = manager.scheduler_list(only_queue, with_data=False) if is_needed else []
+    chosen = [each for each in stored if each.queue in queues]
+    return blocked_schedules(manager, chosen)
+
+
+def _overdue_schedules(args: Namespace, manager: BaseManager) -> dict[str, list[str]]:
+    """Returns messages about the schedules that are overdue by more than `--max-wait`, by queue.
+    With that option, every queue that has schedules is a key.
+
+    A running manager advances a schedule even when it skips a run, so a next run in the past means
+    that no process fires the schedule."""
+    overdue: dict[str, list[str]] = {}
+    now = manager.now
+    for each in [] if args.max_wait is None else manager.scheduler_list(with_data=False):
+        late = 0 if each.next_run_at is None else (now - each.next_run_at).total_seconds()
+        texts = overdue.setdefault(each.queue, [])
+        if late > args.max_wait:
+            name = each.id.removeprefix(PERIODIC_PREFIX)
+            texts.append(
+                f"{each.queue}: schedule {name!r} is overdue by {time_span(late)}, more than "
+                "--max-wait"
+            )
+    return overdue
+
+
+def _print_queues(args: Namespace, location: Location, queues: list[QueueOverview]) -> bool:
+    """Returns whether stdout still has a reader."""
+    if args.json:
+        has_reader = print_json([_queue_fields(queue) for queue in queues])
+    else:
+        if args.watch:
+            clear_screen()
+        head = ["queue", "waiting", "oldest", "running", "later", "dead", "last hour"]
+        has_reader = print_table(head, [_queue_row(queue) for queue in queues], head[1:-1])
+        for queue in queues:
+            if queue.why_waiting is not None:
+                say(f"{queue.name}: {queue.why_waiting}")
+    if location.why_not_connected is not None:
+        say(f"read from the file: {location.why_not_connected}")
+    return has_reader
+
+
+def _exceeded_thresholds(args: Namespace, queues: list[QueueOverview]) -> list[str]:
+    texts = []
+    for queue in queues:
+        # a pause is deliberate, and no reason to restart a container
+        waited = 0 if queue.paused else queue.oldest_ready_age or 0
+        if args.max_wait is not None and waited > args.max_wait:
+            texts.append(
+                f"{queue.name}: a job has waited {time_span(waited)}, more than --max-wait"
+            )
+        if args.max_failed is not None and queue.counts.failed > args.max_failed:
+            dead = counted(queue.counts.failed, "dead letter")
+            texts.append(f"{queue.name}: {dead}, more than --max-failed")
+    return texts
+
+
+def _queue_fields(queue: QueueOverview) -> dict[str, Any]:
+    return {
+        "queue": queue.name,
+        "waiting": queue.ready,
+        "oldest_s": queue.oldest_ready_age,
+        "running": queue.counts.active,
+        "concurrency": queue.concurrency,
+        "later": queue.counts.delayed + queue.counts.waiting_children,
+        "dead": queue.counts.failed,
+        "completed_last_hour": sum(queue.completed_by_minute),
+        "failed_last_hour": sum(queue.failed_by_minute),
+        "paused": queue.paused,
+        "paused_since": queue.paused_since,
+        "overdue": queue.overdue,
+        "why_waiting": queue.why_waiting,
+    }
+
+
+def _queue_row(queue: QueueOverview) -> list[str]:
+    counts = queue.counts
+    failed = sum(queue.failed_by_minute)
+    return [
+        queue.name + (" (paused)" if queue.paused else ""),
+        f"{queue.ready:,}",
+        "-" if queue.oldest_ready_age is None else time_span(queue.oldest_ready_age),
+        _slots(counts.active, queue.concurrency, queue.overdue),
+        f"{counts.delayed + counts.waiting_children:,}",
+        Alert(f"{counts.failed:,}") if counts.failed else "0",
+        f"{sum(queue.completed_by_minute):,} completed"
+        + (f", {failed:,} failed" if failed else ""),
+    ]
+
+
+def _slots(running: int, concurrency: int | None, overdue: int) -> str:
+    total = "" if concurrency is None else f" / {concurrency:,}"
+    return Alert(f"{running:,} + {overdue:,} hung{total}") if overdue else f"{running:,}{total}"
+
+
+# -- health and workers ----------------------------------------------------------------------------
+
+
+def show_health(args: Namespace) -> int:
+    problems = _find_problems(find_location(args))
+    if args.json:
+        print_json({"ok": not problems, "problems": problems})
+    else:
+        print_lines(problems or ["healthy"])
+    return EXIT_NEGATIVE if problems else EXIT_OK
+
+
+def _find_problems(location: Location) -> list[str]:
+    """Raises `StorageError` if the owner or the server cannot be reached."""
+    manager = location.connect_if_open()
+    if manager is None:
+        return ["no process has the file open"]
+    with manager:
+        # This call comes first because it raises if the owner or the server cannot be reached.
+        # `health()` would only list that as one more problem.
+        workers = manager.workers.list()
+        report = manager.health()
+        hung = hung_jobs(manager)
+    problems = [*other_problems(report, hung), *map(str, hung)]
+    if isinstance(location, DatabaseLocation) and all(worker.stale for worker in workers):
+        problems.append("no worker is running")
+    return problems
+
+
+def show_workers(args: Namespace) -> int:
+    manager = find_location(args).connect_if_open()
+    workers = []
+    if manager is not None:
+        with manager:
+            workers = manager.workers.list()
+            now = manager.now
+    if args.json:
+        print_json(workers)
+    elif workers:
+        head = ["worker", "queue", "process", "running", "completed", "failed", "last seen"]
+        rows = [_worker_row(worker, now) for worker in workers]
+        # A narrow terminal may omit the last sign of life only if no worker is stale.
+        optional = ["failed"] if any(w.stale for w in workers) else ["last seen", "failed"]
+        print_table([*head, "started"], rows, head[3:-1], optional)
+    if not workers:
+        say("no worker is running" if manager else "no process has the file open")
+    return EXIT_OK if workers else EXIT_NEGATIVE
+
+
+def _worker_row(worker: WorkerInfo, now: datetime) -> list[str]:
+    seen = f"{time_span((now - worker.last_seen).total_seconds())} ago"
+    return [
+        worker.name,
+        ", ".join(worker.queues),
+        f"{worker.host}:{worker.pid}",
+        _slots(len(worker.job_ids), worker.concurrency, worker.overdue),
+        f"{worker.processed:,}",
+        f"{worker.failed:,}",
+        Alert(f"{seen} (stale)") if worker.stale else seen,
+        f"{time_span((now - worker.started_at).total_seconds())} ago",
+    ]
+
+
+# -- events ----------------------------------------------------------------------------------------
+
+
+def follow_events(args: Namespace) -> int:
+    manager = find_location(args).open_for_listening()
+    if manager is None:
+        raise StorageError(f"the file has no events to follow, since {NOT_OPEN}")
+    ended = threading.Event()
+    errors = list[BunqueueError]()
+
+    def show(event: JobEvent) -> None:
+        fields = _event_fields(event)
+        try:
+            if not (print_json(fields) if args.json else print_lines([_event_line(fields)])):
+                ended.set()
+        except BunqueueError as error:
+            errors.append(error)
+            ended.set()
+
+    with manager, suppress(KeyboardInterrupt):
+        manager.events.subscribe(show, args.queue, args.type)
+        say("following events; press Ctrl-C to stop")
+        wait_for_event(ended, None)
+    if errors:
+        raise errors[0]
+    return EXIT_OK
+
+
+def _event_fields(event: JobEvent) -> dict[str, Any]:
+    fields = {}
+    for name in FIELDS:
+        # Omit a result that cannot be decoded without the application's serializer.
+        with suppress(SerializationError), for_display():
+            if (value := getattr(event, name)) is not None:
+                fields[name] = value
+    return fields
+
+
+def _event_line(fields: dict[str, Any]) -> str:
+    words = [local_time(fields.pop("timestamp"))]
+    words += [fields.pop(name, "") or "-" for name in ("queue", "type", "job_id")]
+    del fields["sequence"]
+    for name, value in as_json_value(fields).items():
+        words.append(f"{name}={json.dumps(value, ensure_ascii=False)}")
+    return "  ".join(words)

@@ -1,0 +1,228 @@
+"""Access to completed jobs that are only in the database file. With `keep_completed=None`, older
+completed jobs are evicted from memory, but stay in the file.
+
+Functions that read the disk are called without a lock.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Sequence
+from contextlib import suppress
+from enum import Enum, auto
+
+from bunqueue_py.engines.memory.ops.persistence.marks import mark_held_key
+from bunqueue_py.engines.memory.shard.queue_state import QueueState
+from bunqueue_py.engines.memory.shard.ready_queue import seq_of, unqueued_key
+from bunqueue_py.engines.memory.shard.records import JobRecord
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.errors import JobNotFoundError, JobStateError
+from bunqueue_py.job import Job, not_found_error
+from bunqueue_py.model.deduplication import is_held
+from bunqueue_py.model.job_record import COMPLETED
+from bunqueue_py.model.rows import (
+    DATA,
+    DEDUP,
+    EXTRAS,
+    QUEUE,
+    RESULT,
+    RESULT_SIZE,
+    SEQ,
+    STATE,
+    JobRow,
+    Marks,
+    record_from,
+    row_of,
+    with_data,
+)
+from bunqueue_py.model.steps import STEP_KIND, JobSteps, read_step
+from bunqueue_py.types import JobState
+
+
+class NoRow(Enum):
+    """What `newest_mark` returns instead of a job's unsaved row: `DELETED` if the job's deletion
+    waits to be written, and `UNMARKED` if no shard has an unsaved row for the job."""
+
+    DELETED = auto()
+    UNMARKED = auto()
+
+
+def file_keeps_completed(state: State) -> bool:
+    """Whether completed jobs stay in the database file after they are evicted from memory."""
+    return state.storage is not None and state.config.keep_completed is None
+
+
+def stays_in_file(state: State, record: JobRecord) -> bool:
+    """Whether the file keeps this completed job after the job is evicted from memory."""
+    return file_keeps_completed(state) and record.options.remove_on_complete is False
+
+
+def is_written(queue: QueueState, record: JobRecord, unwritten: Sequence[Marks]) -> bool:
+    """Whether all changes of the completed job are on disk, so that the job may be evicted from
+    memory. Does not read the disk.
+
+    `unwritten` has the changes that the writer has yet to commit. The caller must have held the
+    shard's lock since before it fetched them.
+    """
+    dirty = queue.shard.dirty
+    job_id = record.id
+    assert dirty is not None
+    if job_id in dirty.changed or job_id in dirty.jobs:
+        return False
+    return all(job_id not in part.jobs for part in unwritten)
+
+
+def leave_to_file(queue: QueueState, record: JobRecord) -> None:
+    """Prepares a completed job for its eviction from memory. The shard's lock is held.
+
+    If the job still holds a deduplication key, moves the key from the job's row in the file to a
+    separate row. The key can then be freed later without the job being in memory.
+    """
+    if not is_held(record.dedup_policy):
+        return
+    mark_held_key(queue, record)
+    dirty = queue.shard.dirty
+    assert dirty is not None
+    row = row_of(record, seq_of(record) or 0)
+    dirty.put_row((*row[:DEDUP], None, *row[EXTRAS:]))
+
+
+def read_archived_job(state: State, job_id: str) -> JobRow | None:
+    """Reads the row, including the data, of a completed job that is only in the database file.
+    Returns `None` if there is no such job, or if the job is in memory."""
+    storage = state.storage
+    if storage is None or not file_keeps_completed(state):
+        return None
+    newest = newest_mark(state, job_id)
+    if newest is NoRow.DELETED:
+        return None
+    row = storage.read_job(job_id)
+    if row is None:
+        return None
+    if row[DATA] is None:
+        # The storage has returned a row that still waits to be written. Such a row lacks the job's
+        # data if the data is only in the file.
+        row = with_data(row, storage._reader().read_payload(job_id))
+        if row[DATA] is None:
+            return None
+    if newest is not NoRow.UNMARKED:
+        row = with_data(newest, row[DATA])
+    return row if row[STATE] == COMPLETED and job_id not in state.index else None
+
+
+def find_result(state: State, job_id: str) -> bytes | None:
+    """The encoded result of a job, from memory or the file. `None` if none is kept."""
+    result = state.results.get(job_id)
+    if result is None:
+        result = read_kept_result(state, job_id)
+    if result is None:
+        # Look in memory again. Another thread may have deleted the job from the file meanwhile,
+        # after loading its result into memory for the job's dependents.
+        result = state.results.get(job_id)
+    return result
+
+
+def read_kept_result(state: State, job_id: str) -> bytes | None:
+    """Reads the encoded result of a job from the changes that wait to be written, or else from the
+    disk. Returns `None` if no result is kept."""
+    storage = state.storage
+    if storage is None:
+        return None
+    # A result moves from the shard's unwritten changes to the writer, and then to the disk. Look in
+    # the same order, so that a result that moves meanwhile is not missed.
+    for shard in state.shards.shards:
+        if (dirty := shard.dirty) is not None:
+            result = dirty.inline.get(job_id, dirty.results.get(job_id))
+            if result is not None:
+                return result
+    row = newest_mark(state, job_id)
+    if row is not NoRow.UNMARKED:
+        if row is NoRow.DELETED or row[RESULT_SIZE] < 0:
+            return None
+        if row[RESULT] is not None:
+            return row[RESULT]
+    return storage.read_result(job_id)
+
+
+def archived_snapshot(state: State, row: JobRow) -> Job:
+    """The snapshot of a completed job from its row."""
+    return state.snapshot(_archived_record(state, row), JobState.COMPLETED).detach()
+
+
+def fetch_archived_job(
+    state: State, job_id: str, queue_name: str | None
+) -> tuple[JobRecord, QueueState] | None:
+    """Reads a completed job that is only in the database file, and returns its record and queue.
+    Returns `None` if `queue_name` has no such job. A `queue_name` of `None` matches any queue.
+
+    A caller that will pass the record to `return_to_memory` must hold the lock `state.recalling`
+    for its whole operation, so that no other thread loads or deletes the same job.
+    """
+    row = read_archived_job(state, job_id)
+    if row is None or (queue_name is not None and row[QUEUE] != queue_name):
+        return None
+    record = _archived_record(state, row)
+    if steps := archived_steps(state, job_id):
+        record.ensure_own_extras().steps = steps
+    return record, record.queue
+
+
+def archived_steps(state: State, job_id: str) -> JobSteps | None:
+    """The steps of a job that is only in the file. Skips damaged ones, which `verify` reports."""
+    assert state.storage is not None
+    numbered = []
+    for key, text in state.storage.read_metadata(STEP_KIND, job_id):
+        with suppress(ValueError, TypeError):
+            numbered.append(read_step(key, json.loads(text)))
+    return JobSteps(numbered) if numbered else None
+
+
+def return_to_memory(state: State, queue: QueueState, record: JobRecord) -> None:
+    """Puts a completed job that was read from the file back into `state.index`. The caller has set
+    the shard's status to `CHANGING`, and must retry or remove the job before it releases the
+    shard's lock."""
+    queue.admitted += 1
+    queue.admitted_shift -= 1  # The job must not count as added a second time.
+    state.index[record.id] = record
+
+
+def missing_job_error(
+    state: State, job_id: str, queue_name: str | None
+) -> JobNotFoundError | JobStateError:
+    """Returns the error for an operation that needs a job in memory and has not found it there:
+    `JobStateError` if the file has the job as completed, otherwise `JobNotFoundError`."""
+    row = read_archived_job(state, job_id)
+    if row is None or (queue_name is not None and row[QUEUE] != queue_name):
+        return not_found_error(job_id)
+    return JobStateError(
+        f"job {job_id} is completed and kept in the file only, so it cannot be changed; retry() "
+        "runs it again, remove() removes it",
+        job_id=job_id,
+    )
+
+
+def _archived_record(state: State, row: JobRow) -> JobRecord:
+    name = row[QUEUE]
+    queue = state.queues.get(name)
+    if queue is None:
+        queue = state.shards.queue(state.queues, name, lambda made: None)
+    record = record_from(row, queue)
+    record.key = unqueued_key(row[SEQ])
+    return record
+
+
+def newest_mark(state: State, job_id: str) -> JobRow | NoRow:
+    """Returns the job's row from the shards' unsaved changes. Returns `NoRow.DELETED` if the
+    unsaved change is a deletion, and `NoRow.UNMARKED` if no shard has a row for the job.
+
+    Needs no lock: each shard's dictionary is read only once, and a change stays there until the
+    writer has it.
+    """
+    for shard in state.shards.shards:
+        dirty = shard.dirty
+        if dirty is not None:
+            try:
+                return dirty.jobs[job_id] or NoRow.DELETED
+            except KeyError:
+                continue
+    return NoRow.UNMARKED

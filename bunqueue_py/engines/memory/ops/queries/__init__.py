@@ -1,0 +1,1 @@
+"""The operations that read jobs and queues, or wait for them."""

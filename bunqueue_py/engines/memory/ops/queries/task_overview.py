@@ -1,0 +1,80 @@
+"""Counts the jobs in memory by name. The lock is held only to copy a bounded number of references
+to the records of one state."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from itertools import islice
+from operator import attrgetter
+
+from bunqueue_py.engines.memory.ops.locking import check_open, check_usable
+from bunqueue_py.engines.memory.ops.queries.search import chosen_queues
+from bunqueue_py.engines.memory.shard.queue_state import QueueState
+from bunqueue_py.engines.memory.shard.records import JobRecord
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.engines.rules import task_tally
+from bunqueue_py.model.figures import TaskOverview
+from bunqueue_py.types import JobState
+
+
+def task_overview(state: State, queue_name: str | None) -> list[TaskOverview]:
+    check_open(state)
+    rows = []
+    for queue in sorted(chosen_queues(state, queue_name), key=attrgetter("name")):
+        tally = task_tally.TaskTally(queue.name)
+        for job_state in task_tally.COLUMNS:
+            _count_state(state, queue, job_state, tally)
+        rows += tally.rows(state.now())
+    return rows
+
+
+def _count_state(
+    state: State, queue: QueueState, job_state: JobState, tally: task_tally.TaskTally
+) -> None:
+    records: list[JobRecord] = []
+    with queue.lock:
+        check_usable(state, queue.shard)
+        now = state.now()
+        wall = state.wall()
+        for source in _sources(queue, job_state, now, wall):
+            records += islice(source, task_tally.MAX_JOBS)
+        tally.partial |= len(records) < queue.count_listed(job_state, now, wall)
+    is_ready = job_state in (JobState.WAITING, JobState.PRIORITIZED)
+    for record in records:
+        entered_ms = _ready_since(record, now - wall) if is_ready else record.entered_ms
+        tally.add_record(job_state, record, entered_ms)
+
+
+def _ready_since(record: JobRecord, wall_shift_ms: int) -> int:
+    """Returns when the job became ready, on the engine's clock. A delayed job counts as ready from
+    its due time, even if it is still in the index of delayed jobs."""
+    extras = record.extras
+    if extras is not None and extras.by_wall_clock:
+        return record.run_at_ms + wall_shift_ms
+    return max(record.entered_ms, record.run_at_ms)
+
+
+def _sources(
+    queue: QueueState, job_state: JobState, now: int, wall: int
+) -> list[Iterable[JobRecord]]:
+    """Returns iterables that together yield the queue's records in that state. Avoids
+    `QueueState.streams`, which builds a tuple for each delayed job, and so would hold the shard's
+    lock several times as long."""
+    indexes = ((queue.delayed, now), (queue.by_wall_clock, wall))
+    if job_state in (JobState.WAITING, JobState.PRIORITIZED):
+        high = job_state is JobState.PRIORITIZED
+        due = [index.records(at_ms, due=True, prioritized=high) for index, at_ms in indexes]
+        return [*queue.ready_streams(high), *due]
+    if job_state is JobState.DELAYED:
+        return [
+            index.records(at_ms, due=False, prioritized=high)
+            for index, at_ms in indexes
+            for high in (False, True)
+        ]
+    if job_state is JobState.WAITING_CHILDREN:
+        return [queue.blocked.values()]
+    if job_state is JobState.ACTIVE:
+        return [queue.active.values()]
+    if job_state is JobState.COMPLETED:
+        return [queue.completed.values(newest_first=True)]
+    return [reversed(queue.dead.records.values())]

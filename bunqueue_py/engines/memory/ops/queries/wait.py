@@ -1,0 +1,296 @@
+"""Waiting for a job's outcome, or for a queue to be empty.
+
+The thread that finishes a job wakes the waiting callers before it writes the outcome to the
+journal. Each wait therefore saves the outcome itself before it returns. Otherwise the caller could
+act on a result, and the job could still run again after a crash.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import threading
+from collections.abc import Callable
+from functools import partial
+from typing import TYPE_CHECKING, Any
+
+from bunqueue_py.engines.memory.ops.locking import (
+    check_usable,
+    journal_changes,
+    journal_or_commit,
+    journal_without_waiting,
+    look_up,
+)
+from bunqueue_py.engines.memory.ops.persistence import archive
+from bunqueue_py.engines.memory.ops.queries import wait_reasons
+from bunqueue_py.engines.memory.ops.queries.query import decode_result
+from bunqueue_py.engines.memory.ops.queues import get_or_create_queue
+from bunqueue_py.engines.memory.shard.queue_state import QueueState
+from bunqueue_py.engines.memory.shard.shard import CLOSED, Watcher
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.engines.rules import explain
+from bunqueue_py.engines.runtime.alarms import NEVER
+from bunqueue_py.engines.runtime.context import decode
+from bunqueue_py.engines.runtime.waiters import Waiter
+from bunqueue_py.errors import (
+    JobFailedError,
+    JobNotFoundError,
+    ManagerClosedError,
+    WaitTimeoutError,
+)
+from bunqueue_py.model.failure import Failure
+from bunqueue_py.model.job_record import ACTIVE, COMPLETED, FAILED
+from bunqueue_py.model.rows import RESULT_SIZE
+
+if TYPE_CHECKING:
+    import asyncio
+
+
+def wait_for_result(state: State, job_id: str, timeout_ms: int | None) -> Any:
+    watcher = Watcher(Waiter())
+    queue = _watch(state, job_id, watcher)
+    if queue is None:
+        if not _journal_outcome(state, job_id, None):
+            journal_or_commit(state)
+        return _past_outcome(state, job_id)
+    try:
+        if watcher.outcome is None:
+            if timeout_ms != 0:
+                _warn_of_endless_wait(state, queue, job_id, blocking=True)
+            _sleep_until_resolved(state, watcher, job_id, timeout_ms)
+        if not _journal_outcome(state, job_id, queue):
+            journal_or_commit(state)
+        return _read_outcome(state, job_id, watcher)
+    finally:
+        if watcher.outcome is None:
+            _unwatch(queue, job_id, watcher)
+
+
+async def wait_for_result_async(state: State, job_id: str, timeout_ms: int | None = None) -> Any:
+    """Waits until the job has ended, and returns its result or raises its failure. The timeout uses
+    the clock of the event loop."""
+    import asyncio
+
+    loop = asyncio.get_running_loop()
+    done = asyncio.Event()
+    watcher = Watcher(None, lambda: _set_in_loop(loop, done))
+    queue = _watch(state, job_id, watcher)
+    if queue is None:
+        if not _journal_outcome(state, job_id, None):
+            await asyncio.to_thread(journal_changes, state)
+        return _past_outcome(state, job_id)
+    alarm = None if timeout_ms is None else loop.call_later(timeout_ms / 1000, done.set)
+    try:
+        if watcher.outcome is None:
+            if timeout_ms != 0:
+                _warn_of_endless_wait(state, queue, job_id, blocking=False)
+            await done.wait()
+        if watcher.outcome is None:
+            raise _unfinished(state, job_id, blocking=False)
+        if not _journal_outcome(state, job_id, queue):
+            await asyncio.to_thread(journal_changes, state)
+        return _read_outcome(state, job_id, watcher)
+    except GeneratorExit:
+        # The coroutine is being garbage collected, perhaps while this thread holds the shard's
+        # lock. Leave the clean-up to the next user of the shard.
+        queue.shard.after.append(partial(_unwatch, queue, job_id, watcher))
+        raise
+    except BaseException:
+        if watcher.outcome is None:
+            _unwatch(queue, job_id, watcher)
+        raise
+    finally:
+        if alarm is not None:
+            alarm.cancel()
+
+
+def _journal_outcome(state: State, job_id: str, queue: QueueState | None) -> bool:
+    """Writes the job's outcome to the journal, if there is one, so that the outcome survives if the
+    process is killed. Returns `False` if the journal is full; the caller must then wait for a
+    commit. `queue` is `None` if the job is not in memory."""
+    if state.storage is None:
+        return True
+    if queue is None:
+        tombstone = state.tombstones.get(job_id)
+        queue = None if tombstone is None else state.queues.get(tombstone.queue)
+    if queue is not None:
+        # Taking the lock waits until the call that ends the job has recorded its change. Before
+        # that, there may be nothing to write to the journal.
+        with queue.lock:
+            if queue.shard.status == CLOSED:
+                # Closing the manager saves all changes, including this outcome.
+                return True
+    return journal_without_waiting(state)
+
+
+def call_when_done(
+    state: State, job_id: str, callback: Callable[[Any, Exception | None], None]
+) -> Callable[[], None]:
+    """Calls `callback(result, error)` when the job has ended, with no lock held. The arguments are
+    what `wait_for_result` would return or raise. Returns a function that cancels the callback."""
+    watcher = Watcher(None)
+    first_call = threading.Lock()
+
+    def read() -> None:
+        if not first_call.acquire(blocking=False):
+            return  # After Ctrl-C, the shard's rebuild may report the outcome a second time.
+        try:
+            result = _read_outcome(state, job_id, watcher)
+        except Exception as error:
+            callback(None, error)
+        else:
+            callback(result, None)
+
+    watcher.loop_call = read
+    try:
+        queue = _watch(state, job_id, watcher)
+        if queue is None:
+            callback(_past_outcome(state, job_id), None)
+    except Exception as error:
+        callback(None, error)
+        queue = None
+    if queue is None:
+        return lambda: None
+    _warn_of_endless_wait(state, queue, job_id, blocking=False)
+    queue.shard.call_after()
+    return partial(_unwatch, queue, job_id, watcher)
+
+
+def _set_in_loop(loop: asyncio.AbstractEventLoop, done: asyncio.Event) -> None:
+    # the loop may have been closed meanwhile
+    with contextlib.suppress(RuntimeError):
+        loop.call_soon_threadsafe(done.set)
+
+
+def wait_until_empty(state: State, queue_name: str, timeout_ms: int | None) -> None:
+    state.outboxes.take_committed()
+    queue = get_or_create_queue(state, queue_name)
+    deadline = None if timeout_ms is None else state.now() + timeout_ms
+    waiter = Waiter()
+    warned = timeout_ms == 0
+    try:
+        while True:
+            with queue.lock:
+                check_usable(state, queue.shard)
+                if queue.is_idle:
+                    break
+                waiter.rearm()
+                if waiter not in queue.empty_waiters:
+                    queue.empty_waiters.append(waiter)
+            _request_flush(state)
+            if not warned:
+                warned = True
+                _warn_of_endless_wait(state, queue, None, blocking=True)
+            now = state.now()
+            if deadline is not None and now >= deadline:
+                raise wait_reasons.not_empty_error(state, queue)
+            state.clock.wait(waiter.lock, None if deadline is None else deadline - now)
+    finally:
+        with queue.lock:
+            if waiter in queue.empty_waiters:
+                queue.empty_waiters.remove(waiter)
+    journal_or_commit(state)
+
+
+def _watch(state: State, job_id: str, watcher: Watcher) -> QueueState | None:
+    """Registers the watcher, or gives it the outcome at once if the job has ended. Returns the
+    job's queue, or `None` if the job is not in memory."""
+    record = look_up(state, job_id)
+    if record is None:
+        return None
+    queue = record.queue
+    active = False
+    with queue.lock:
+        check_usable(state, queue.shard)
+        if record.state == COMPLETED:
+            data = state.results.get(job_id) if record.result_size >= 0 else None
+            evicted = data is None and record.result_size >= 0
+            watcher.resolve(queue.shard, "evicted" if evicted else "completed", data)
+        elif record.state == FAILED:
+            assert record.extras is not None
+            watcher.resolve(queue.shard, "failed", record.extras.failure)
+        elif state.index.get(job_id) is not record:
+            return None
+        else:
+            active = record.state == ACTIVE
+            queue.shard.watched.setdefault(job_id, []).append(watcher)
+    if active:
+        _request_flush(state)
+    return queue
+
+
+def _request_flush(state: State) -> None:
+    """Wakes the heartbeat thread, so that workers report the job outcomes that they are holding
+    back for a batch. Does nothing if that thread has no wake-up scheduled, since no outcomes are
+    held back then. No thread would serve a new wake-up, and the missed wake-up would be mistaken
+    for a frozen process."""
+    if state.beat_alarm.due_ms < NEVER:
+        state.beat_alarm.set(state.now())
+
+
+def _unwatch(queue: QueueState, job_id: str, watcher: Watcher) -> None:
+    with queue.lock:
+        watchers = queue.shard.watched.get(job_id)
+        if watchers and watcher in watchers:
+            watchers.remove(watcher)
+            if not watchers:
+                del queue.shard.watched[job_id]
+
+
+def _sleep_until_resolved(
+    state: State, watcher: Watcher, job_id: str, timeout_ms: int | None
+) -> None:
+    assert watcher.waiter is not None
+    deadline = None if timeout_ms is None else state.now() + timeout_ms
+    while watcher.outcome is None:
+        left = None if deadline is None else deadline - state.now()
+        if left is not None and left <= 0:
+            raise _unfinished(state, job_id, blocking=True)
+        state.clock.wait(watcher.waiter.lock, left)
+
+
+def _unfinished(state: State, job_id: str, *, blocking: bool) -> WaitTimeoutError:
+    why = wait_reasons.unfinished_job(state, job_id, blocking=blocking)
+    return explain.unfinished_error(job_id, why)
+
+
+def _warn_of_endless_wait(
+    state: State, queue: QueueState, job_id: str | None, *, blocking: bool
+) -> None:
+    """Logs a warning if the waiting caller itself keeps the job or queue from finishing, as when a
+    handler waits for its own job. Without a timeout, such a wait would hang with no explanation."""
+    record = None if job_id is None else state.index.get(job_id)
+    if job_id is None or record is not None:
+        why = wait_reasons.held_up_by_caller(state, queue, record, blocking=blocking)
+        if why is not None:
+            state.waits.warning(f"a wait may never end, since {why}")
+
+
+def _read_outcome(state: State, job_id: str, watcher: Watcher) -> Any:
+    assert watcher.outcome is not None
+    kind, value = watcher.outcome
+    if kind == "completed":
+        assert value is None or isinstance(value, bytes)
+        return None if value is None else decode(state.loads, value, f"the result of job {job_id}")
+    if kind == "failed":
+        assert isinstance(value, Failure)
+        raise JobFailedError(job_id, str(value.reason), value.error, value.stack)
+    if kind == "closed":
+        raise ManagerClosedError(f"the manager was closed while job {job_id} was awaited")
+    if kind == "evicted":
+        return decode_result(state, job_id)
+    raise explain.removed_error(job_id)
+
+
+def _past_outcome(state: State, job_id: str) -> Any:
+    tombstone = state.tombstones.get(job_id)
+    if tombstone is None:
+        row = archive.read_archived_job(state, job_id)
+        if row is not None:
+            return decode_result(state, job_id) if row[RESULT_SIZE] >= 0 else None
+        raise JobNotFoundError(
+            f"there is no job {job_id!r}: it never existed or was removed", job_id=job_id
+        )
+    if tombstone.failure is not None:
+        failure = tombstone.failure
+        raise JobFailedError(job_id, str(failure.reason), failure.error, failure.stack)
+    return decode_result(state, job_id) if tombstone.has_result else None

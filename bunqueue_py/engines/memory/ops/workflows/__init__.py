@@ -1,0 +1,1 @@
+"""Work in several parts: flows, dependencies and steps."""

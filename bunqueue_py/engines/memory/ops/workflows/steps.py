@@ -1,0 +1,161 @@
+"""Operations on steps, the saved checkpoints of a handler: reading and saving steps, suspending a
+job, and sending a signal to a job."""
+
+from __future__ import annotations
+
+from bunqueue_py.engines.memory.ops.control.job_changes import make_ready
+from bunqueue_py.engines.memory.ops.job_locks import check_token, outcome_or_lock_error
+from bunqueue_py.engines.memory.ops.locking import (
+    after_change,
+    changing,
+    check_open,
+    check_usable,
+    flush,
+    look_up,
+    next_commit,
+)
+from bunqueue_py.engines.memory.ops.persistence import archive
+from bunqueue_py.engines.memory.ops.persistence.marks import mark
+from bunqueue_py.engines.memory.ops.requeue import requeue_run, wake_for_job
+from bunqueue_py.engines.memory.ops.workflows.step_rows import (
+    awaited_step,
+    check_room,
+    find_step,
+    put_step,
+)
+from bunqueue_py.engines.memory.shard.records import JobRecord
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.errors import LockError
+from bunqueue_py.job import not_found_error
+from bunqueue_py.model.job_record import ACTIVE, BLOCKED, PENDING, REMOVED
+from bunqueue_py.model.steps import StepKind, StepRow, StepState, StepStatus
+
+
+def _find(state: State, job_id: str, queue_name: str | None) -> JobRecord:
+    """Returns the job's record, or raises `JobNotFoundError`. Also finds a completed job that is
+    only in the file."""
+    check_open(state)
+    record = look_up(state, job_id)
+    if record is None and (archived := archive.fetch_archived_job(state, job_id, queue_name)):
+        record = archived[0]
+    if record is None or queue_name not in (None, record.queue.name):
+        raise not_found_error(job_id)
+    return record
+
+
+def read_steps(state: State, job_id: str) -> list[StepRow]:
+    record = _find(state, job_id, None)
+    with record.queue.lock:
+        check_usable(state, record.queue.shard)
+        steps = record.extras and record.extras.steps
+        return steps.all() if steps else []
+
+
+def save_step(
+    state: State,
+    job_id: str,
+    token: str | None,
+    kind: StepKind,
+    name: str,
+    status: StepStatus,
+    value: bytes | None,
+) -> StepRow | None:
+    record = state.index.get(job_id)
+    if record is None:
+        check_open(state)
+        raise _lost_lock(job_id, name)
+    queue = record.queue
+    commit = 0
+    with queue.lock, changing(state, queue.shard):
+        if check_token(record, token, late_ack=False) is not None:
+            raise _lost_lock(job_id, name)
+        now = state.now()
+        stands = find_step(record, (kind, name))
+        if stands is None or (stands.status == "open" and (kind == "loop" or stands.at_ms <= now)):
+            stands = None
+            row = StepRow(kind, name, status, now, value)
+            check_room(state, record, row)
+            put_step(state, record, row, by_run=True)
+            commit = next_commit(state)
+    if stands is None:
+        after_change(state, queue.shard, commit, job_id)
+    else:
+        # An earlier call has stored the step, but it may not be on disk yet. Wait until it is.
+        flush(state, None)
+    return stands
+
+
+def _lost_lock(job_id: str, name: str) -> LockError:
+    return LockError(
+        f"this run of job {job_id} has lost its lock; step {name!r} was not stored", job_id=job_id
+    )
+
+
+def suspend(
+    state: State, job_id: str, token: str | None, kind: StepKind, name: str, delay_ms: int
+) -> bool:
+    record = state.index.get(job_id)
+    if record is None:
+        check_open(state)
+        return False
+    queue = record.queue
+    with queue.lock, changing(state, queue.shard):
+        refused = check_token(record, token, late_ack=False)
+        if refused is None:
+            now = state.now()
+            row = find_step(record, (kind, name))
+            if row is None:
+                row = StepRow(kind, name, "open", now + delay_ms, None)
+                put_step(state, record, row, by_run=True)
+            left_ms = max(0, row.at_ms - now) if row.status == "open" else 0
+            requeue_run(state, queue, record, now, left_ms, started=True)
+            extras = record.ensure_own_extras()
+            extras.step_state = (extras.step_state or StepState())._replace(awaits=(kind, name))
+            mark(queue, record)
+            commit = next_commit(state)
+    if refused is not None:
+        outcome_or_lock_error(record, refused)
+        return False
+    after_change(state, queue.shard, commit, job_id)
+    return True
+
+
+def signal(
+    state: State, job_id: str, queue_name: str | None, name: str, value: bytes | None
+) -> bool:
+    record = _find(state, job_id, queue_name)
+    queue = record.queue
+    commit = 0
+    with queue.lock, changing(state, queue.shard):
+        if record.state == REMOVED:
+            raise not_found_error(job_id)
+        now = state.now()
+        row = find_step(record, ("signal", name))
+        if is_new := record.state <= ACTIVE and (row is None or row.status == "open"):
+            is_awaited = row is not None and row is awaited_step(record)
+            row = StepRow("signal", name, "done", now, value)
+            check_room(state, record, row)
+            # Wake the job before storing the signal. If Ctrl-C comes in between, the job only runs
+            # early, finds no signal, and waits again.
+            if is_awaited and record.run_at_ms > now:
+                _end_delay(state, record, now)
+            put_step(state, record, row, by_run=False)
+            commit = next_commit(state)
+    if is_new:
+        after_change(state, queue.shard, commit, job_id)
+    else:
+        # An earlier call may have stored the signal without it being on disk yet, so wait for the
+        # disk.
+        flush(state, None)
+    return row is not None and (row.status, row.value) == ("done", value)
+
+
+def _end_delay(state: State, record: JobRecord, now: int) -> None:
+    if record.state == PENDING:
+        make_ready(state, record.queue, record, now)
+        wake_for_job(state, record.queue, now, ready=True)
+    elif record.state == BLOCKED:
+        # The job got a child while it waited for the signal. It stays blocked by that child, so
+        # only remove its delay.
+        record.run_at_ms = now
+        mark(record.queue, record)

@@ -1,0 +1,1 @@
+"""The operations on jobs and queues, as calls of the functions in `sql/`."""

@@ -1,0 +1,291 @@
+"""`Peer`: the owner's side of one connected process."""
+
+from __future__ import annotations
+
+import logging
+import os
+import sys
+import threading
+from collections.abc import Callable
+from dataclasses import fields, replace
+from functools import partial
+from itertools import count
+from typing import Any
+
+from bunqueue_py._util.reprs import shown
+from bunqueue_py._util.version import library_version
+from bunqueue_py.config import ManagerConfig
+from bunqueue_py.engines.memory.engine import MemoryEngine
+from bunqueue_py.engines.memory.operations import MemoryOperations
+from bunqueue_py.engines.memory.ops import locking, stall_detection
+from bunqueue_py.engines.operations import RESULT_IF_ENDED, Operations, OutboxOperations
+from bunqueue_py.engines.runtime.webhooks import Webhooks
+from bunqueue_py.engines.shared.add_request import ADD, pack_added, unpack_options
+from bunqueue_py.engines.shared.codec import Codec, Encoded
+from bunqueue_py.engines.shared.ipc.channel import Connection
+from bunqueue_py.engines.shared.ipc.transport import Disconnected
+from bunqueue_py.engines.shared.owner.handlers import (
+    CurrentChange,
+    PeerChanges,
+    PeerReaders,
+    PeerRuns,
+    PeerWorkers,
+)
+from bunqueue_py.engines.shared.owner.notices import Notices
+from bunqueue_py.engines.shared.owner.takeover import Takeover
+from bunqueue_py.engines.shared.protocol import (
+    MESSAGES,
+    REPORT_MESSAGES,
+    Handshake,
+    Notice,
+    Packed,
+    WatchEnded,
+)
+from bunqueue_py.errors import (
+    BunqueueError,
+    CronExtraError,
+    ManagerClosedError,
+    StorageError,
+    ValidationError,
+)
+
+_log = logging.getLogger("bunqueue_py.share")
+
+OPERATIONS = Operations.__abstractmethods__ | OutboxOperations.__abstractmethods__
+ENGINE_CALLS = "health", "next_due", "backup", "verify", "new_worker_name"
+"""The methods of `Engine` that only the owner can answer."""
+_CLAIM = PeerRuns.claim.__name__
+_ACK_AND_CLAIM = PeerRuns.ack_and_claim.__name__
+_STARTS_JOBS = _CLAIM, _ACK_AND_CLAIM, PeerRuns.begin.__name__
+
+
+def settings_of(config: ManagerConfig) -> dict[str, str]:
+    """The owner's settings that also apply to connected processes."""
+    return {
+        field.name: shown(getattr(config, field.name))
+        for field in fields(config)
+        if field.name not in ("serializer", "tracing")
+    }
+
+
+class Peer:
+    """Passes each request of one process to its handler, and cleans up when the process exits.
+    `deliver` sends a notice to the process."""
+
+    def __init__(
+        self,
+        engine: MemoryEngine,
+        number: int,
+        pid: int,
+        takeover: Takeover,
+        deliver: Callable[[list[Any], list[bytes]], None],
+    ) -> None:
+        self._engine = engine
+        self._takeover = takeover
+        self._deliver = deliver
+        self.pid = pid
+        config = engine.state.config
+        limit = engine.state.max_data_bytes
+        self.handshake = Handshake(
+            number, os.getpid(), limit, config.max_timeline, settings_of(config)
+        )
+        self.connections: set[Connection] = set()
+        self._is_disconnected = False
+        #: the connections with an unanswered request that changes or starts jobs
+        self.changing: set[Connection] = set()
+        #: set when `on_exit` has cleaned up
+        self.has_exited = threading.Event()
+        self._codec = Codec()
+        #: Notices are queued under shard locks, so a separate thread sends them.
+        self.notices = Notices(f"peer-{number}", self._send_notice, engine.clock.timeline_ms)
+        self._token_prefix = f"{engine.state.new_token()}."
+        tokens = count(1)
+        current = CurrentChange()
+        # The process's requests use the owner's state, except that data and results stay encoded,
+        # tokens get a prefix that identifies the process, and new jobs get the ids that it chose.
+        state = replace(
+            engine.state,
+            dumps=Encoded.dumps,
+            dumps_result=Encoded.dumps,
+            loads=Encoded,
+            new_token=lambda: f"{self._token_prefix}{next(tokens)}",
+            new_id=lambda: (
+                current.unused_ids.pop() if current.unused_ids else engine.state.new_id()
+            ),
+            is_replay=lambda: current.is_resent,
+            manager=None,
+        )
+        self._changes = PeerChanges(engine, state, current)
+        self._workers = PeerWorkers(engine, pid, takeover)
+        self.readers = PeerReaders(engine, state, self.notices, takeover)
+        self._runs = PeerRuns(
+            engine,
+            state,
+            notices=self.notices,
+            takeover=takeover,
+            changes=self._changes,
+            workers=self._workers,
+        )
+        self._handlers = self._collect_handlers(MemoryOperations(state))
+        #: for each operation that ends runs, the handler that answers it when it is resent
+        self._run_endings: dict[str, Callable[..., object]] = {
+            Operations.ack_batch.__name__: self._runs.ack_batch_again,
+            _ACK_AND_CLAIM: self._runs.ack_and_claim_again,
+            Operations.release_unstarted.__name__: self._runs.release_unstarted_again,
+        }
+        for name in RESULT_IF_ENDED:
+            self._run_endings[name] = partial(self._runs.end_again, name, self._handlers[name])
+
+    def _collect_handlers(self, operations: MemoryOperations) -> dict[str, Callable[..., object]]:
+        """Everything that the process may request, by name."""
+        engine = self._engine
+        handlers = {name: getattr(operations, name) for name in OPERATIONS}
+        handlers |= {name: partial(getattr(MemoryEngine, name), engine) for name in ENGINE_CALLS}
+        for name in Webhooks.__abstractmethods__:
+            handlers[name] = partial(self._call_webhooks, name)
+        for part in self._changes, self._workers, self._runs, self.readers:
+            for name, method in vars(type(part)).items():
+                if method in MESSAGES:
+                    handlers[name] = getattr(part, name)
+        return handlers
+
+    def _call_webhooks(self, name: str, *args: object) -> object:
+        """Calls a method of the engine's `webhooks`. Looks that attribute up on each call, because
+        the engine does not have it yet during a takeover."""
+        return getattr(self._engine.webhooks, name)(*args)
+
+    def start(self) -> None:
+        """Begins to send notices. Without threads, the caller drains `notices` instead."""
+        if self._engine.runs_threads:
+            self.notices.start()
+
+    def _send_notice(self, notice: Notice) -> None:
+        if isinstance(notice, WatchEnded):
+            # The process will act on the job's outcome, so a kill must not undo the outcome.
+            locking.journal_or_commit(self._engine.state)
+        try:
+            self._deliver(*self._codec.pack((type(notice).__name__, *notice)))
+        except Disconnected:
+            self.notices.end()
+
+    def serve(self, connection: Connection) -> None:
+        """Answers the next request of that connection."""
+        values, blobs = connection.receive()
+        if values[1] != "call" or values[0] in _STARTS_JOBS:
+            self.changing.add(connection)
+        try:
+            self._send_reply(connection, values[0], self.answer(values, blobs))
+        finally:
+            self.changing.discard(connection)
+
+    def _send_reply(self, connection: Connection, name: str, reply: Packed) -> None:
+        try:
+            connection.send(*reply)
+        except (Disconnected, ValidationError) as error:
+            if name in (_CLAIM, _ACK_AND_CLAIM):
+                ok, result = self._codec.unpack(*reply)
+                if ok:
+                    *_, jobs, _ = result
+                    self._runs.requeue(jobs)
+            if isinstance(error, Disconnected):
+                raise
+            connection.send(*self._codec.pack((False, error)))  # The reply was too long.
+
+    def answer(self, values: list[Any], blobs: list[bytes]) -> Packed:
+        """Runs a request in the format of `Request.values`, and returns a packed `Reply`."""
+        name, mode, ids = values[:3]
+        takeover = self._takeover
+        if not takeover.ended.is_set() and mode != "resend" and name not in REPORT_MESSAGES:
+            (takeover.ended if name == _CLAIM else takeover.opened).wait()
+        if self._is_disconnected:
+            raise Disconnected
+        try:
+            if name == ADD:
+                return self._add(values, blobs)
+            # Check the name before unpacking: an unknown operation may use unknown classes too.
+            if name not in self._handlers:
+                raise _unknown_operation_error(name)
+            options, *args = self._codec.unpack(values[3:], blobs)
+            handler = self._handlers[name]
+            options = options or {}
+            if mode == "call":
+                result = handler(*args, **options)
+            elif mode == "resend":
+                handler = self._run_endings.get(name, handler)
+                result = self._changes.make_again(handler, args, options, ids.split())
+            else:
+                # The end of a run is never refused, because its handler has done the work already.
+                if name not in self._run_endings:
+                    self._changes.check_can_journal()
+                result = self._changes.make(handler, args, options, ids.split())
+            return self._codec.pack((True, result))
+        except CronExtraError:
+            return self._codec.pack((False, _cron_extra_error()))
+        except Exception as error:
+            if not isinstance(error, (BunqueueError, TypeError, ValueError)):
+                _log.exception("a call of process %d failed", self.pid)
+            return self._codec.pack((False, error))
+
+    def _add(self, values: list[Any], blobs: list[bytes]) -> Packed:
+        _, mode, job_id, queue, name = values[:5]
+        options = unpack_options(self._codec, values, blobs)
+        if mode == "resend":
+            # The job may have run since, so the sender cannot build it from a summary.
+            job = self._changes.add_again(job_id, queue, name, blobs[-1], options)
+            return self._codec.pack((True, job))
+        job = self._changes.add(job_id, queue, name, blobs[-1], options)
+        return pack_added(self._codec, values, job)
+
+    def stop_answering(self) -> None:
+        """Refuses further calls, and ends the claims that wait. Calls in progress are answered."""
+        self._is_disconnected = True
+        self._runs.cancel_all_waits()
+
+    def disconnect(self) -> None:
+        """Ends the connections. The runs of the process continue: if the owner is closing, the
+        process reports them to the next owner."""
+        self.stop_answering()
+        self.notices.end()
+        for connection in list(self.connections):
+            connection.end()
+
+    def on_exit(self, *, clean_exit: bool) -> None:
+        """Cleans up after the process has closed its manager (`clean_exit`) or has died. The runs
+        of a dead process are lost."""
+        self.disconnect()
+        self.readers.forget_all()
+        try:
+            self._workers.clear_group_limits()
+            if not clean_exit:
+                why = f"process {self.pid}, which ran it, has died"
+                stall_detection.end_runs_of_process(self._engine.state, self.holds_token, why)
+            self._workers.detach_all(died=not clean_exit)
+        except (ManagerClosedError, StorageError):
+            pass  # The owner is closing. It requeues the jobs, or else the next owner does.
+        finally:
+            self.has_exited.set()
+
+    def extend_locks(self, frozen_ms: int) -> None:
+        """Extends the leases of a frozen process by `frozen_ms`, and keeps its stale workers."""
+        stall_detection.extend_leases(self._engine.state, self.holds_token, frozen_ms)
+        self._workers.postpone_removal()
+
+    def holds_token(self, token: str) -> bool:
+        """Whether the token is that of a run which this process has claimed or reported."""
+        return token.startswith(self._token_prefix) or token in self._runs.adopted_tokens
+
+
+def _unknown_operation_error(name: str) -> StorageError:
+    return StorageError(
+        f"process {os.getpid()}, which owns the shared file, runs bunqueue_py {library_version()}, "
+        f"which does not have the operation {shown(name)}: restart that process with the version "
+        "of this one"
+    )
+
+
+def _cron_extra_error() -> CronExtraError:
+    return CronExtraError(
+        f"process {os.getpid()}, which owns the shared file, needs the extra 'cron' for cron "
+        f"expressions: pip install 'bunqueue-py[cron]' in its environment ({sys.prefix}), and "
+        "restart that process. every= needs no extra"
+    )

@@ -1,0 +1,173 @@
+"""Reads, describes and retries flows for the command line and the dashboard."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Callable, Collection, Sequence
+from typing import NamedTuple
+
+from bunqueue_py.client.arguments import MAX_PAGE
+from bunqueue_py.client.base_manager import BaseManager
+from bunqueue_py.client.readonly import ReadonlyManager
+from bunqueue_py.engines.operations import Queries
+from bunqueue_py.errors import JobStateError
+from bunqueue_py.job import Job
+from bunqueue_py.model.bulk import Unfinished
+from bunqueue_py.model.dependency_status import edges_of
+from bunqueue_py.model.failure import CANCELLED_REASONS, one_line
+from bunqueue_py.model.search import ALL_JOBS
+from bunqueue_py.types import JobCounts, JobState
+
+MAX_NAMED = 10
+"""How many jobs the command and the dashboard show in a list of related jobs."""
+_FAILED_DEPENDENCY = re.compile(r"(?:child|dependency) ([0-9a-f-]{36}) of queue ")
+_MAX_READS = 10
+"""How many jobs are read at most to trace an error back to the first failure. One is enough unless
+the error's text was shortened."""
+
+
+class Dependents(NamedTuple):
+    """The ids of the jobs that depend on a given job and have not completed, oldest first.
+
+    - `direct`: the job's parent and direct dependents.
+    - `last`: the direct or indirect dependents on which no other of these jobs depends.
+    """
+
+    direct: list[str]
+    last: list[str]
+
+
+def dependents_of(manager: BaseManager, job_id: str) -> Dependents:
+    above = manager._engine.dependents_above(job_id)
+    last = {other for others in above.values() for other in others if other not in above}
+    return Dependents(sorted(above.get(job_id, ())), sorted(last))
+
+
+def jobs_to_name(manager: BaseManager, ids: list[str]) -> list[Job]:
+    """Reads the first `MAX_NAMED` of these jobs, to show them in a list of related jobs."""
+    return manager._engine.get_many(ids[:MAX_NAMED])
+
+
+def unfinished_in(engine: Queries, queues: Collection[str]) -> Unfinished:
+    """Returns what `cancel_all` needs in order to cancel dependents first and running jobs last:
+    the dependencies of each `waiting-children` job in `queues`, and the ids of the running jobs."""
+    dependencies = {
+        job.id: (*job.depends_on, *job.children_ids)
+        for queue in sorted(queues)
+        for job in engine.iter_jobs(queue, [JobState.WAITING_CHILDREN])
+    }
+    running: set[str] = set()
+    for queue in queues:
+        running.update(engine.select_ids(queue, [JobState.ACTIVE], ALL_JOBS, None, MAX_PAGE))
+    return Unfinished(dependencies, running)
+
+
+def counts_of(manager: BaseManager, jobs: Sequence[Job]) -> JobCounts:
+    """Counts a flow's jobs by state. `jobs` is the result of `Flow.jobs()`.
+
+    Reads the flow again only if some of its jobs were deleted. A read-only view cannot tell how the
+    deleted jobs had ended, and leaves them out.
+    """
+    ids = {job.id for job in jobs}
+    has_deleted = any(other not in ids for job in jobs for other, _ in edges_of(job))
+    if has_deleted and not isinstance(manager, ReadonlyManager):
+        return jobs[0].flow().counts()
+    return JobCounts(**Counter(str(job.state).replace("-", "_") for job in jobs))
+
+
+def progress_text(counts: JobCounts) -> str:
+    """Returns the counts as a sentence.
+
+    >>> progress_text(JobCounts(completed=199, failed=1))
+    '199 of 200 completed, 1 failed'
+    """
+    parts = [f"{counts.completed:,} of {counts.total:,} completed"]
+    if counts.failed:
+        parts.append(f"{counts.failed:,} failed")
+    if counts.active:
+        parts.append(f"{counts.active:,} running")
+    return ", ".join(parts)
+
+
+def may_quote_failure(reason: str | None, error: str | None) -> bool:
+    """Whether a job's error text may quote the error of another job: a failed dependency, or a
+    failed child that the job started with `steps.start`."""
+    return reason == "dependency_failed" or (error or "").startswith("StepFailedError: ")
+
+
+class FirstFailures:
+    """Finds the job that failed first, for jobs that have failed because of a dependency.
+
+    An instance caches what it reads. Use one instance for a whole list of failed jobs, because
+    thousands of them may have failed due to the same job, which may be large. `error_of` returns
+    the text to display for a job's error.
+    """
+
+    def __init__(
+        self, manager: BaseManager, error_of: Callable[[Job], str | None] = lambda job: job.error
+    ) -> None:
+        self._manager = manager
+        self._error_of = error_of
+        self._read_jobs: dict[str, tuple[str | None, str]] = {}
+
+    def describe(self, reason: str | None, error: str | None) -> str:
+        """Traces a job's error back through its dependencies to the job that failed first, and
+        returns "<name> failed: <error>" for that first job. Returns "" if no other job has caused
+        the error, or if the first job has since been retried or deleted."""
+        job_id = _quoted_job(reason, error)
+        text = ""
+        for _ in range(_MAX_READS):
+            if job_id is None:
+                break
+            if job_id not in self._read_jobs:
+                self._read_jobs[job_id] = self._read(job_id)
+            job_id, text = self._read_jobs[job_id]
+        return text
+
+    def summary(self, reason: str | None, error: str | None) -> str:
+        """Returns a job's error in one line. If a failed dependency has caused the error, returns
+        the name and error of the job that failed first instead, if that job is found."""
+        return one_line(self.describe(reason, error) or error or "")
+
+    def _read(self, job_id: str) -> tuple[str | None, str]:
+        """Reads one job in a chain of failures. Returns `(id, "")` if the job has failed because of
+        the job with that id, and `(None, description)` if it has failed by itself. Returns
+        `(None, "")` if the job was retried or deleted."""
+        job = self._manager.get_job(job_id)
+        if job is None or job.state != "failed":
+            return None, ""
+        if earlier_id := _quoted_job(job.failed_reason, job.error):
+            return earlier_id, ""
+        return None, f"{job.name} failed: {self._error_of(job)}"
+
+
+def _quoted_job(reason: str | None, error: str | None) -> str | None:
+    # A job's error quotes the error of its failed dependency, and so on, so the last id belongs to
+    # the earliest quoted failure. Parsing the text is cheaper than reading the flow.
+    ids = _FAILED_DEPENDENCY.findall(error or "") if may_quote_failure(reason, error) else []
+    return ids[-1] if ids else None
+
+
+def retry_flow(
+    manager: BaseManager, job_id: str, include_cancelled: bool, if_cancelled: str
+) -> int:
+    """Retries the job's flow, and returns the number of retried jobs. Rewords the errors of
+    `Flow.retry` for an operator, who cannot follow advice to call Python methods. `if_cancelled` is
+    the advice to give if a cancelled job prevents the retry."""
+    try:
+        return manager._flow(job_id).retry(include_cancelled=include_cancelled)
+    except JobStateError as error:
+        match error._obstacle:
+            case ("deleted", _):
+                why = f"the flow needs job {error.job_id}, which was deleted. Start the flow anew"
+            case ("at_most_once", name):
+                why = (
+                    f"job {error.job_id} ({name}) may run at most once, and has started. Check "
+                    "whether its work was done. If not, retry that job by itself, and then the flow"
+                )
+            case (reason, name) if reason in CANCELLED_REASONS:
+                why = f"job {error.job_id} ({name}) was {reason}. {if_cancelled}"
+            case _:
+                raise
+        raise JobStateError(f"nothing was retried: {why}", job_id=error.job_id) from None

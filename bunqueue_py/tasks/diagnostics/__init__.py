@@ -1,0 +1,1 @@
+"""Warnings of declarations and calls of tasks that are probably mistakes."""

@@ -1,0 +1,1 @@
+"""`Task.map` and `Task.amap`, and their checkpoints. Start at `mapping.py`."""

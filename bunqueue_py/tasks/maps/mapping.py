@@ -1,0 +1,334 @@
+"""`Task.map` and `Task.amap`: a job for each input, with a bounded number of unread results."""
+
+from __future__ import annotations
+
+import logging
+import os
+import weakref
+from collections import deque
+from collections.abc import AsyncGenerator, AsyncIterable, Callable, Generator, Iterable
+from itertools import count, cycle, islice, repeat
+from typing import TYPE_CHECKING, Any, Protocol
+
+from bunqueue_py._util.concurrency import forks
+from bunqueue_py._util.durations import timeout_to_ms
+from bunqueue_py._util.reprs import shown
+from bunqueue_py._util.setting_warnings import warn_once
+from bunqueue_py.client.job_traceback import chain_job_traceback
+from bunqueue_py.errors import (
+    BunqueueError,
+    JobFailedError,
+    JobNotFoundError,
+    ManagerClosedError,
+    ResultExpiredError,
+    ValidationError,
+)
+from bunqueue_py.job import Job
+from bunqueue_py.model.checks import checked_bool, checked_int
+from bunqueue_py.model.options import MAX_BATCH
+from bunqueue_py.tasks.maps.jobs import MapJobs
+from bunqueue_py.tasks.on_failure import is_async_function
+from bunqueue_py.types import Duration, PathInput
+
+if TYPE_CHECKING:
+    import asyncio
+
+    from bunqueue_py.client.manager import QueueManager
+    from bunqueue_py.tasks.task import Task
+
+_log = logging.getLogger("bunqueue_py")
+
+_Input = tuple[Any, ...] | Exception | None
+"""An input as `Calls.capture` returns it, the exception that reading an input has raised, or `None`
+after the last input."""
+
+
+class Calls(Protocol):
+    """The calls of one map, from their inputs to their results. Only `work` and `close` may block,
+    so that `map` and `amap` can share all other steps."""
+
+    #: the next results to yield
+    ready: deque[Any]
+    jobs: MapJobs
+
+    def unread(self) -> int:
+        """How many inputs were taken whose results have not been yielded."""
+
+    def room(self) -> int:
+        """How many inputs to read now."""
+
+    def capture(self, arguments: tuple[Any, ...]) -> tuple[Any, ...]:
+        """Converts an input for `take`, before the next input is read."""
+
+    def take(self, inputs: Iterable[Any]) -> bool:
+        """Accepts captured inputs. Returns whether `work` is needed."""
+
+    def work(self) -> None: ...
+
+    def next_wait(self, time_left: float | None) -> tuple[Job, float | None] | None:
+        """The job to wait for, if any, and the timeout of that wait."""
+
+    def note_result(self, result: Any) -> None:
+        """Receives the result of the job that `next_wait` has chosen."""
+
+    def note_error(self, error: BunqueueError) -> None:
+        """Handles an error from waiting for the job of `next_wait`. Raises if the error ends the
+        map."""
+
+    def close(self) -> None: ...
+
+
+class PlainCalls:
+    """`Calls` without a checkpoint. A job stays in the window until its result is yielded."""
+
+    def __init__(
+        self, task: Task[..., Any], manager: QueueManager, size: int, return_exceptions: bool
+    ) -> None:
+        self._manager = manager
+        self._return_exceptions = return_exceptions
+        self.ready: deque[Any] = deque()
+        self.jobs = MapJobs(task, manager, size)
+
+    def unread(self) -> int:
+        return len(self.jobs.added)
+
+    def room(self) -> int:
+        return self.jobs.room()
+
+    def capture(self, arguments: tuple[Any, ...]) -> tuple[Any, ...]:
+        return arguments
+
+    def take(self, inputs: Iterable[tuple[Any, ...]]) -> bool:
+        for arguments in inputs:
+            row = self.jobs.next_row(arguments)
+            self.jobs.unadded.append((row.position, row))
+        return self.jobs.should_add()
+
+    def work(self) -> None:
+        self.jobs.add()
+
+    def next_wait(self, time_left: float | None) -> tuple[Job, float | None]:
+        return self.jobs.added[self.jobs.oldest()], time_left
+
+    def note_result(self, result: Any) -> None:
+        self.jobs.forget(self.jobs.oldest())
+        self.ready.append(result)
+
+    def note_error(self, error: BunqueueError) -> None:
+        data = self.jobs.results.get(self.jobs.oldest())
+        if isinstance(error, (ResultExpiredError, JobNotFoundError)) and data is not None:
+            self.note_result(self._manager.decode(data))
+        elif isinstance(error, JobFailedError) and self._return_exceptions:
+            self.note_result(error)
+        else:
+            raise error
+
+    def close(self) -> None:
+        self.jobs.close()
+
+
+class Window:
+    """One call of `map` or `amap`. Checks its options, and runs the loop that reads inputs, adds
+    their jobs and yields the results."""
+
+    _manager: QueueManager
+
+    def __init__(
+        self,
+        task: Task[..., Any],
+        size: int,
+        timeout: Duration | None,
+        return_exceptions: bool,
+        checkpoint: PathInput | None,
+        rerun: Callable[[Any], object] | None,
+    ) -> None:
+        self._task = task
+        self._size = checked_int(size, "window", 1, MAX_BATCH)
+        self._timeout_ms = timeout_to_ms(timeout)
+        self._deadline = 0
+        self._return_exceptions = checked_bool(return_exceptions, "return_exceptions")
+        if checkpoint == "" or not isinstance(checkpoint, str | bytes | os.PathLike | None):
+            raise ValidationError(f"checkpoint must be a file's path, not {shown(checkpoint)}")
+        self._checkpoint = None if checkpoint is None else os.path.abspath(os.fsdecode(checkpoint))
+        if rerun is not None and (not callable(rerun) or is_async_function(rerun)):
+            raise ValidationError(f"rerun must be a plain function, not {shown(rerun)}")
+        if rerun is not None and checkpoint is None:
+            raise ValidationError(
+                "rerun chooses among the results of a checkpoint: pass checkpoint=..."
+            )
+        if isinstance(rerun, type) and issubclass(rerun, BaseException):
+            warn_once(
+                f"rerun takes a function of a result, so {rerun.__name__} makes every finished row "
+                "run again. Leave it out: failed rows run again anyway"
+            )
+        self._rerun = rerun
+
+    def results(self, inputs: Iterable[tuple[Any, ...]]) -> Generator[Any, None, None]:
+        self._warn_if_dropped("map")
+        return self._results(inputs)
+
+    def results_async(self, iterables: Iterable[Any]) -> AsyncGenerator[Any, None]:
+        self._warn_if_dropped("amap")
+        return self._results_async(iterables)
+
+    def _warn_if_dropped(self, method: str) -> None:
+        """Arranges a warning in case the caller never iterates over the map. This needs a
+        finalizer: a generator that never starts runs no `finally`, but it does release this
+        object."""
+        text = (
+            "%s.%s(...) was never read, so it enqueued nothing: iterate over its results, or "
+            "call delay() for each input"
+        )
+        self._unread_warning = weakref.finalize(self, _log.warning, text, self._task.name, method)
+
+    def _results(self, inputs: Iterable[tuple[Any, ...]]) -> Generator[Any, None, None]:
+        self._unread_warning.detach()
+        calls = self._begin(self._task._tasks.manager)
+        rest = iter(inputs)
+        try:
+            while True:
+                if calls.take(calls.capture(arguments) for arguments in islice(rest, calls.room())):
+                    calls.work()
+                if not calls.unread():
+                    return
+                if wait := calls.next_wait(self._time_left()):
+                    try:
+                        calls.note_result(self._manager.wait_for(*wait))
+                    except BunqueueError as error:
+                        calls.note_error(error)
+                if calls.ready:
+                    yield calls.ready.popleft()
+        except JobFailedError as error:
+            chain_job_traceback(error)  # Raising a saved error may have replaced its context.
+            raise
+        finally:
+            self._manager._outside_locks(calls.close)
+
+    async def _results_async(self, iterables: Iterable[Any]) -> AsyncGenerator[Any, None]:
+        import asyncio
+
+        self._unread_warning.detach()
+        manager = await self._task._tasks._manager_off_loop()
+        await manager._connect_async()
+        calls = self._begin(manager)
+        run_work, run_close = manager._add_async, manager._call_async
+        if self._checkpoint is not None and manager.backend.runs_threads:
+            run_work = run_close = self._off_loop
+        # A separate asyncio task reads the inputs, so that a slow source delays no result.
+        inputs: asyncio.Queue[_Input] = asyncio.Queue(max(1, calls.jobs.size // 2))
+        reading = asyncio.ensure_future(_read_inputs(iterables, calls, inputs))
+        working: asyncio.Future[None] | None = None
+        try:
+            while True:
+                if calls.take(await _arrived(inputs, calls)):
+                    # A cancelled add still takes effect, and its jobs must be removed too.
+                    working = asyncio.ensure_future(run_work(calls.work))
+                    await asyncio.shield(working)
+                if not calls.unread():
+                    return
+                if wait := calls.next_wait(self._time_left()):
+                    try:
+                        calls.note_result(await manager.wait_for_async(*wait))
+                    except BunqueueError as error:
+                        calls.note_error(error)
+                if calls.ready:
+                    yield calls.ready.popleft()
+        except JobFailedError as error:
+            chain_job_traceback(error)  # Raising a saved error may have replaced its context.
+            raise
+        finally:
+            reading.cancel()
+            if working is not None and not working.done():
+                await asyncio.wait([working])
+            try:
+                await run_close(calls.close)
+            except ManagerClosedError:
+                calls.close()  # A closed manager has no threads.
+
+    async def _off_loop(self, call: Callable[[], Any]) -> Any:
+        """Runs `call` on another thread, because a checkpoint waits for the disk even if the queue
+        is in memory."""
+        return await self._manager.backend.off_loop(call)
+
+    def _begin(self, manager: QueueManager) -> Calls:
+        if manager._transaction():
+            raise ValidationError(
+                "map waits for its jobs, which cannot run before the commit: call it outside of "
+                "joining()"
+            )
+        self._manager = manager
+        self._deadline = manager.backend.clock.timeline_ms() + (self._timeout_ms or 0)
+        settings = self._task, manager, self._size, self._return_exceptions
+        if self._checkpoint is None:
+            return PlainCalls(*settings)
+        with forks.barrier:  # A child that is forked during this import could never finish it.
+            from bunqueue_py.tasks.maps.resumable_calls import ResumableCalls
+
+        return ResumableCalls(*settings, self._checkpoint, self._rerun)
+
+    def _time_left(self) -> float | None:
+        if self._timeout_ms is None:
+            return None
+        return max(0, self._deadline - self._manager.backend.clock.timeline_ms()) / 1000
+
+
+def checked_inputs(task_name: str, iterables: tuple[Any, ...]) -> list[Any]:
+    """Returns the inputs of a map, or raises `TypeError` if there are none. A `str` or `dict` may
+    have been meant as a single value. So it is wrapped to warn at its end, if another input is
+    known to have more items at that point."""
+    if not iterables:
+        raise TypeError("map() needs an iterable for each of the task's required arguments")
+    # Other classes are not asked for their length, since a Django `QuerySet` would run its query.
+    longest = max((len(each) for each in iterables if isinstance(each, list | tuple)), default=0)
+    inputs = list(iterables)
+    follows_finite_input = False
+    for position, each in enumerate(iterables):
+        is_short = isinstance(each, str | dict) and len(each) < longest
+        # `zip` reaches the end of an input only if all inputs before it have given another item.
+        if is_short or (isinstance(each, str) and follows_finite_input):
+            inputs[position] = _warning_at_end(task_name, each)
+        follows_finite_input |= not isinstance(each, count | cycle | repeat)
+    return inputs
+
+
+def _warning_at_end(task_name: str, value: str | dict[Any, Any]) -> Iterable[Any]:
+    yield from value
+    item = "letter of a str" if isinstance(value, str) else "key of a dict"
+    warn_once(
+        f"a map of {task_name!r} passes one {item} to each call, and ends with the last although "
+        "another input has more items. To pass the whole value, write itertools.repeat(value)"
+    )
+
+
+async def _arrived(inputs: asyncio.Queue[_Input], calls: Calls) -> list[tuple[Any, ...]]:
+    """The inputs that have arrived. Waits for one only if there is no result to wait for."""
+    taken: list[tuple[Any, ...]] = []
+    while len(taken) < calls.room() and not (inputs.empty() and (taken or calls.unread())):
+        item = await inputs.get()
+        if item is None:
+            inputs.put_nowait(None)  # The next call must see the end too.
+            break
+        if isinstance(item, Exception):
+            raise item
+        taken.append(item)
+    return taken
+
+
+async def _read_inputs(
+    iterables: Iterable[Any], calls: Calls, inputs: asyncio.Queue[_Input]
+) -> None:
+    """Zips plain and asynchronous iterables, and puts the arguments of each call into `inputs`. The
+    last item is `None`, or the exception that has stopped the reading."""
+    try:
+        sources: list[Any] = [
+            aiter(i) if isinstance(i, AsyncIterable) else iter(i) for i in iterables
+        ]
+        while True:
+            values = []
+            for source in sources:
+                values.append(await anext(source) if hasattr(source, "__anext__") else next(source))
+            await inputs.put(calls.capture(tuple(values)))
+    except (StopIteration, StopAsyncIteration):
+        await inputs.put(None)
+    except Exception as error:
+        await inputs.put(error)

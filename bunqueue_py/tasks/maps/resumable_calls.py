@@ -1,0 +1,389 @@
+"""The calls of `Task.map(checkpoint=...)`.
+
+Each result moves from the engine to the checkpoint when its job ends, in any order. So the window
+holds only unfinished jobs, and a slow job stalls no others. A result that was not moved in time
+stays in the engine, where the next map finds the job by its custom id and *adopts* it.
+"""
+
+from __future__ import annotations
+
+import logging
+import os
+import threading
+from collections import deque
+from collections.abc import Callable, Iterable
+from contextlib import closing, suppress
+from hashlib import sha256
+from shutil import rmtree
+from tempfile import mkdtemp
+from typing import TYPE_CHECKING, Any, NamedTuple
+from weakref import WeakKeyDictionary, finalize
+
+from bunqueue_py._util.display import counted
+from bunqueue_py.client.diagnostics.missing_worker import WARN_AFTER_MS
+from bunqueue_py.client.waiting.failed_setups import FIRST_CHECK_MS
+from bunqueue_py.errors import (
+    BunqueueError,
+    JobFailedError,
+    JobNotFoundError,
+    ResultExpiredError,
+    SerializationError,
+    StorageCorruptError,
+    StorageError,
+    ValidationError,
+    WaitTimeoutError,
+)
+from bunqueue_py.job import Job
+from bunqueue_py.model.row_spec import RowSpec
+from bunqueue_py.storage.checkpoint import Checkpoint
+from bunqueue_py.tasks.maps.digests import Digests, source_digest
+from bunqueue_py.tasks.maps.jobs import MapJobs, name_row
+from bunqueue_py.tasks.maps.run_isolation import OtherWorkers, custom_id_of, removed_ids
+from bunqueue_py.types import JobState
+
+if TYPE_CHECKING:
+    from bunqueue_py.client.manager import QueueManager
+    from bunqueue_py.tasks.task import Task
+
+_log = logging.getLogger("bunqueue_py")
+
+WINDOWS_AHEAD = 100
+"""How many windows of inputs may be read while the next result is missing."""
+_READY_BYTES = 1 << 20
+"""Once the results in `ready` have this size, further ones stay in the file."""
+_SYNC_EVERY_MS = 3_000
+_SYNC_PAUSE_FACTOR = 20
+"""On a slow disk, the pause after a sync is this many times as long as the sync."""
+_NO_RESULT = (JobFailedError, JobNotFoundError, ResultExpiredError, SerializationError)
+
+_test_folders: WeakKeyDictionary[object, str] = WeakKeyDictionary()
+
+
+class _Input(NamedTuple):
+    spec: RowSpec
+    data: bytes
+    digest: bytes
+
+
+class _Call(NamedTuple):
+    key: bytes
+    spec: RowSpec
+
+
+class ResumableCalls:
+    """`Calls` with a checkpoint. The checkpoint gives each call its number and key."""
+
+    def __init__(
+        self,
+        task: Task[..., Any],
+        manager: QueueManager,
+        size: int,
+        return_exceptions: bool,
+        path: str,
+        rerun: Callable[[Any], object] | None,
+    ) -> None:
+        self._task = task
+        self._manager = manager
+        self._return_exceptions = return_exceptions
+        self._rerun = rerun
+        self._other_workers = OtherWorkers(manager, task.queue, path)
+        self._removed_ids = removed_ids.setdefault(self, set())
+        self._now_ms = manager.backend.clock.timeline_ms
+        self._sync_at_ms = self._now_ms() + _SYNC_EVERY_MS
+        # The results of a test must not get into the application's file.
+        on_harness = manager.backend.is_harness
+        self._is_test = on_harness or bool(task._stubs)
+        self._path = _test_path(manager if on_harness else self, path) if self._is_test else path
+        self._file: Checkpoint | None = None
+        self._job_prefix = ""
+        self._encode = manager.backend.encode
+        self._digests = Digests(task.queue, task._fn, manager.backend.serializer)
+        self.jobs = MapJobs(task, manager, size, reports_ends=True)
+        self._inputs: list[_Input] = []
+        self.ready: deque[Any] = deque()
+        self._ready_bytes = 0
+        #: the numbers and keys of the calls whose results are not in `ready` yet, in the order of
+        #: the inputs
+        self._order: deque[tuple[int, bytes]] = deque()
+        #: the calls that have no outcome yet
+        self._unfinished: dict[int, _Call] = {}
+        self._failures: dict[int, JobFailedError] = {}
+        self._idle_s = 0.0
+        self._is_last_wait = False
+        self._checks_setups = False
+        self._has_warned = False
+        # When an event loop ends, `close` can begin while `work` still runs on another thread.
+        self._lock = threading.Lock()
+
+    # -- reading inputs ------------------------------------------------------------------------
+
+    def unread(self) -> int:
+        return len(self.ready) + len(self._order)
+
+    def room(self) -> int:
+        limit = self.jobs.size * WINDOWS_AHEAD if self._is_blocked() else self.jobs.size // 2
+        return self.jobs.room() if self.unread() <= limit else 0
+
+    def _is_blocked(self) -> bool:
+        return not self.ready and bool(self._order) and self._order[0][0] in self._unfinished
+
+    def capture(self, arguments: tuple[Any, ...]) -> _Input:
+        spec = self.jobs.next_row(arguments)
+        options = spec.options
+        if self._task._at_most_once or options.get("custom_id") or options.get("deduplication"):
+            raise ValidationError(
+                "a checkpoint gives each input its own job, and runs failed inputs again, so "
+                f"{self._task!r} cannot have unique_by, deduplication, custom_id or at_most_once"
+            )
+        try:
+            data = self._encode(spec.data, "data")
+        except SerializationError as error:
+            name_row(error, spec.position)
+            raise
+        return _Input(spec, data, self._digests.of_call(spec, data))
+
+    def take(self, inputs: Iterable[_Input]) -> bool:
+        self._inputs = list(inputs)
+        return bool(self._inputs or self.jobs.ended or not self.ready or self._is_sync_due())
+
+    # -- using the file and the engine ---------------------------------------------------------
+
+    def work(self) -> None:
+        with self._lock:
+            file = self._file or self._open()
+            if self._removed_ids:
+                self._note_removed()
+            self._save_ended(file)
+            # The calls are committed before their jobs exist, so a new call has no job to adopt.
+            with file.transaction():
+                self._load_next(file)
+                missing = [self._enter(file, each) for each in self._inputs]
+            self._start(filter(None, missing))
+            if self._checks_setups and self._idle_s >= FIRST_CHECK_MS / 1000 and self.jobs.added:
+                self._manager._failed_setups.check([self.jobs.added[self.jobs.oldest()].id])
+            self._other_workers.check_if_due()
+            if self._is_sync_due():
+                self._sync(file)
+
+    def _note_removed(self) -> None:
+        """Marks a call as ended if `remove_leftovers` has removed its job. `work` then adds the job
+        again, so that the call does not wait behind a slow row."""
+        numbers = {job.id: number for number, job in self.jobs.added.items()}
+        for job_id in self._removed_ids.copy():
+            if job_id in numbers:
+                self.jobs.note_end(numbers[job_id])
+            else:
+                self._removed_ids.discard(job_id)
+
+    def _is_sync_due(self) -> bool:
+        return self._now_ms() >= self._sync_at_ms
+
+    def _sync(self, file: Checkpoint) -> None:
+        began_ms = self._now_ms()
+        file.sync()
+        now_ms = self._now_ms()
+        self._sync_at_ms = now_ms + max(_SYNC_EVERY_MS, _SYNC_PAUSE_FACTOR * (now_ms - began_ms))
+
+    def _start(self, missing: Iterable[tuple[int, RowSpec, bool]]) -> None:
+        for number, spec, may_have_job in missing:
+            if not (may_have_job and self._adopt(number, spec)):
+                self.jobs.unadded.append((number, spec))
+        if self.jobs.should_add():
+            self.jobs.add()
+
+    def _open(self) -> Checkpoint:
+        task = self._task
+        self._file = Checkpoint(self._path, self._manager.backend.serializer.name)
+        history = self._file.choose_task(
+            repr((task.queue, task.name)), source_digest(task._fn), self._digests.of_defaults()
+        )
+        self._job_prefix = history.job_prefix
+        found = f"{counted(history.results, 'result')} of {task.name!r} in {self._path}"
+        if history.results:
+            _log.info("resuming with %s", found)
+        if history.has_other_source:
+            _log.warning(
+                "found %s, but the function's source has changed since the first run. Results are "
+                "still used for rows with the same arguments and defaults; a new default makes "
+                "rows run again. To run all rows again, delete that file",
+                found,
+            )
+        return self._file
+
+    def _enter(self, file: Checkpoint, call: _Input) -> tuple[int, RowSpec, bool] | None:
+        """Registers a call in the checkpoint. Returns `None` if a stored result can be reused.
+        Otherwise returns the call's number, its job's spec, and whether the file knew the call."""
+        number, key, is_known = file.enter(call.digest)
+        if is_known and self._reuse_result(file, number, key):
+            return None
+        self._order.append((number, key))
+        self._unfinished[number] = _Call(key, call.spec)
+        # Restore the arguments, which the input iterable may have changed since their digest was
+        # computed.
+        call.spec.data = self._manager.decode(call.data)
+        custom_id = custom_id_of(self._job_prefix, key)
+        call.spec.options.update(custom_id=custom_id, remove_on_complete=False)
+        return number, call.spec, is_known
+
+    def _reuse_result(self, file: Checkpoint, number: int, key: bytes) -> bool:
+        """Queues the call's stored result to be yielded. Returns `False` if the call must run
+        instead. Even a result that is needed only later is decoded now, while the input is still
+        available to run the call again."""
+        try:
+            data = file.load(number, key)
+        except StorageCorruptError as error:
+            return self._reject_result(error)
+        if data is None:
+            return False
+        try:
+            result = self._manager.decode(data)
+        except Exception as error:  # The application's serializer may raise anything.
+            return self._reject_result(error)
+        if self._rerun is not None and self._rerun(result):
+            return False
+        if self._order or self._ready_bytes >= _READY_BYTES:
+            self._order.append((number, key))
+        else:
+            self.ready.append(result)
+            self._ready_bytes += len(data)
+        return True
+
+    def _reject_result(self, error: Exception) -> bool:
+        if not self._has_warned:
+            self._has_warned = True
+            _log.warning("calls with unreadable results in %s run again: %s", self._path, error)
+        return False
+
+    def _adopt(self, number: int, spec: RowSpec) -> bool:
+        with self.jobs.tracking() as found:
+            job = self._manager.get_job(queue=self._task.queue, custom_id=spec.options["custom_id"])
+            if job is None or job.state is JobState.FAILED or self._must_rerun(job):
+                return False  # The new job will replace a finished one.
+            job.duplicate = True  # The map that has added the job may still wait for it.
+            found[number] = job
+        if job.state is JobState.COMPLETED:
+            self.jobs.note_end(number)
+        return True
+
+    def _must_rerun(self, job: Job) -> bool:
+        if self._rerun is None or job.state is not JobState.COMPLETED:
+            return False
+        try:
+            result = job.result(0)
+        except (*_NO_RESULT, WaitTimeoutError):
+            return False  # `_read_outcome` deals with an adopted job that has no result.
+        return bool(self._rerun(result))
+
+    def _save_ended(self, file: Checkpoint) -> None:
+        jobs = self.jobs
+        for number in {jobs.ended.popleft() for _ in range(len(jobs.ended))}:
+            if number in jobs.added and number not in jobs.results:
+                self._read_outcome(number)
+        self._save_results(file)
+
+    def _read_outcome(self, number: int) -> None:
+        """Asks the engine about a job whose result has not come with an event."""
+        try:
+            self._keep_result(number, self.jobs.added[number].result(0))
+        except WaitTimeoutError:
+            pass  # Somebody has retried the job, or an outage has ended the wait for it.
+        except _NO_RESULT as error:
+            job = self.jobs.added[number]
+            if job.duplicate or job.id in self._removed_ids:
+                # Another map or a start of workers has removed the job, or a kill has used the
+                # job's last attempt.
+                self.jobs.unadded.append((number, self._unfinished[number].spec))
+            elif isinstance(error, JobFailedError):
+                self._failures[number] = error.with_traceback(None)
+                del self._unfinished[number]
+            else:
+                raise
+            self.jobs.forget(number)
+            self._idle_s = 0
+
+    def _keep_result(self, number: int, result: Any) -> None:
+        if number not in self.jobs.results:
+            self.jobs.note_end(number, self._manager.backend.encode(result))
+
+    def _save_results(self, file: Checkpoint) -> None:
+        # The listener adds results from other threads, and may be late for a forgotten job.
+        results = {n: data for n, data in self.jobs.results.copy().items() if n in self.jobs.added}
+        if not results:
+            return
+        if self._task._stubs and not self._is_test:
+            file.abandon_jobs()
+            raise ValidationError("task.fn was replaced during a map with a checkpoint")
+        with file.transaction():
+            file.save((n, self._unfinished[n].key, data) for n, data in results.items())
+        job_ids = [self.jobs.forget(number).id for number in results]
+        for number in results:
+            del self._unfinished[number]
+        self._idle_s = 0
+        with suppress(BunqueueError):  # The retention limits delete the jobs that stay.
+            self._manager.backend.remove_jobs(self._task.queue, job_ids, [JobState.COMPLETED])
+
+    def _load_next(self, file: Checkpoint) -> None:
+        if not self.ready:
+            self._ready_bytes = 0
+        while self._order and self._ready_bytes < _READY_BYTES:
+            number, key = self._order[0]
+            if number in self._unfinished:
+                return
+            if number not in self._failures:
+                data = file.load(number, key) or b""
+                self.ready.append(self._manager.decode(data))
+                self._ready_bytes += len(data)
+            elif self._return_exceptions:
+                self.ready.append(self._failures.pop(number))
+            elif self.ready:
+                return  # The earlier results must be yielded first.
+            else:
+                raise self._failures.pop(number)
+            self._order.popleft()
+
+    def close(self) -> None:
+        with self._lock:
+            self.jobs.close()
+            if self._file is not None:
+                with closing(self._file):
+                    with suppress(BunqueueError):  # The manager may have closed.
+                        self._save_ended(self._file)
+                    self._save_results(self._file)
+
+    # -- waiting -------------------------------------------------------------------------------
+
+    def next_wait(self, time_left: float | None) -> tuple[Job, float | None] | None:
+        """Returns the oldest job and how long to wait for it, or `None` if the map need not wait.
+        The wait is split into short slices, between which `work` refills the window."""
+        if not self._is_blocked() or (self._inputs and self.room() and time_left != 0):
+            return None
+        job = self.jobs.added[self.jobs.oldest()]
+        # Each timeout costs a search for its cause, so the slices grow while no job ends.
+        slice_s = min(0.01 + self._idle_s / 4, 0.5)
+        is_nearly_over = time_left is not None and time_left <= slice_s
+        self._is_last_wait = is_nearly_over or not self._manager.backend.runs_threads
+        if time_left is None and self._idle_s < WARN_AFTER_MS / 1000 <= self._idle_s + slice_s:
+            self._manager._missing_worker.check_soon(job)
+        self._checks_setups = time_left is None and self._manager._failed_setups.can_end_wait()
+        self._idle_s += slice_s
+        return job, time_left if self._is_last_wait else slice_s
+
+    def note_result(self, result: Any) -> None:
+        self._keep_result(self.jobs.oldest(), result)
+
+    def note_error(self, error: BunqueueError) -> None:
+        # A short wait fails at once during a storage outage. So pass the job on to `_read_outcome`,
+        # which waits for the storage like any other call.
+        is_outage = isinstance(error, StorageError) and not self._is_last_wait
+        if is_outage or isinstance(error, _NO_RESULT):
+            self.jobs.note_end(self.jobs.oldest())
+        elif self._is_last_wait or not isinstance(error, WaitTimeoutError):
+            raise error
+
+
+def _test_path(owner: object, path: str) -> str:
+    """A temporary file in place of `path`, which is deleted together with `owner`."""
+    if owner not in _test_folders:
+        _test_folders[owner] = mkdtemp()
+        finalize(owner, rmtree, _test_folders[owner], ignore_errors=True)
+    return os.path.join(_test_folders[owner], sha256(os.fsencode(path)).hexdigest())
