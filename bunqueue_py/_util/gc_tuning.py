@@ -1,4 +1,5 @@
-"""Keeps Python's garbage collector from examining very many new objects again and again."""
+"""Tunes Python's garbage collector, so that it does not examine very many new objects again and
+again."""
 
 from __future__ import annotations
 

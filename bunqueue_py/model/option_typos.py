@@ -1,4 +1,5 @@
-"""The message for an unknown job option, which suggests what the caller may have meant."""
+"""The message for a typo in the name of a job option, which suggests what the caller may have
+meant."""
 
 from collections.abc import Iterable
 

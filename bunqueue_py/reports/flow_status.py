@@ -1,4 +1,5 @@
-"""Reads, describes and retries flows for the command line and the dashboard."""
+"""Reads and describes the status of a flow, and retries flows, for the command line and the
+dashboard."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the command and the dashboard say about a job's times, options and origin."""
+"""The details of a job that the command and the dashboard show: its times, options and origin."""
 
 from __future__ import annotations
 

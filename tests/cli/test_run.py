@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from bunqueue_py import QueueManager, RateLimit, Tasks, Worker
-from bunqueue_py.cli.service.banner import Announcement
+from bunqueue_py.cli.service.banner import Banner
 from tests.engines.shared.keepers import service, write_app
 from tests.support import ROOT
 from tests.support.commands import COMMAND
@@ -217,7 +217,7 @@ def test_the_start_names_the_declared_limits() -> None:
 
         tasks.limits("default", rate_limit=RateLimit(120, per=60), concurrency=5)
         workers = tasks.workers()
-        Announcement(list(workers), lines.append).begin()
+        Banner(list(workers), lines.append).begin()
         with workers:
             until(lambda: any("runs until" in line for line in lines), "the last line")
     assert "'default', limits: concurrency=5, rate_limit=120 per 60 s" in "".join(lines)
@@ -227,6 +227,6 @@ def test_the_start_names_the_functions_among_the_retry_rules() -> None:
     lines: list[str] = []
     with QueueManager() as manager:
         worker = Worker("q", print, manager=manager, no_retry_on=[KeyError, callable])
-        Announcement([worker], lines.append).begin()
+        Banner([worker], lines.append).begin()
         with worker:
             until(lambda: any("no_retry_on=(KeyError, callable)" in x for x in lines), "the line")

@@ -1,4 +1,4 @@
-"""The commands that run until they are stopped."""
+"""The long-running commands, which run until they are stopped."""
 
 from __future__ import annotations
 

@@ -1,4 +1,5 @@
-"""The first lines of the commands that run workers. They tell the operator what runs."""
+"""The banner: the first lines of the commands that run workers, which tell the operator what
+runs."""
 
 from __future__ import annotations
 
@@ -24,7 +25,7 @@ _DEFAULT_MS = 30_000
 """The default of both `close_timeout` and `lock_duration`."""
 
 
-class Announcement:
+class Banner:
     """Prints the storage, queues and schedules with which the workers start. The lines look like
     log lines, but appear whatever the log's level and destination are."""
 

@@ -13,7 +13,7 @@ from bunqueue_py._util import stderr_handler
 from bunqueue_py._util.reprs import shown
 from bunqueue_py._util.service_start import starting_service
 from bunqueue_py.cli.app import import_from_here, search_current_folder
-from bunqueue_py.cli.service.banner import Announcement, log_line
+from bunqueue_py.cli.service.banner import Banner, log_line
 from bunqueue_py.cli.service.liveness import AliveFile
 from bunqueue_py.cli.service.metrics_server import MetricsServer, parse_address
 from bunqueue_py.cli.service.shutdown import end_abandoned_work, explain_slow_exit, save
@@ -74,7 +74,7 @@ class Service(NamedTuple):
             if self.metrics_server is not None:
                 stack.callback(self.metrics_server.close)
                 say(log_line(f"the metrics are at {self.metrics_server.url}"))
-            Announcement(self.workers, say).begin()
+            Banner(self.workers, say).begin()
             try:
                 self.target.run()
             finally:

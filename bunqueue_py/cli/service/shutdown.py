@@ -1,5 +1,5 @@
-"""What a command does after its workers have stopped: it saves the queue, and makes sure that the
-process exits."""
+"""The shutdown of a command after its workers have stopped: saves the queue, and makes sure that
+the process exits."""
 
 from __future__ import annotations
 

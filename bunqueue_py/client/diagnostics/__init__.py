@@ -1,1 +1,1 @@
-"""Warnings of calls that are probably mistakes, and of waits that no worker will end."""
+"""Warnings about calls that are probably mistakes, and about waits that no worker will end."""

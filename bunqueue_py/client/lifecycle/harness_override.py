@@ -1,4 +1,5 @@
-"""Lets a test suite give every application the manager of a Harness; see `testing/suite.py`."""
+"""Lets a test suite override every application's manager with that of a Harness; see
+`testing/suite.py`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Handles the connections that a forked child inherits from the owner of a file.
+"""Makes a fork safe: handles the connections that the child inherits from the owner of a file.
 
 SQLite keeps one record of its locks and of the `-shm` file for all connections of a process. A
 child inherits that record, but not the locks. So while an inherited connection is open, the child's

@@ -1,4 +1,4 @@
-"""Finds damage in a file that may also have tables of the application.
+"""Checks the integrity of a file that may also have tables of the application.
 
 SQLite can refuse to check the application's tables, or report their sound rows as damaged. The
 causes are bugs in SQLite, and collations or functions that only the application's connections have.

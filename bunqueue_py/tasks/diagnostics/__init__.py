@@ -1,1 +1,1 @@
-"""Warnings of declarations and calls of tasks that are probably mistakes."""
+"""Warnings about declarations and calls of tasks that are probably mistakes."""

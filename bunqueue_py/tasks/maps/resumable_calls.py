@@ -1,4 +1,4 @@
-"""The calls of `Task.map(checkpoint=...)`.
+"""The calls of `Task.map(checkpoint=...)`, which a later run can resume.
 
 Each result moves from the engine to the checkpoint when its job ends, in any order. So the window
 holds only unfinished jobs, and a slow job stalls no others. A result that was not moved in time

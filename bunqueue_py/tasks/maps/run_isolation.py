@@ -1,4 +1,4 @@
-"""Keeps the rows of a map with a checkpoint away from the workers of a program's other runs.
+"""Isolates the rows of a map with a checkpoint from the workers of a program's other runs.
 
 A row runs with the globals and defaults of whichever worker takes it, and the checkpoint keeps that
 result. See `docs/internals/decisions/checkpoints.md`.
