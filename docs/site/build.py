@@ -67,7 +67,7 @@ def copy_with_links(source: Path, folder: Path) -> None:
         return "](" + Path(os.path.relpath(folder / place_of(target), copy.parent)).as_posix()
 
     text = source.read_text(encoding="utf-8")
-    if source.parent == DOCS / "reference":
+    if source.parent == DOCS / "reference" / "api":
         text = entries.directives_only(text)
     if source.suffix == ".md":
         text = DIAGRAM.sub(draw, CODE_OR_LINK.sub(relink, text))

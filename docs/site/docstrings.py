@@ -1,4 +1,4 @@
-"""Prepares docstrings and types for the reference, both on the site and in docs/reference/."""
+"""Prepares docstrings and types for the reference, both on the site and in docs/reference/api/."""
 
 import re
 from typing import Any

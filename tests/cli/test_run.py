@@ -121,7 +121,7 @@ def test_a_signal_during_the_start_takes_no_job_and_a_second_one_does_not_wait_f
 
 def documented_probe():
     """The probe of the manual, for the file `alive` in the current folder."""
-    page = (ROOT / "docs/deployment.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs/operating/deployment.md").read_text(encoding="utf-8")
     command = re.search(r"livenessProbe:\s+exec:\s+command: (.*)", page)[1]
     return json.loads(command.replace("/tmp/alive", "alive"))
 

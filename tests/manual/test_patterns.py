@@ -67,7 +67,7 @@ def failing_once_at(number):
 
 @pytest.mark.parametrize("failing_node", [2, 3])
 def test_the_fan_out_has_all_its_parts_after_a_failure_between_them(h, failing_node):
-    definitions, _ = code_with("flows.md", "def split").split("\nh.worker")
+    definitions, _ = code_with("features/flows.md", "def split").split("\nh.worker")
     h.worker("splits", run(definitions, FlowNode=failing_once_at(failing_node))["split"])
     h.worker("pages", lambda job: job.data["n"] * 10)
     whole = h.queue("splits").add("whole")
@@ -93,7 +93,7 @@ def test_a_document_has_all_its_pages_after_a_failure_between_them(h, tmp_path):
 
 def test_a_postponed_order_ships_once_it_is_paid(h):
     tasks = Tasks(h.manager)
-    names = run(code_with("failures.md", "def ship"), tasks=tasks)
+    names = run(code_with("guide/failures.md", "def ship"), tasks=tasks)
     job = names["ship"].delay(7)
     with tasks.workers():
         h.advance(hours=1)
@@ -145,7 +145,7 @@ def test_the_command_for_a_renamed_task_retries_only_the_jobs_that_lacked_a_hand
 
 
 def test_the_debounced_index_ends_with_the_latest_text_after_a_slow_run(h):
-    code = code_with("deduplication.md", "debounce=5").split("for _ in")[0]
+    code = code_with("features/deduplication.md", "debounce=5").split("for _ in")[0]
     tasks, work = Tasks(h.manager), Mock(side_effect=[hang(), None])
     index = run(code.replace("None: ...", "None: return work()"), tasks=tasks, work=work)["index"]
     with tasks.workers(concurrency=4, close_timeout=0):
@@ -163,7 +163,7 @@ def test_the_debounced_index_ends_with_the_latest_text_after_a_slow_run(h):
 
 
 def test_a_series_stops_although_its_run_completes_right_after_the_lookup(h):
-    *_, stop = code_with("schedulers.md", "current.cancel()").split("\n\n")
+    *_, stop = code_with("features/schedulers.md", "current.cancel()").split("\n\n")
     polls, runs = h.queue("polls"), []
     h.worker(polls, runs.append)
     polls.add("poll", repeat=Repeat(every=60), custom_id="feed:7")
@@ -179,7 +179,7 @@ def test_a_series_stops_although_its_run_completes_right_after_the_lookup(h):
 
 
 def test_a_series_that_is_stopped_during_an_outage_is_not_revived_with_the_dead_letters(h):
-    *_, stop = code_with("schedulers.md", "current.cancel()").split("\n\n")
+    *_, stop = code_with("features/schedulers.md", "current.cancel()").split("\n\n")
     polls, poll = h.queue("polls"), Mock(side_effect=ConnectionError("the feed is down"))
     h.worker(polls, poll)
     polls.add("poll", repeat=Repeat(every=60), custom_id="feed:7")
@@ -194,7 +194,7 @@ def test_a_series_that_is_stopped_during_an_outage_is_not_revived_with_the_dead_
 
 def test_the_daily_report_covers_the_days_on_which_only_the_workers_were_down():
     days = []
-    code = code_with("schedulers.md", "def report_the_day")
+    code = code_with("features/schedulers.md", "def report_the_day")
     with Harness(start=NOON) as h:
         code = code.replace('Tasks("jobs.db")', "Tasks(manager)")
         tasks = run(code, manager=h.manager, print=days.append)["tasks"]
@@ -225,7 +225,7 @@ def test_the_first_schedule_runs_in_a_program_that_is_closed_at_its_time(path):
 @pytest.fixture
 def enqueue_alerts(h):
     """Installs the page's log handler. Returns a function that enqueues the records so far."""
-    code, _ = code_with("observability.md", "class Alerts").split("\nwith QueueManager")
+    code, _ = code_with("monitoring/observability.md", "class Alerts").split("\nwith QueueManager")
     names = run(code, manager=h.manager)
 
     def enqueue():
@@ -260,7 +260,7 @@ def test_the_dashboard_uses_the_manager_of_the_application(tmp_path, monkeypatch
     tasks = Tasks("jobs.db", config=ManagerConfig(keep_completed=None))
     monkeypatch.setitem(sys.modules, "shop.jobs", SimpleNamespace(tasks=tasks))
     with patch.object(QueueManager, "__init__", side_effect=AssertionError("opens a manager")):
-        dashboard = run(code_with("dashboard.md", "def who_may"))["dashboard"]
+        dashboard = run(code_with("monitoring/dashboard.md", "def who_may"))["dashboard"]
 
     class Request(dict):
         user = SimpleNamespace(is_superuser=False, is_staff=True)
@@ -280,7 +280,7 @@ def test_a_backup_works_beside_the_application_and_is_kept_if_the_file_is_missin
     pattern, tmp_path, monkeypatch
 ):
     monkeypatch.chdir(tmp_path)
-    page = (ROOT / "docs/durability.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs/operating/durability.md").read_text(encoding="utf-8")
     introduction = page.partition("## Backups\n\n")[2].partition("\n\n")[0]
     (code,) = (text for text in introduction.split("`") if re.fullmatch(pattern, text))
 
@@ -302,7 +302,7 @@ def test_a_backup_works_beside_the_application_and_is_kept_if_the_file_is_missin
 @pytest.mark.slow
 def test_two_notebooks_in_one_folder_do_not_see_each_others_jobs(tmp_path):
     """Each process stands for a kernel."""
-    first_cell, _ = code_with("desktop.md", "# cell 1").split("# cell 2")
+    first_cell, _ = code_with("operating/desktop.md", "# cell 1").split("# cell 2")
     for last_cell in ("tasks.manager.push('default')", "assert not tasks.manager.pull('default')"):
         command = [sys.executable, "-c", first_cell + last_cell]
         subprocess.run(command, cwd=tmp_path, check=True, capture_output=True, timeout=TIMEOUT)

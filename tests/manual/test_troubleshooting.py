@@ -21,7 +21,7 @@ from tests.support.waiting import TIMEOUT, until
 
 pytestmark = [pytest.mark.slow, pytest.mark.posix]
 
-PAGE = (ROOT / "docs/troubleshooting.md").read_text(encoding="utf-8")
+PAGE = (ROOT / "docs/guide/troubleshooting.md").read_text(encoding="utf-8")
 SECTIONS = dict(part.split("\n", 1) for part in re.split(r"(?m)^## ", PAGE)[1:])
 
 

@@ -1,5 +1,5 @@
 """A process of an earlier release and one of this version open the same shared file, or the same
-PostgreSQL schema. They behave as docs/upgrading.md says under "A file" and "PostgreSQL".
+PostgreSQL schema. They behave as docs/operating/upgrading.md says under "A file" and "PostgreSQL".
 
 Releases that work beside this version are tested in test_shared_file.py and test_ledger.py.
 """

@@ -64,7 +64,7 @@ DJANGO_ROW = "Django's test database"
 
 
 def test_the_manual_has_a_row_for_each_difference_and_no_other() -> None:
-    page = (ROOT / "docs" / "workers.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs" / "queue_and_worker/workers.md").read_text(encoding="utf-8")
     section = page.split("## Differences between executors")[1].split("\n## ")[0]
     rows = [line.split("|")[1].strip() for line in section.splitlines() if line.startswith("|")]
     assert rows[2:] == [*(difference.row for difference in DIFFERENCES.values()), DJANGO_ROW]

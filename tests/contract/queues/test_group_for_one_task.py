@@ -1,4 +1,4 @@
-"""The claims of "A limit or a pause for one task" in docs/groups_and_limits.md."""
+"""The claims of "A limit or a pause for one task" in docs/features/groups_and_limits.md."""
 
 from types import SimpleNamespace
 

@@ -90,7 +90,7 @@ def test_a_busy_owner_is_named_once_with_the_documented_remedy(path, warnings):
         for _ in range(ROUNDS):
             manager.push("q")
         (warning,) = warnings()
-    page = (ROOT / "docs/troubleshooting.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs/guide/troubleshooting.md").read_text(encoding="utf-8")
     assert warning.replace(f"process {owner.pid},", "process 4711,") in " ".join(page.split())
 
 
