@@ -12,12 +12,17 @@ from collections.abc import Collection, Iterator
 from bunqueue_py.storage.sqlite.connection import Connection, code_of, sqlite3
 
 _TABLES = "SELECT name, quote(name), rootpage = 0 FROM sqlite_master WHERE type = 'table'"
-# Python 3.10 refuses a collation whose name has other characters than these.
+"""Lists each table's name, its quoted name, and whether the table is virtual."""
+
 _COLLATIONS = """SELECT DISTINCT coll FROM sqlite_master AS object, pragma_index_xinfo(object.name)
 WHERE upper(coll) NOT IN ('BINARY', 'NOCASE', 'RTRIM') AND coll NOT GLOB '*[^0-9A-Za-z_]*'"""
-# SQLite miscounts a partial index if the application has replaced a built-in such as `lower`.
+"""Lists the application's collations. Leaves out a name with a character such as a hyphen, because
+Python 3.10 cannot register a collation under that name."""
+
 _FALSE_ALARMS = """SELECT 'wrong # of entries in index ' || list.name
 FROM sqlite_master AS object, pragma_index_list(object.name) AS list WHERE list.partial"""
+"""Lists the report of a wrong count for each partial index. SQLite miscounts a sound partial index
+if the application has replaced a built-in function such as `lower`."""
 
 
 def find_damage(connection: Connection, check: str, queue_tables: Collection[str]) -> list[str]:
@@ -26,7 +31,8 @@ def find_damage(connection: Connection, check: str, queue_tables: Collection[str
     it may have dummy collations."""
     if _try_check(connection, f"{check}(1)") == ["ok"]:
         return []
-    # SQLite checks no pages while a collation is missing, although they do not depend on it.
+    # SQLite refuses to check the pages while a collation is missing. The check of pages compares no
+    # text, so a dummy collation is enough.
     for (name,) in connection.execute(_COLLATIONS).fetchall():
         connection.create_collation(name, lambda a, b: 0)
     false_alarms = [text for (text,) in connection.execute(_FALSE_ALARMS)]
