@@ -84,6 +84,11 @@ class RunObserver:
         """Called when the worker has closed."""
 
 
+LAST_JOB = "last job"
+"""The key in `call_notes` for the id of a batch's last job. Its value becomes `None` once a job of
+the batch has failed."""
+
+
 def call_notes(job: Job) -> dict[str, Any]:
     """Returns the dict in which observers keep their state for this call of the handler. The dict
     is freed with the job, even if the run's end is never reported."""
@@ -130,6 +135,7 @@ class RunReporter:
         if len(jobs) == 1:
             self.start(jobs[0])
             return
+        call_notes(jobs[0])[LAST_JOB] = jobs[-1].id
         for job in jobs[1:]:
             job._run.notes = call_notes(jobs[0])
         for job in jobs:
