@@ -7,6 +7,7 @@ import pytest
 
 import bunqueue_py
 from bunqueue_py import UnrecoverableError, Worker
+from bunqueue_py.testing import hang
 from tests.support import ROOT
 
 
@@ -59,3 +60,25 @@ def test_the_progress_listener_hears_the_last_report_and_leaves_the_handlers_dat
         mail.add("welcome", {}, remove_on_complete=True)
         h.run_until_idle()
     assert (printed, results) == ([100], [{"checked": True}])
+
+
+def test_the_failure_listener_hears_a_timeout(h):
+    (code,) = (code for code in code_in_the_table() if '"failed"' in code and "lambda" in code)
+    printed = []
+    mail = h.queue("mail")
+    worker = Worker(mail, lambda job: hang())
+    exec(code, {"manager": h.manager, "mail": mail, "worker": worker, "print": printed.append})
+    with worker:
+        job = mail.add("welcome", timeout=1, attempts=1)
+        h.advance(seconds=2)
+    assert printed == [job.refresh().error]
+
+
+def test_retry_all_leaves_cancelled_jobs_alone(h):
+    (code,) = (code for code in code_in_the_table() if "retry_all" in code)
+    mail = h.queue("mail")
+    failed, cancelled = mail.add("welcome"), mail.add("remind")
+    h.manager.fail(h.manager.pull(mail), "refused", unrecoverable=True)
+    cancelled.cancel()
+    exec(code, {"mail": mail})
+    assert (failed.refresh().state, cancelled.refresh().state) == ("waiting", "failed")
