@@ -13,6 +13,8 @@ BATCH = 500
 MAX_CANCEL_BATCH = 50
 """Cancelling a job can copy its data for an `on_failure` call. With long data, a larger batch could
 take longer than a call may wait for its reply."""
+EDGES_PER_JOB = 20
+"""On PostgreSQL, a retry needs as long for about this many dependencies as for one job."""
 
 Change = Callable[[Sequence[str]], int]
 """Changes the jobs with these ids, and returns how many it has changed."""
@@ -32,11 +34,22 @@ def batches(ids: Sequence[str], max_size: int = BATCH) -> Iterator[Sequence[str]
     return (ids[start : start + size] for start in range(0, len(ids), size))
 
 
+def retry_batches(ids: Iterable[str], dependencies: Dependencies) -> list[list[str]]:
+    """Splits the ids into batches. Jobs with many dependencies get smaller batches, or the call for
+    one batch could time out."""
+    found: dict[int, list[str]] = {}
+    weight = 0
+    for job_id in ids:
+        found.setdefault(weight // BATCH, []).append(job_id)
+        weight += 1 + len(dependencies[job_id]) // EDGES_PER_JOB
+    return list(found.values())
+
+
 def retry_all(retry: Change, ids: Container[str], dependencies: Dependencies) -> int:
     """Retries the jobs in batches, and returns how many were retried. Dependencies come first,
     because a job is refused until they have been retried."""
     ordered = [job_id for job_id in dependencies_first(dependencies) if job_id in ids]
-    return sum(map(retry, batches(ordered)))
+    return sum(map(retry, retry_batches(ordered, dependencies)))
 
 
 def cancel_all(
