@@ -1,7 +1,6 @@
 """`remove --all`, `cancel --all` and `retry --all` change exactly the jobs that they select."""
 
 from contextlib import nullcontext
-from functools import partial
 from types import SimpleNamespace
 
 import pytest
@@ -28,7 +27,10 @@ CHANGES = pytest.mark.parametrize(
 @pytest.fixture
 def run(h, capsys, monkeypatch):
     """Runs a command for the queue `q` of the harness, so that it uses the virtual clock."""
-    opened = partial(nullcontext, h.manager)
+
+    def opened(jobs=0):
+        return nullcontext(h.manager)
+
     location = SimpleNamespace(app=None, open_for_reading=opened, open_for_writing=opened)
     for module in (bulk, job_commands):
         monkeypatch.setattr(module, "find_location", lambda args: location)
