@@ -20,7 +20,7 @@ class ShiftedClock(SystemClock):
 
 @pytest.mark.parametrize("kind", ["thread", "coroutine", "batch"])
 @pytest.mark.parametrize("shift_ms", [-300_000, -500, 0, 300_000])
-def test_a_worker_keeps_its_rate_limit_and_its_pace(tmp_path, shift_ms, kind):
+def test_a_worker_keeps_its_rate_limit(tmp_path, shift_ms, kind):
     def call(job):
         pass
 
