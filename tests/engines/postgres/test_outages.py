@@ -521,8 +521,12 @@ def test_an_address_with_two_hosts_follows_a_failover(server, pool):
 @contextmanager
 def read_only(server):
     """Ends all sessions, and makes those read-only that begin in the block."""
+    starting = "select from pg_locks where classid = 'pg_database'::regclass"
     with psycopg.connect(server.address, autocommit=True) as admin:
         admin.execute("alter database postgres set default_transaction_read_only = on")
+        # The pool connects in the background. A starting session reads its settings before it
+        # appears in `pg_stat_activity`, so it could stay writable. It locks the database meanwhile.
+        until(lambda: not admin.execute(starting).rowcount, "no session is starting")
         admin.execute(
             "select pg_terminate_backend(pid) from pg_stat_activity "
             "where backend_type = 'client backend' and pid <> pg_backend_pid()"
