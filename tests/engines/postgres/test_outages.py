@@ -524,14 +524,14 @@ def read_only(server):
     starting = "select from pg_locks where classid = 'pg_database'::regclass"
     with psycopg.connect(server.address, autocommit=True) as admin:
         admin.execute("alter database postgres set default_transaction_read_only = on")
-        # The pool connects in the background. A starting session reads its settings before it
-        # appears in `pg_stat_activity`, so it could stay writable. It locks the database meanwhile.
-        until(lambda: not admin.execute(starting).rowcount, "no session is starting")
-        admin.execute(
-            "select pg_terminate_backend(pid) from pg_stat_activity "
-            "where backend_type = 'client backend' and pid <> pg_backend_pid()"
-        )
         try:
+            # The pool connects in the background. A session that has read its settings, but is not
+            # in `pg_stat_activity` yet, would stay writable. Its lock on the database reveals it.
+            until(lambda: not admin.execute(starting).rowcount, "no session is starting")
+            admin.execute(
+                "select pg_terminate_backend(pid) from pg_stat_activity "
+                "where backend_type = 'client backend' and pid <> pg_backend_pid()"
+            )
             yield
         finally:
             admin.execute("alter database postgres reset default_transaction_read_only")
