@@ -525,8 +525,8 @@ def read_only(server):
     with psycopg.connect(server.address, autocommit=True) as admin:
         admin.execute("alter database postgres set default_transaction_read_only = on")
         try:
-            # The pool connects in the background. A session that has read its settings, but is not
-            # in `pg_stat_activity` yet, would stay writable. Its lock on the database reveals it.
+            # The pool connects in the background, so a session may have read the old settings and
+            # not be in `pg_stat_activity` yet. Such a session holds a lock on the database.
             until(lambda: not admin.execute(starting).rowcount, "no session is starting")
             admin.execute(
                 "select pg_terminate_backend(pid) from pg_stat_activity "
