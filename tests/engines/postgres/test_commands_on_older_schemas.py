@@ -36,6 +36,7 @@ LEVELS = {
     "0.16": (2, 10),
     "0.17": (2, 11),
     "0.18": (2, 11),
+    "0.19": (2, 11),
 }
 OLDER_DUMPS = [
     dump for dump in find_stored("postgres.sql.gz") if LEVELS[dump.parent.name] < CURRENT

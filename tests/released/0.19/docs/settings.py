@@ -1,0 +1,11 @@
+from bunqueue_py import ManagerConfig, QueueManager, SqliteStorage
+
+config = ManagerConfig(keep_completed=1000, queue_size_alarm=10_000)
+with QueueManager(SqliteStorage("jobs.db", lock_timeout=5), config=config) as manager:
+    print(manager.counts().total)  # 0
+
+from bunqueue_py import Queue, configure, get_default_manager
+
+configure("default.db", keep_completed=1000)
+reports = Queue("reports")
+assert reports.manager is get_default_manager()
