@@ -1,24 +1,13 @@
-"""Describes the public signatures of the installed package, and compares two descriptions.
-
-    python -m tests.released.signatures tests/released/<version>/signatures.json
-
-writes the list of a release, and needs the extras `web` and `django`. Only what the package itself
-defines is described, without annotations, so a description is the same with every Python and on
-every system.
-"""
+"""Describes the public names of the package, and their parameters."""
 
 import dataclasses
 import enum
 import inspect
-import json
 import re
 import sys
 from contextlib import suppress
 from importlib import import_module
 from importlib.util import find_spec
-from pathlib import Path
-
-import bunqueue_py
 
 MODULES = ("", ".steps", ".steps.aio", ".testing", ".web", ".django")
 
@@ -29,16 +18,6 @@ UNEXPORTED = """AsyncCalls AsyncFlow AsyncQueue AsyncTask Cancellation DeadLette
 """Classes that programs use without importing them, such as that of `queue.dlq`. They are listed by
 their bare names and without their constructors."""
 
-ALIASES = {
-    ("bunqueue_py.TaskWorkers", "apply_plans"): "sync_schedules",
-    ("bunqueue_py.SqliteStorage.wait_committed", "cut"): "commit",
-}
-"""Former names of parameters, which still work as keywords, and their present names."""
-
-EQUIVALENT_DEFAULTS = {
-    ("bunqueue_py.Tasks.workers", "executor", "'thread'"): "None",
-}
-"""Former defaults of parameters, and the present defaults that have the same effect on a call."""
 
 SPECIAL_METHODS = {
     f"__{name}__"
@@ -57,21 +36,13 @@ def unavailable_modules():
     return tuple(name for name, found in installed.items() if not found)
 
 
-# -- describing ------------------------------------------------------------------------------------
-
-
 def describe_package():
     found = {}
     for suffix in MODULES:
         name = f"bunqueue_py{suffix}"
         if name in unavailable_modules():
             continue
-        try:
-            module = import_module(name)
-        except ModuleNotFoundError as error:
-            if not name.startswith(error.name):
-                raise
-            continue  # An earlier release lacks this module.
+        module = import_module(name)
         for each in getattr(module, "__all__", None) or own_names(module):
             found |= describe(f"{name}.{each}", getattr(module, each))
     for name, module in sorted(sys.modules.items()):
@@ -192,82 +163,3 @@ def shown(value):
     if type(value) is object or type(value).__name__.startswith("_"):
         return "<not given>"
     return f"<{type(value).__name__}>" if is_ours(type(value)) else repr(value)
-
-
-# -- comparing -------------------------------------------------------------------------------------
-
-
-def breaks(then, now):
-    """Yields each way in which a program that was written for `then` could fail with `now`."""
-    for name, old in then.items():
-        if (new := now.get(name)) is None:
-            yield f"{name} is gone"
-            continue
-        for aspect, value in old.items():
-            if aspect == "parameters" and aspect in new:
-                yield from (f"{name}: {why}" for why in call_breaks(name, value, new[aspect]))
-            elif aspect == "caught as" and set(value) <= set(new.get(aspect, ())):
-                pass
-            elif new.get(aspect) != value:
-                yield f"{name}: {aspect} was {value}, and is {new.get(aspect)}"
-        if "parameters" in new and "parameters" not in old:
-            # The old description has no parameters if it is that of an attribute (with a lower-case
-            # name), or of a class that inherited the constructor of a built-in base.
-            if name.rpartition(".")[2].islower():
-                yield f"{name} has become a function"
-            else:
-                inherited = ["*args"] if "caught as" in old else []
-                yield from (f"{name}: {x}" for x in call_breaks(name, inherited, new["parameters"]))
-        if new.get("async") and not old.get("async"):
-            yield f"{name} has become a coroutine function"
-
-
-class Parameters:
-    def __init__(self, texts):
-        self.positional, self.keywords, self.defaults, self.stars = [], set(), {}, set()
-        by_position = True
-        for text in texts:
-            name, _, default = text.partition("=")
-            if name == "/":
-                self.keywords.clear()
-            elif name.startswith("*"):
-                by_position = False
-                if name != "*":
-                    self.stars.add("**" if name.startswith("**") else "*")
-            else:
-                self.defaults[name] = default or None
-                self.keywords.add(name)
-                self.positional += [name] * by_position
-
-
-def call_breaks(function, then, now):
-    old, new = Parameters(then), Parameters(now)
-    present = {name: name for name in old.defaults}
-    for position, name in enumerate(old.positional):
-        found = new.positional[position] if position < len(new.positional) else None
-        if found and (name not in old.keywords or ALIASES.get((function, name)) == found):
-            present[name] = found
-        elif found != name:
-            yield f"{name} is no longer argument {position + 1}"
-    for name, default in old.defaults.items():
-        accepted = (default, EQUIVALENT_DEFAULTS.get((function, name, default), default))
-        if name in old.keywords and name not in new.keywords:
-            yield f"{name} is no longer a keyword"
-        elif default is not None and new.defaults.get(present[name]) not in accepted:
-            yield f"the default of {name} was {default}, and is {new.defaults.get(present[name])}"
-    for name, default in new.defaults.items():
-        if default is None and name not in present.values():
-            yield f"{name} is required"
-    for stars in sorted(old.stars - new.stars):
-        yield f"{stars} is gone"
-    if "*" in old.stars and len(new.positional) > len(old.positional):
-        yield f"{new.positional[-1]} takes an argument that went to *"
-
-
-if __name__ == "__main__":
-    assert not unavailable_modules(), "install the extras web and django, for a complete list"
-    lines = [
-        f"{json.dumps(name)}: {json.dumps(found)}" for name, found in describe_package().items()
-    ]
-    Path(sys.argv[1]).write_text("{\n" + ",\n".join(lines) + "\n}\n", encoding="utf-8")
-    print(f"{len(lines)} names of {Path(bunqueue_py.__file__).parent}")

@@ -1,4 +1,0 @@
-from bunqueue_py import Queue, QueueManager
-
-with QueueManager("jobs.db", share=True) as manager:
-    Queue("emails", manager).add("welcome", "ada@example.com")

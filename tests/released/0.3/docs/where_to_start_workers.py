@@ -1,5 +1,0 @@
-# myapp/jobs.py
-from bunqueue_py import Queue, QueueManager
-
-manager = QueueManager("jobs.db", share=True)
-mail = Queue("mail", manager)

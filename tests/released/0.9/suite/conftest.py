@@ -1,2 +1,0 @@
-# conftest.py
-pytest_plugins = ["bunqueue_py.testing.recording"]
