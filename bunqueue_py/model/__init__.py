@@ -6,11 +6,3 @@
 - The application's functions: their import paths, type hints and options.
 - Requests that accompany a run or a call: cancellation, `fail_fast` and `without_waiting`.
 """
-
-from functools import partial
-from typing import TYPE_CHECKING
-
-from bunqueue_py._util.submodules import load_submodule
-
-if not TYPE_CHECKING:  # A type checker would otherwise accept any name.
-    __getattr__ = partial(load_submodule, __name__)

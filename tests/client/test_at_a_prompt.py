@@ -1,10 +1,7 @@
 """What somebody sees who explores the library: reprs, source code, and answers to wrong guesses."""
 
-import inspect
-
 import pytest
 
-import bunqueue_py
 from bunqueue_py import Queue, QueueManager, Tasks
 
 
@@ -31,11 +28,6 @@ def test_the_parts_of_a_queue_show_its_name(manager):
     queue = Queue("mail", manager)
     assert repr(queue.dlq) == "<DeadLetterQueue of 'mail'>"
     assert repr(queue.schedulers) == "<QueueSchedulers of 'mail'>"
-
-
-@pytest.mark.parametrize("name", ["Ack", "Backoff", "HealthReport", "LogEntry", "MemoryStorage"])
-def test_a_class_that_keeps_its_former_module_has_source_code(name):
-    assert f"class {name}" in inspect.getsource(getattr(bunqueue_py, name))
 
 
 @pytest.mark.parametrize("opened", [QueueManager, lambda path: Tasks(path).manager])

@@ -3,16 +3,10 @@
 `python tests/source/test_public_names.py` writes the list anew.
 """
 
-import subprocess
-import sys
 import types
-from importlib import import_module
 from importlib.metadata import version
-from operator import attrgetter
 from pathlib import Path
 from types import ModuleType
-
-import pytest
 
 import bunqueue_py
 
@@ -55,41 +49,6 @@ def test_a_star_import_gives_only_the_public_names() -> None:
     exec("import types; from bunqueue_py import *", space)
     assert sorted(set(space) - {"__builtins__", "types"}) == public_names()
     assert space["types"] is types
-
-
-@pytest.mark.parametrize(
-    ("module", "name"),
-    [
-        ("bunqueue_py.aio", "AsyncCalls"),
-        ("bunqueue_py.client.flow", "AsyncFlow"),
-        ("bunqueue_py.client.flow", "Flow"),
-        ("bunqueue_py.client.job", "Job"),
-        ("bunqueue_py.client.job_log_filter", "JobLogFilter"),
-        ("bunqueue_py.client.worker", "Worker"),
-        ("bunqueue_py.event_hub", "EventHub"),
-        ("bunqueue_py.manager", "Workers"),
-        ("bunqueue_py.model.backoff", "Backoff"),
-        ("bunqueue_py.model.health", "HealthReport"),
-        ("bunqueue_py.model.job_logs", "LogEntry"),
-        ("bunqueue_py.observe.webhooks", "Webhooks"),
-        ("bunqueue_py.postgres.storage", "PostgresStorage"),
-        ("bunqueue_py.readonly", "ReadonlyManager"),
-        ("bunqueue_py.storage.memory", "MemoryStorage"),
-    ],
-)
-def test_a_moved_class_can_be_imported_from_its_old_module(module: str, name: str) -> None:
-    found = getattr(import_module(module), name)
-    assert isinstance(found, type)
-    assert attrgetter(f"{module.removeprefix('bunqueue_py.')}.{name}")(bunqueue_py) is found
-
-
-@pytest.mark.parametrize(
-    "path",
-    ["job.Job", "client.job.Job", "model.cancel.Cancellation", "model.backoff.Backoff"],
-)
-def test_a_bare_import_is_enough_to_reach_a_class_through_its_module(path: str) -> None:
-    program = f"import bunqueue_py; bunqueue_py.{path}; assert not hasattr(bunqueue_py.model, 'no')"
-    subprocess.run([sys.executable, "-c", program], check=True, timeout=60)
 
 
 if __name__ == "__main__":
