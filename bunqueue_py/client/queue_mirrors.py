@@ -16,14 +16,12 @@ from bunqueue_py.client.arguments import (
     checked_concurrency,
     checked_group,
     checked_rate_limit,
-    is_true,
     name_to_look_up,
 )
 from bunqueue_py.client.queue import DeadLetterQueue, Queue
 from bunqueue_py.engines.interface import Engine
-from bunqueue_py.errors import ValidationError
 from bunqueue_py.job import DlqEntry, Job
-from bunqueue_py.model.checks import MAX_NAME, checked_bool, name_of_queue
+from bunqueue_py.model.checks import checked_bool, name_of_queue
 from bunqueue_py.model.figures import MinuteCount
 from bunqueue_py.model.options import JobSpec
 from bunqueue_py.model.schedule import ScheduledJob, Scheduler
@@ -54,10 +52,6 @@ class QueueMirrors:
 
     def _queue(self, queue: Queue | str) -> Queue:
         return Queue._without_creating(name_of_queue(queue), self._manager)
-
-    def known_queue(self, name: Queue | str) -> str:
-        """Creates the queue if it does not exist, and returns its name."""
-        return Queue(name, self._manager).name
 
     def get_jobs(
         self,
@@ -289,19 +283,9 @@ class QueueMirrors:
 
     def pause_group(self, queue: Queue | str, group: str, paused: bool) -> None:
         """See `QueueGroup.pause` and `QueueGroup.resume`."""
-        self._engine.set_group_paused(name_to_look_up(queue), checked_group(group), is_true(paused))
-
-    def group_view(self, queue: Queue | str, group: str) -> tuple[dict[int, int], int, bool]:
-        """Returns the group's waiting jobs by priority, its number of active jobs, and whether it
-        is paused."""
-        try:
-            group = checked_group(group)
-        except ValidationError:
-            # Treat an invalid name as a group that does not exist, by substituting a name that is
-            # too long for any group. The engine is still called, so that it raises if it is closed
-            # or read-only.
-            group = "?" * (MAX_NAME + 1)
-        return self._engine.group_of(name_to_look_up(queue), group)
+        self._engine.set_group_paused(
+            name_to_look_up(queue), checked_group(group), checked_bool(paused, "paused")
+        )
 
     def group_names(self, queue: Queue | str) -> list[str]:
         """Returns the names of the queue's groups that have jobs or settings, sorted."""

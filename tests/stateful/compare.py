@@ -157,7 +157,7 @@ def _compare_limits(manager: QueueManager, model: Model, queue: ModelQueue) -> N
     there |= {job.group for job in live if job.group}
     assert manager.group_names(name) == sorted(there), "groups"
     for group in there:
-        pending, active, paused = manager.group_view(name, group)
+        pending, active, paused = manager.backend.group_of(name, group)
         its = [job for job in live if job.group == group]
         assert pending == Counter(job.priority for job in its if job.state == "pending"), group
         assert active == sum(job.state == "active" for job in its), f"active of group {group}"

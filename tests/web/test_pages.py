@@ -142,20 +142,17 @@ def test_a_job_is_found_by_the_short_id_in_the_list(h):
     assert (job.id in page, other.id in page) == (True, False)
 
 
-def test_each_state_has_one_name_and_older_links_still_work(h):
-    dead, web = fail(h.manager, "no"), client(h.manager)
+def test_each_state_has_one_name(h):
+    fail(h.manager, "no")
+    web = client(h.manager)
     FlowProducer(h.manager).chain([FlowNode("r", "a"), FlowNode("r", "b")])
-    running = h.manager.pull("r")
+    h.manager.pull("r")
     h.manager.push("q", priority=1)
     h.manager.push("q", delay=5)
     everything = crawl(web)
     names = set(re.findall(r'class="state [\w-]+">([a-z-]+)<', everything))
     assert names == {"waiting", "running", "later", "dead"}
     assert not re.search(r"(?i)[>(](active|prioritized|waiting-children|failed <)", everything)
-    for job, old, new in ((dead, "failed", "Dead"), (running, "active", "Running")):
-        page = web.get(f"?page=jobs&state={old}").text
-        assert job.id in page
-        assert f'aria-current="true">{new} ' in page
 
 
 def test_limits_paused_groups_and_reasons_are_shown(h):

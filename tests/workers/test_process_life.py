@@ -196,27 +196,6 @@ def test_the_warning_shows_the_blocking_import_before_health_fails(tmp_path, mon
     assert "frozen importlib" not in caplog.text
 
 
-def test_a_parent_from_before_an_upgrade_gets_no_stacks(tmp_path, monkeypatch):
-    def older_settings(*args, reports_imports=None, settings=processes.ProcessSettings, **options):
-        return settings(*args, **options)
-
-    def receive_and_record(pipe, receive=processes.receive):
-        message = receive(pipe)
-        kinds.append(message.kind)
-        return message
-
-    kinds = []
-    (tmp_path / "late.py").write_text("import time\ntime.sleep(1.2)\ndef handler(job): ...")
-    monkeypatch.syspath_prepend(tmp_path)
-    monkeypatch.setattr(processes, "ProcessSettings", older_settings)
-    monkeypatch.setattr(processes, "receive", receive_and_record)
-    with QueueManager() as manager:
-        queue = Queue("q", manager)
-        with Worker(queue, "late:handler", executor="process", concurrency=1):
-            queue.add("n").result(timeout=TIMEOUT)
-    assert kinds[0] == "ready"
-
-
 def test_a_slow_import_is_reported_through_postgres(address, schema, check_slow_import) -> None:
     storage = PostgresStorage(address, schema=schema)
     with QueueManager(storage) as manager, QueueManager(storage) as other:

@@ -391,20 +391,13 @@ def test_the_managers_calls_for_groups_take_what_group_by_takes(h, group, name):
         queue.add("job", group=name)
     h.manager.set_concurrency(queue, 1, group=group)
     assert len(h.manager.pull_batch(queue, 3)) == 1
-    h.manager.pause_group(queue, group, "true")
-    assert h.manager.group_view(queue, group) == ({0: 2}, 1, True)
-    h.manager.pause_group(queue, group, "false")
+    h.manager.pause_group(queue, group, True)
+    assert queue.groups[name].is_paused
+    h.manager.pause_group(queue, group, False)
     assert not queue.groups[name].is_paused
     assert list(queue.groups) == [name]
     with pytest.raises(ValidationError, match="group"):
         h.manager.cool_down(queue, 5, group=[name])
-
-
-@pytest.mark.parametrize("group", [1.5, b"1.5", "1.5\0", ["1.5"], {}, None, object()])
-def test_the_view_of_an_invalid_group_is_empty(h, group):
-    h.manager.push("q")
-    h.manager.push("q", group="1.5")
-    assert h.manager.group_view("q", group) == ({}, 0, False)
 
 
 # -- group_limit -----------------------------------------------------------------------------

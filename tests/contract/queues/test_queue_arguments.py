@@ -126,7 +126,7 @@ def test_constructors_and_the_testing_kit_take_queue_objects(h):
     assert (urgent.add("send").priority, len(mail), urgent.manager) == (9, 1, mail.manager)
     job = handler_context(queue=mail)
     names = [job.queue, FlowNode(mail, "send").queue, h.queue(mail).name]
-    assert [*names, h.manager.known_queue(mail)] == ["mail"] * 4
+    assert names == ["mail"] * 3
 
 
 def test_tasks_use_the_manager_of_their_queue_and_refuse_that_of_another(queue, tmp_path):

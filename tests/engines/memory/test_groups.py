@@ -249,7 +249,7 @@ class GroupedQueue(RuleBasedStateMachine):
     @invariant()
     def the_counts_are_right(self) -> None:
         for name in NAMES:
-            pending, active, paused = self.manager.group_view("q", name)
+            pending, active, paused = self.manager.backend.group_of("q", name)
             waiting = [j for j in self.jobs.values() if j.group == name and j.active is None]
             assert sum(pending.values()) == len(waiting)
             assert active == self.active(name)
@@ -314,7 +314,7 @@ def test_a_retried_job_returns_to_its_own_group(retried: list[tuple[str, int]]) 
                 manager.ack(job)
                 left[job.group] -= 1
             for name in NAMES:
-                pending, active, _ = manager.group_view("q", name)
+                pending, active, _ = manager.backend.group_of("q", name)
                 assert sum(pending.values()) + active == left[name]
             check(manager)
         assert manager.group_names("q") == []
