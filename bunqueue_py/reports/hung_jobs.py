@@ -6,7 +6,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from bunqueue_py._util.display import counted, time_span
+from bunqueue_py._util.display import time_span
 from bunqueue_py._util.durations import datetime_to_ms
 from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.client.manager import QueueManager
@@ -19,7 +19,6 @@ RETRY_WARNING = "A retry may run beside the old call, and repeat its effects."
 _SLOT_TEXTS = {
     True: " Its slot was replaced, so other jobs can run.",
     False: " It occupies its slot until it returns.",
-    None: "",
 }
 
 
@@ -79,13 +78,4 @@ def other_problems(report: HealthReport, hung: list[HungJob]) -> list[str]:
     """Returns the problems of a health report, except those about the jobs in `hung`, which have a
     better description of their own."""
     covered = {overdue_problem(job.run.job_id, job.run.worker) for job in hung}
-    problems = [problem for problem in report.problems if problem not in covered]
-    # Add a line for each worker whose hung handlers are missing from `hung`. On PostgreSQL, a
-    # worker of an older release reports only how many handlers hang, not their jobs.
-    described = {job.run.worker_id for job in hung}
-    return problems + [
-        f"worker {worker.name!r} has {counted(worker.overdue, 'handler')} hung past the end of "
-        "the run"
-        for worker in report.workers
-        if worker.overdue and not worker.stale and worker.id not in described
-    ]
+    return [problem for problem in report.problems if problem not in covered]

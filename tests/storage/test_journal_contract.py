@@ -28,7 +28,7 @@ NOTHING_TO_STORE = {
     *("key_owner", "limits_of", "group_of", "group_names", "get_stall_settings", "id_in_queue"),
     *("get_dlq_settings", "manager_stats", "read_metrics", "worker_infos", "webhooks.list"),
     *("wait_for_result", "wait_for_result_async", "wait_until_empty", "flush", "hung_runs"),
-    *("schedules_with_prefix", "pull_stats", "has_due_scheduler"),
+    *("schedules_with_prefix", "has_due_scheduler"),
     # These operations change only state that ends with the process.
     *("renew", "renew_batch", "announce_closing", "set_worker_group_concurrency"),
     *("watch_outbox", "webhooks.test"),

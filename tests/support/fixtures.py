@@ -16,7 +16,7 @@ from tests.support.checks import check, is_open
 from tests.support.clocks import StandingClock
 from tests.support.engines import Schemas
 from tests.support.faulty_disk import Disk
-from tests.support.old_releases import COMMITS, SHARING_RELEASES, export_release
+from tests.support.old_releases import export_release
 from tests.support.postgres_server import VARIABLE, any_server, is_available, own_database
 from tests.support.waiting import TIMEOUT
 
@@ -122,27 +122,9 @@ def package_of(tmp_path_factory):
     return cache(lambda release: export_release(release, tmp_path_factory.mktemp("release")))
 
 
-OLDEST_PAGES, *LATER_PAGES = [
-    pages for release in COMMITS if (pages := ROOT / "tests/released" / release / "pages").exists()
-]
-
-
-@pytest.fixture(
-    params=[
-        ROOT / "docs",
-        OLDEST_PAGES,
-        *(
-            pytest.param(
-                folder, marks=[] if folder.parent.name in SHARING_RELEASES else pytest.mark.long
-            )
-            for folder in LATER_PAGES
-        ),
-    ],
-    ids=lambda folder: "docs" if folder.name == "docs" else folder.parent.name,
-)
+@pytest.fixture(params=[ROOT / "docs", ROOT / "tests/released/0.19/pages"], ids=["docs", "0.19"])
 def manual(request):
-    """The folder of today's pages, then that of each release: their programs must all work.
-    The short form has only the oldest release, which differs most, and the recent ones."""
+    """The folder of today's pages, then that of 0.19, whose programs must keep working."""
     return request.param
 
 

@@ -3,9 +3,7 @@
 As a program, it lets whichever release of the package is on the path store the models, and read the
 payloads on the standard input."""
 
-import json
 import random
-import sys
 from datetime import datetime, timedelta, timezone
 from decimal import Decimal
 from enum import Enum
@@ -25,7 +23,7 @@ from pydantic import (
     create_model,
 )
 
-from bunqueue_py import JsonSerializer, SerializationError
+from bunqueue_py import JsonSerializer
 
 
 class Plan(str, Enum):
@@ -130,24 +128,3 @@ def described(value):
     if isinstance(value, datetime):
         return value.isoformat() if value.tzinfo else repr(value)
     return f"SecretStr({value.get_secret_value()})" if isinstance(value, SecretStr) else repr(value)
-
-
-def _stored_correctly(model):
-    serializer = serializer_for(model)
-    try:
-        stored = serializer.dumps(model)
-    except SerializationError:
-        return None
-    return stored.decode() if described(serializer.loads(stored)) == described(model) else None
-
-
-def _read(model, payload):
-    try:
-        return described(serializer_for(model).loads(payload.encode()))
-    except SerializationError as error:
-        return str(error)
-
-
-if __name__ == "__main__":
-    models = [(generate(seed), payload) for seed, payload in enumerate(json.load(sys.stdin))]
-    json.dump([(_stored_correctly(m), p and _read(m, p)) for m, p in models], sys.stdout)

@@ -40,9 +40,7 @@ class DueSchedulers:
             with fail_fast(self._is_late):
                 return self._engine.has_due_scheduler(self._queue, self._waited_ms())
         except StorageError:
-            # Stop waiting for the schedulers. Either the storage is unavailable, or the process
-            # that owns the shared file runs an older release without `has_due_scheduler`.
-            return False
+            return False  # The storage is unavailable, so stop waiting for the schedulers.
 
     def wait(self) -> int | None:
         """Blocks until the due schedulers have added their jobs, or the time limit has passed.

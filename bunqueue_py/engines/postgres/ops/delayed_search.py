@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from bunqueue_py.engines.postgres.ops.query import count_in_states, matching_page
 from bunqueue_py.engines.values import Found
-from bunqueue_py.model.search import ALL_JOBS, SearchFilter, cannot_match, exact_terms
+from bunqueue_py.model.search import ALL_JOBS, JobFilter, cannot_match, exact_terms
 from bunqueue_py.types import JobState
 
 if TYPE_CHECKING:
@@ -40,7 +40,7 @@ def find_delayed(
     engine: PostgresEngine,
     queue: str | None,
     retrying: bool,
-    wanted: SearchFilter,
+    wanted: JobFilter,
     offset: int,
     limit: int,
     look_at: int,

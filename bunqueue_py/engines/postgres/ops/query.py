@@ -20,7 +20,7 @@ from bunqueue_py.model.search import (
     ALL_JOBS,
     SEARCHED_BYTES,
     CauseCount,
-    SearchFilter,
+    JobFilter,
     cannot_match,
     count_causes,
     exact_terms,
@@ -216,7 +216,7 @@ def _newest_ids(
     states: Sequence[JobState],
     offset: int,
     limit: int | None,
-    wanted: SearchFilter = ALL_JOBS,
+    wanted: JobFilter = ALL_JOBS,
 ) -> list[str]:
     """Returns the ids of the jobs, among the `limit` newest after `offset`, that have the filter's
     name, tag and group. The server compares these, because loading every job would take many times
@@ -228,7 +228,7 @@ def _newest_ids(
 
 
 def matching_ids(
-    engine: PostgresEngine, queue: str, states: Sequence[JobState], wanted: SearchFilter
+    engine: PostgresEngine, queue: str, states: Sequence[JobState], wanted: JobFilter
 ) -> list[str]:
     if cannot_match(wanted):
         return []
@@ -250,7 +250,7 @@ def find_jobs(
     engine: PostgresEngine,
     queue: str | None,
     states: Sequence[JobState],
-    wanted: SearchFilter,
+    wanted: JobFilter,
     offset: int,
     limit: int,
     look_at: int,
@@ -278,7 +278,7 @@ def matching_page(
     engine: PostgresEngine,
     ids: Sequence[str],
     states: Sequence[JobState],
-    wanted: SearchFilter,
+    wanted: JobFilter,
     offset: int,
     limit: int,
 ) -> tuple[list[Job], int]:
@@ -302,7 +302,7 @@ def select_ids(
     engine: PostgresEngine,
     queue: str,
     states: Sequence[JobState],
-    wanted: SearchFilter,
+    wanted: JobFilter,
     until_ms: int | None,
     limit: int,
 ) -> list[str]:
@@ -316,7 +316,7 @@ def select_ids(
     return list(islice(ids, limit))
 
 
-def _searched_bytes(wanted: SearchFilter) -> int:
+def _searched_bytes(wanted: JobFilter) -> int:
     return INLINE_BYTES + 1 if wanted.text is None else SEARCHED_BYTES
 
 

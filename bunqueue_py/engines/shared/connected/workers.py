@@ -42,7 +42,6 @@ class _AttachedWorker:
     #: spaced out, because each lists all running jobs.
     next_report_ms: int = 0
     owes_report: bool = False
-    owes_start: bool = False
     #: Whether the next report must be sent even if nothing has changed, because the owner counts
     #: claimed jobs as active until it gets a report.
     has_claimed: bool = False
@@ -78,7 +77,8 @@ class _AttachedWorker:
     def request(self, now: int) -> Request[None]:
         report = self.new_report(now)
         self.reported_hung = {}  # A new owner knows of no hung runs.
-        return Request(PeerWorkers.attach, self.id, self.queue, self.status.name, report)
+        age_ms = now - self.worker._started_ms
+        return Request(PeerWorkers.attach, self.id, self.queue, self.status.name, report, age_ms)
 
 
 class Workers:
@@ -102,11 +102,6 @@ class Workers:
             self._calls.ask(link, request)
         for attached in list(self._attached.values()):
             self._calls.ask(link, attached.request(self._engine.clock.timeline_ms()))
-            # An owner holds back other requests until the takeover ends, and the takeover waits
-            # for this introduction. So the heartbeat thread sends the start afterwards.
-            attached.owes_start = True
-            if self._engine.runs_threads:
-                self._engine.beat_at(self._engine.clock.timeline_ms())
 
     def attach(
         self,
@@ -122,7 +117,6 @@ class Workers:
             self._follow_up(attached)
             self._refresh(attached)
             self._report_hung(attached)
-            self._report_start(attached)
             return PassResult(renewed, due)
 
         task = MaintenanceTask(
@@ -221,13 +215,6 @@ class Workers:
         if hung != attached.reported_hung:
             attached.reported_hung = hung
             self._calls.best_effort(Request(PeerWorkers.set_hung_runs, attached.number, hung))
-
-    def _report_start(self, attached: _AttachedWorker) -> None:
-        if attached.owes_start:
-            attached.owes_start = False
-            clock = self._engine.clock
-            wall_ms = attached.worker._started_ms + clock.wall_ms() - clock.timeline_ms()
-            self._calls.best_effort(Request(PeerWorkers.set_worker_start, attached.number, wall_ms))
 
     def due_reports(self, queue: str | None = None) -> list[WorkerReport]:
         """Returns a report for each worker whose status has changed or that holds jobs. If a worker

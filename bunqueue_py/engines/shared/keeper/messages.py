@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import IO, Any, NamedTuple
 
-from bunqueue_py._util.version import library_version
+from bunqueue_py._util.version import VERSION
 from bunqueue_py.engines.shared.protocol import PROTOCOL
 from bunqueue_py.errors import StorageError
 from bunqueue_py.storage.sqlite.database import VERSION as SCHEMA
@@ -26,7 +26,7 @@ FIRST_LINE = b"the keeper has started\n"
 def release() -> str:
     """Describes the code of this process. A keeper serves only a parent with the same release."""
     python = ".".join(map(str, sys.version_info[:2]))
-    return f"{library_version()} (protocol {PROTOCOL}, schema {SCHEMA}, Python {python})"
+    return f"{VERSION} (protocol {PROTOCOL}, schema {SCHEMA}, Python {python})"
 
 
 # -- to the keeper ---------------------------------------------------------------------------------

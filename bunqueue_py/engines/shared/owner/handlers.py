@@ -222,10 +222,13 @@ class PeerWorkers:
         self._limited_queues: dict[int, str] = {}
 
     @report_message
-    def attach(self, worker_id: str, queue: str, name: str, report: WorkerReport) -> None:
+    def attach(
+        self, worker_id: str, queue: str, name: str, report: WorkerReport, age_ms: int
+    ) -> None:
         now = self._state.now()
         host = worker_id.partition(":")[0]
         entry = WorkerEntry(worker_id, queue, RemoteWorker(name, report, now), host, self._pid, now)
+        entry.started_ms = now - age_ms
         self._entries[report.number] = entry
         workers.worker_joined(self._state, entry)
 
@@ -250,14 +253,6 @@ class PeerWorkers:
         if entry is not None:
             assert isinstance(entry.status, RemoteWorker)
             entry.status.hung = hung
-
-    @message
-    def set_worker_start(self, number: int, wall_ms: int) -> None:
-        """Sets when the worker started. The time is that of the wall clock, because each process
-        has its own timeline."""
-        entry = self._entries.get(number)
-        if entry is not None:
-            entry.started_ms = wall_ms + self._state.now() - self._state.wall()
 
     def postpone_removal(self) -> None:
         """Keeps the stale workers of a frozen process, whose removal would requeue their jobs."""

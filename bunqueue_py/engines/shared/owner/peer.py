@@ -13,7 +13,7 @@ from itertools import count
 from typing import Any
 
 from bunqueue_py._util.reprs import shown
-from bunqueue_py._util.version import library_version
+from bunqueue_py._util.version import VERSION
 from bunqueue_py.config import ManagerConfig
 from bunqueue_py.engines.memory.engine import MemoryEngine
 from bunqueue_py.engines.memory.operations import MemoryOperations
@@ -277,7 +277,7 @@ class Peer:
 
 def _unknown_operation_error(name: str) -> StorageError:
     return StorageError(
-        f"process {os.getpid()}, which owns the shared file, runs bunqueue_py {library_version()}, "
+        f"process {os.getpid()}, which owns the shared file, runs bunqueue_py {VERSION}, "
         f"which does not have the operation {shown(name)}: restart that process with the version "
         "of this one"
     )

@@ -12,7 +12,7 @@ from itertools import count
 from bunqueue_py._util.concurrency.locks import LEAF, make_lock
 from bunqueue_py._util.concurrency.threads import spawn
 from bunqueue_py._util.reprs import shown
-from bunqueue_py._util.version import describe_version, library_version
+from bunqueue_py._util.version import VERSION
 from bunqueue_py.clock import elapsed
 from bunqueue_py.engines.memory.engine import MemoryEngine
 from bunqueue_py.engines.shared.ipc.channel import Connection, listen
@@ -217,8 +217,8 @@ class Server:
         if greeting.protocol != PROTOCOL or greeting.schema != SCHEMA:
             return GreetingReply(
                 "version",
-                f"{owner} runs bunqueue_py {library_version()} (protocol {PROTOCOL}, schema "
-                f"{SCHEMA}), and this one {describe_version(greeting.version)} (protocol "
+                f"{owner} runs bunqueue_py {VERSION} (protocol {PROTOCOL}, schema "
+                f"{SCHEMA}), and this one {greeting.version} (protocol "
                 f"{greeting.protocol}, schema {greeting.schema}): the versions are incompatible. "
                 "Stop all processes of the older version",
             )

@@ -25,7 +25,7 @@ from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.rules.lost_jobs import was_lost
 from bunqueue_py.errors import DuplicateJobError, JobNotFoundError, JobStateError
 from bunqueue_py.model.job_record import ACTIVE, COMPLETED, PENDING, has_begun
-from bunqueue_py.model.search import JobFilter, SearchFilter, is_selected
+from bunqueue_py.model.search import JobFilter, is_selected
 from bunqueue_py.types import JobState
 
 
@@ -67,7 +67,7 @@ def _distinct(ids: Iterator[str]) -> list[str]:
 
 
 def matching_ids(
-    state: State, queue_name: str, states: Sequence[JobState], wanted: SearchFilter
+    state: State, queue_name: str, states: Sequence[JobState], wanted: JobFilter
 ) -> list[str]:
     entries = chain.from_iterable(_copied_streams(state, queue_name, states))
     return _distinct(record.id for _, _, record in entries if wanted.matches(record))
@@ -77,7 +77,7 @@ def select_ids(
     state: State,
     queue_name: str,
     states: Sequence[JobState],
-    wanted: SearchFilter,
+    wanted: JobFilter,
     until_ms: int | None,
     limit: int,
 ) -> list[str]:

@@ -16,7 +16,7 @@ from bunqueue_py.engines.memory.shard.ready_queue import SEQ_BITS
 from bunqueue_py.engines.memory.shard.records import JobRecord
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.values import Found
-from bunqueue_py.model.search import ALL_JOBS, SearchFilter, is_retrying
+from bunqueue_py.model.search import ALL_JOBS, JobFilter, is_retrying
 from bunqueue_py.types import JobState
 
 _Keyed = tuple[int, JobRecord]
@@ -28,7 +28,7 @@ def find_delayed(
     state: State,
     queue_name: str | None,
     retrying: bool,
-    wanted: SearchFilter,
+    wanted: JobFilter,
     offset: int,
     limit: int,
     look_at: int,

@@ -27,7 +27,7 @@ from bunqueue_py.model.job_record import links_of
 from bunqueue_py.model.links import UNLINKED, status_of, walk_up
 from bunqueue_py.model.minute_counts import last_hour
 from bunqueue_py.model.rows import INLINE_BYTES
-from bunqueue_py.model.search import ALL_JOBS, SearchFilter, flow_roots
+from bunqueue_py.model.search import ALL_JOBS, JobFilter, flow_roots
 from bunqueue_py.types import JobState
 
 
@@ -92,7 +92,7 @@ def find_jobs(
     state: State,
     queue_name: str | None,
     states: Sequence[JobState],
-    wanted: SearchFilter,
+    wanted: JobFilter,
     offset: int,
     limit: int,
     look_at: int,
