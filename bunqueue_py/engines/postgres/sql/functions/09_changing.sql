@@ -271,12 +271,6 @@ create or replace function change_delay(job_id text, queue_name text, delay bigi
   select _reschedule(_find_waiting(job_id, queue_name, 'delayed', 'put off: only a job that waits can be'), delay)
 $$;
 
-create or replace function promote_soonest(queue_name text, most int) returns bigint language sql as $$
-  select count(_reschedule(j, 0)) from (
-    select job j from job where queue = queue_name and state = 'delayed' and run_at_ms > _now() and not extras ? 'steps'
-    order by run_at_ms, seq limit most for no key update) soonest
-$$;
-
 create or replace function discard(job_id text, queue_name text) returns boolean language sql as $$
   select _fail_for_good(
     _find_waiting(job_id, queue_name, 'waiting-children', 'discarded: only a job that waits can be'),
