@@ -47,8 +47,7 @@ def main() -> None:
     config = ManagerConfig(keep_completed=None)
     with QueueManager("summaries.db", config=config) as manager:
         documents = Queue("documents", manager)
-        # Keep failed jobs too, and retry them. A retry does not repeat the finished steps.
-        documents.dlq.configure(max_age=None)
+        # A retry does not repeat the finished steps.
         documents.dlq.retry_all(skip_cancelled=True)
         known = {job.data for job in documents.iter_jobs()}
         for document in PAGES:

@@ -146,8 +146,8 @@ class QueueMirrors:
         auto_retry: bool = False,
         retry_interval: Duration = 3600,
         max_retries: int = 3,
-        max_age: Duration | None = 604_800,
-        max_entries: int = 10_000,
+        max_age: Duration | None = None,
+        max_entries: int | None = None,
     ) -> None:
         """See `DeadLetterQueue.configure`."""
         self._queue(queue).dlq.configure(

@@ -5,8 +5,7 @@ a second job in the same change, so no kill can separate the two. The second job
 has the data of the failed job and a copy of its row. That is why the function gets the job as it
 was when it failed, even if the dead letter has been retried or deleted since.
 
-The mark is a tag and not an option, because older processes keep the tags of jobs and schedules
-intact. `_add_failure_call` in `02_jobs.sql` has the same rules for PostgreSQL.
+`_add_failure_call` in `02_jobs.sql` has the same rules for PostgreSQL.
 """
 
 from __future__ import annotations

@@ -16,7 +16,7 @@ from bunqueue_py.errors import JobStateError
 from bunqueue_py.job import Job
 from bunqueue_py.model.bulk import Unfinished
 from bunqueue_py.model.dependency_status import edges_of
-from bunqueue_py.model.failure import CANCELLED_REASONS, one_line
+from bunqueue_py.model.failure import CANCELLED_REASONS, DEPENDENCY_REASONS, one_line
 from bunqueue_py.model.search import ALL_JOBS
 from bunqueue_py.types import JobCounts, JobState
 
@@ -94,7 +94,7 @@ def progress_text(counts: JobCounts) -> str:
 def may_quote_failure(reason: str | None, error: str | None) -> bool:
     """Whether a job's error text may quote the error of another job: a failed dependency, or a
     failed child that the job started with `steps.start`."""
-    return reason == "dependency_failed" or (error or "").startswith("StepFailedError: ")
+    return reason in DEPENDENCY_REASONS or (error or "").startswith("StepFailedError: ")
 
 
 class FirstFailures:

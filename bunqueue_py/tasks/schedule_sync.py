@@ -1,8 +1,8 @@
 """Keeps the stored schedulers equal to those that the running workers declare, through
 `Tasks` or Django's settings.
 
-During a deployment, workers of two releases run side by side, and start in any order. So the id of
-each worker ends in a digest of the schedules that it declares for its queue. A worker always stores
+During a deployment, workers of two releases run side by side, and start in any order. So each
+worker reports a digest of the schedules that it declares for its queue. A worker always stores
 what is missing, but changes and removes nothing in a queue that has a worker with another digest.
 See `docs/internals/decisions/overlapping-releases.md`.
 """
@@ -75,7 +75,7 @@ def keep_schedules(declared: Declarations, workers: Sequence[Worker], *, all_que
     for worker in map(WorkerControl, workers):
         extensions = Extensions(
             upkeep=upkeep,
-            id_suffix=upkeep.suffixes[worker.queue],
+            declarations=(declared.prefix, upkeep.digests[worker.queue]),
             delay_of_unknown=upkeep.delay_of_unknown,
         )
         worker.extend(extensions)
@@ -92,9 +92,8 @@ class ScheduleUpkeep:
         self._workers = [WorkerControl(worker) for worker in workers]
         self._all_queues = all_queues
         self._manager = self._workers[0].manager
-        #: the start of each of the `suffixes`, which is the same for all workers with this `prefix`
-        self._family = f"@{_digest(declared.prefix)[:4]}"
-        self.suffixes = {each.queue: self._suffix(each.queue) for each in self._workers}
+        #: by queue, the digest of the schedules that are declared for it
+        self.digests = {each.queue: self._digest_of(each.queue) for each in self._workers}
         #: the schedulers as these workers have last stored them
         self._stored: dict[Key, Scheduler] = {}
         #: the schedulers that no other release needed at the last update
@@ -106,7 +105,7 @@ class ScheduleUpkeep:
         self._stopped = threading.Event()
         self._thread: threading.Thread | None = None
 
-    def _suffix(self, queue: str) -> str:
+    def _digest_of(self, queue: str) -> str:
         parts = {}
         for key, arguments in self._declared.schedules.items():
             if key[0] == queue:
@@ -115,7 +114,7 @@ class ScheduleUpkeep:
                 # Workers of one release may load the same schedules from different modules.
                 tags = [tag for tag in options.pop("tags", ()) if tag != self._declared.tag]
                 parts[key[1]] = {**arguments, "job": [job.name, job.data, options, tags]}
-        return self._family + _digest(parts)
+        return _digest(parts)
 
     def start(self) -> None:
         if self._thread is None and self._manager.backend.runs_threads:
@@ -184,7 +183,7 @@ class ScheduleUpkeep:
         own = {}
         for each in self._manager.backend.schedules_with_prefix(self.prefix):
             # If no task uses a queue any more, only the tag shows whose scheduler this is.
-            is_former = self._all_queues and each.queue not in self.suffixes
+            is_former = self._all_queues and each.queue not in self.digests
             has_tag = self._declared.tag in each.job.options.get("tags", ())
             if each.queue in queues or (is_former and has_tag):
                 own[each.queue, each.id] = each
@@ -205,18 +204,18 @@ class ScheduleUpkeep:
         return [each for each in workers if silences[each.id][1] < SILENT_CHECKS]
 
     def _queues_of_other_workers(self, at_start: bool) -> tuple[set[str], set[str]]:
-        """The queues of the live workers that declare other schedules, and the queues of those that
-        may come from an older library, which does not say what it declares."""
+        """The queues of the live workers that declare other schedules, and the queues of the plain
+        workers of other processes, which declare none."""
         contested: set[str] = set()
         unknown: set[str] = set()
         this_process = (socket.gethostname(), os.getpid())
         for worker in self._live_workers(at_start):
             (queue,) = worker.queues
-            _, separator, digest = worker.id.rpartition("@")
-            suffix = separator + digest
-            if suffix.startswith(self._family) and suffix != self.suffixes.get(queue):
-                contested.add(queue)
-            elif not separator and (worker.host, worker.pid) != this_process:
+            if worker.declarations is not None:
+                prefix, digest = worker.declarations
+                if prefix == self.prefix and digest != self.digests.get(queue):
+                    contested.add(queue)
+            elif (worker.host, worker.pid) != this_process:
                 unknown.add(queue)
         return contested, unknown
 

@@ -31,9 +31,8 @@ class Extensions(NamedTuple):
     retry_rules_of: Callable[[str], RetryRules | None] | None = None
     #: the periodic work that keeps the schedules declared in the code stored in the engine
     upkeep: Upkeep | None = None
-    #: the end of the worker's id, from which other workers see whether it declares the same
-    #: schedules as they do
-    id_suffix: str = ""
+    #: see `WorkerInfo.declarations`
+    declarations: tuple[str, str] | None = None
     #: called with a job whose run has failed. If this worker does not know the job's task, the
     #: function may return a delay in ms, so that a worker with another version of the application
     #: can run the job. Otherwise it returns `None`

@@ -4,17 +4,20 @@ import json
 import logging
 import os
 import sqlite3
-from contextlib import closing
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import pytest
 
 from bunqueue_py import Queue, QueueManager, SchemaVersionError, StorageCorruptError, StorageError
-from bunqueue_py.storage.sqlite import database
+from bunqueue_py.storage.sqlite import database, migration
 from bunqueue_py.storage.sqlite.connection import Header, read_header
 from bunqueue_py.storage.sqlite.database import open_database
+from bunqueue_py.storage.sqlite.migration_steps import MigrationStep
 from bunqueue_py.storage.sqlite.reader import Reader, count_jobs
+from bunqueue_py.storage.sqlite.unflushed import UnflushedPaths
 from tests.support.sqlite_files import (
     add_job,
     close_database,
@@ -40,17 +43,24 @@ def colour_by_seq(connection: sqlite3.Connection) -> None:
     connection.execute("UPDATE jobs SET colour = colour || seq")
 
 
-STEPS = ((NEXT, add_colour), (LAST, colour_by_seq))
+STEPS = {NEXT: add_colour, LAST: colour_by_seq}
 
 
-def migrated(
-    path: Path, to: int = LAST, steps: tuple[tuple[int, database.MigrationStep], ...] = STEPS
-) -> int:
+@contextmanager
+def opened_by_later_release(path, to, steps=STEPS):
+    """Yields the version that the file had, while the migrated file is open."""
+    with ExitStack() as stack:
+        with mock.patch.object(database, "VERSION", to), mock.patch.dict(migration.STEPS, steps):
+            connection = stack.enter_context(closing(open_database(str(path)).connection))
+            version = migration.migrate(connection, UnflushedPaths(str(path)))
+        yield version
+        database.mark_as_closed(connection, str(path))
+
+
+def migrated(path, to=LAST, steps=STEPS):
     """Opens and closes the file. Returns its earlier version, or 0 if it needed no migration."""
-    before = ask(path, "PRAGMA user_version") if path.exists() else to
-    owner = open_database(str(path), to=to, steps=steps)
-    close_database(owner.connection, str(path))
-    return 0 if before == to else before
+    with opened_by_later_release(path, to, steps) as before:
+        return 0 if before == to else before
 
 
 def ask(path: Path, query: str) -> Any:
@@ -108,7 +118,7 @@ def test_a_change_of_the_tables_needs_a_new_version() -> None:
 
 
 def test_the_migrations_lead_to_this_version_without_a_gap() -> None:
-    assert [version for version, _ in database.MIGRATIONS] == list(range(2, database.VERSION + 1))
+    assert list(migration.STEPS) == list(range(2, database.VERSION + 1))
 
 
 def test_a_meta_value_can_be_replaced_and_is_none_if_absent(path: Path) -> None:
@@ -143,9 +153,8 @@ def test_an_older_file_is_migrated_step_by_step_after_a_backup(
 
 def test_the_new_version_is_in_the_file_itself_not_only_in_its_log(path: Path) -> None:
     make_file(path)
-    owner = open_database(str(path), to=NEXT, steps=STEPS)
-    assert read_elsewhere(path)[60:64] == NEXT.to_bytes(4, "big")
-    close_database(owner.connection, str(path))
+    with opened_by_later_release(path, NEXT):
+        assert read_elsewhere(path)[60:64] == NEXT.to_bytes(4, "big")
 
 
 def test_a_partly_migrated_file_gets_only_the_missing_steps(path: Path) -> None:
@@ -162,7 +171,7 @@ def test_a_partly_migrated_file_gets_only_the_missing_steps(path: Path) -> None:
 
 
 def test_a_new_file_has_nothing_to_migrate(path: Path) -> None:
-    assert migrated(path, database.VERSION, ()) == 0
+    assert migrated(path, database.VERSION, {}) == 0
     assert names(path.parent) == ["jobs.db"]
 
 
@@ -182,11 +191,11 @@ def interrupted(connection: sqlite3.Connection) -> None:
 
 @pytest.mark.parametrize(("step", "kind"), [(broken, StorageError), (interrupted, Interrupt)])
 def test_a_failed_migration_keeps_the_old_version_and_the_backup(
-    path: Path, step: database.MigrationStep, kind: type[BaseException]
+    path: Path, step: MigrationStep, kind: type[BaseException]
 ) -> None:
     make_file(path, jobs=5)
     with pytest.raises(kind):
-        migrated(path, steps=((NEXT, add_colour), (LAST, step)))
+        migrated(path, steps={NEXT: add_colour, LAST: step})
     copy = f"jobs.db.v{database.VERSION}.bak"
     assert names(path.parent) == ["jobs.db", copy]
     with opened(path) as connection:  # The file still opens with its old version.
@@ -206,7 +215,7 @@ def test_a_kill_during_a_migration_keeps_the_old_version(path: Path) -> None:
         os.kill(os.getpid(), 9)
 
     def child() -> None:
-        migrated(path, steps=((NEXT, add_colour), (LAST, kill)))
+        migrated(path, steps={NEXT: add_colour, LAST: kill})
 
     with pytest.raises(AssertionError, match="ended with -9"), neighbour(child):
         pass
@@ -233,20 +242,12 @@ def test_a_file_is_not_migrated_if_its_backup_fails(path: Path) -> None:
 def test_the_backup_of_a_failed_migration_is_replaced_by_the_next(path: Path) -> None:
     make_file(path, jobs=2)
     with pytest.raises(StorageError):
-        migrated(path, steps=((NEXT, add_colour), (LAST, broken)))
+        migrated(path, steps={NEXT: add_colour, LAST: broken})
     with opened(path) as connection:
         add_job(connection, 7)
     migrated(path)
     copy = path.with_name(f"jobs.db.v{database.VERSION}.bak")
     assert ask(copy, "SELECT COUNT(*) FROM jobs") == 3
-
-
-def test_a_version_without_a_migration_is_refused_untouched(path: Path) -> None:
-    make_file(path)
-    with pytest.raises(StorageError, match=f"cannot migrate from there to version {LAST}"):
-        migrated(path, steps=((LAST, colour_by_seq),))
-    assert names(path.parent) == ["jobs.db"]
-    assert ask(path, "PRAGMA user_version") == database.VERSION
 
 
 @pytest.mark.parametrize(
@@ -264,10 +265,8 @@ def test_a_reader_continues_while_its_file_is_migrated(path: Path) -> None:
     reader = Reader(str(path))
     counts = reader.read(lambda connection: count_jobs(connection, 0))
     assert counts["emails"].waiting == 5
-    owner = open_database(str(path), to=NEXT, steps=STEPS)
-    with pytest.raises(SchemaVersionError, match="newer"):
+    with opened_by_later_release(path, NEXT), pytest.raises(SchemaVersionError, match="newer"):
         reader.read(lambda connection: count_jobs(connection, 0))
-    close_database(owner.connection, str(path))
     with pytest.raises(SchemaVersionError, match="newer"):
         reader.read(lambda connection: count_jobs(connection, 0))
 

@@ -10,7 +10,7 @@ from bunqueue_py.cli.output import command_line, say
 from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.job import Job
 from bunqueue_py.model.dependency_status import edges_of, unmet_requirements
-from bunqueue_py.model.failure import CANCELLED_REASONS, one_line
+from bunqueue_py.model.failure import CANCELLED_REASONS, DEPENDENCY_REASONS, one_line
 from bunqueue_py.reports.flow_status import (
     MAX_NAMED,
     counts_of,
@@ -102,7 +102,7 @@ def _is_replaced(manager: BaseManager, job: Job) -> bool:
 
 def _has_failed_by_itself(job: Job) -> bool:
     return job.state == "failed" and job.failed_reason not in (
-        "dependency_failed",
+        *DEPENDENCY_REASONS,
         *CANCELLED_REASONS,
     )
 

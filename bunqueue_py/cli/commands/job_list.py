@@ -39,8 +39,7 @@ _SHORT_ID = 8
 def show_jobs(args: Namespace) -> int:
     if args.retrying and args.state is not None:
         raise ValidationError("give --retrying or --state, not both")
-    # Scripts rely on the newest job coming first in the JSON of --state later.
-    is_by_due_time = args.retrying or (args.state == "later" and not args.json)
+    is_by_due_time = args.retrying or args.state == "later"
     options: dict[str, Any] = {
         "limit": checked_int(args.limit, "--limit", 0, MAX_PAGE),
         "look_at": checked_int(max(args.look_at, args.limit), "--look-at", 1, MAX_PAGE),

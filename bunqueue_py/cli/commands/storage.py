@@ -20,7 +20,7 @@ from bunqueue_py.cli.output import EXIT_NEGATIVE, EXIT_OK, confirm, print_json, 
 from bunqueue_py.clock import SystemClock
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.storage.postgres import PostgresStorage
-from bunqueue_py.storage.sqlite import database, maintenance
+from bunqueue_py.storage.sqlite import database, migration
 from bunqueue_py.storage.sqlite.paths import usable_path
 from bunqueue_py.storage.sqlite.restore import restore
 from bunqueue_py.storage.sqlite.storage import SqliteStorage
@@ -84,10 +84,11 @@ def upgrade_storage(args: Namespace) -> int:
         require_schema(storage)
         levels = [level._asdict() for level in upgrade(storage)]
     else:
-        version = maintenance.upgrade(storage.real_path, SystemClock())
+        paths = UnflushedPaths(storage.real_path, storage._settings.unflushed_dir)  # noqa: SLF001
+        version = migration.upgrade(paths, SystemClock())
         levels = [{"version": version}, {"version": database.VERSION}]
         if version < database.VERSION:
-            copy = database.migration_backup(storage.real_path, version)
+            copy = migration.backup_path(storage.real_path, version)
     before, after = (", ".join(f"{key} {n}" for key, n in level.items()) for level in levels)
     if args.json:
         print_json(

@@ -51,9 +51,10 @@ from bunqueue_py.storage.postgres import PostgresStorage
 from bunqueue_py.storage.sqlite import journal
 from bunqueue_py.storage.sqlite.connection import SQLITE_ERRORS, explained
 from bunqueue_py.storage.sqlite.database import open_database, read_meta
+from bunqueue_py.storage.sqlite.migration import run_steps
 from bunqueue_py.storage.sqlite.ownership import Ownership, read_owner
 from bunqueue_py.storage.sqlite.rows import RowDecoder, stored_jobs, stored_metadata
-from bunqueue_py.storage.sqlite.unflushed import UnflushedPaths, apply_unflushed
+from bunqueue_py.storage.sqlite.unflushed import UnflushedPaths
 from bunqueue_py.types import JobState, PathInput
 
 BATCH_ROWS = 1_000
@@ -155,15 +156,11 @@ class _Copy:
     def __init__(self, path: str, connection: Any, *, clean: bool) -> None:
         self._path = path
         self._connection = connection
-        self._clean = clean
         self.serializer = str(read_meta(connection, "serializer") or _DEFAULTS.serializer.name)
         connection.execute("BEGIN")
-        paths = UnflushedPaths(path)
-        # An unflushed file has every change, also those in the journal.
-        if any(file.applied for file in apply_unflushed(connection, paths)):
-            self._clean = True  # Only a close writes such a file.
-        else:
-            journal.replay(connection, path, paths.opening - 1)
+        journal.apply_unsaved_changes(connection, UnflushedPaths(path))
+        run_steps(connection)
+        self._clean = clean or read_meta(connection, "clean") == 1
 
     def restore(self, clock: Clock) -> State:
         connection = self._connection

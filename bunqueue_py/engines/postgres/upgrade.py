@@ -1,25 +1,31 @@
 """`Upgrade`: creates a schema, or brings it to the current version and revision.
 
-A new version is one transaction, since the processes of older releases must stop anyway. A revision
-is applied beside running workers, in steps that can be repeated after a crash: first the tables,
-then the indexes, and last the functions together with the revision's number. So the new functions
-never run without their tables and indexes.
+A new version is one transaction, which waits until no process of an older release has work. A
+revision is applied beside running workers, in steps that can be repeated after a crash: first the
+tables, and then the functions together with the revision's number. So the new functions never run
+without their tables.
 """
 
 from __future__ import annotations
 
 import json
+import logging
 import re
 import threading
 from collections.abc import Callable
-from contextlib import closing
 from functools import partial
 from typing import Any
 
 from bunqueue_py.clock import elapsed
 from bunqueue_py.engines.postgres.connection import Address, Connection, ServerError
 from bunqueue_py.engines.postgres.database import BEGIN
-from bunqueue_py.engines.postgres.scripts import CURRENT, Level, function_names, scripts
+from bunqueue_py.engines.postgres.scripts import (
+    CURRENT,
+    Level,
+    function_names,
+    functions,
+    migrations,
+)
 from bunqueue_py.errors import StorageError
 from bunqueue_py.storage.postgres import PostgresStorage
 
@@ -33,7 +39,6 @@ LONG_WAIT_S = 30
 
 _LOCK_ERRORS = ("55P03", "40P01")
 """Lock timeout and deadlock."""
-_INDEX = re.compile(r"^create (?:unique )?index concurrently (\w+)[^;]*;", re.MULTILINE)
 
 FUNCTION_SETTINGS = {
     # A queue's statistics are always out of date, so its plans must not depend on them.
@@ -81,14 +86,27 @@ from objects new join objects old on old.kind = new.kind
 where not $2::jsonb ? new.name
 """
 
-# Each transaction that may be in the way, with its locks in the schema. Building an index also
-# waits for transactions that only have an old snapshot.
+# Each transaction that may be in the way, with its locks in the schema.
 _HOLDERS = """
 select json_agg(json_build_array(virtualtransaction, pid, application_name, mode, relname))
-from pg_locks join pg_stat_activity using (pid) left join pg_class on pg_class.oid = relation
-where granted and datname = current_database() and pid <> pg_backend_pid() and (
-  relnamespace = to_regnamespace($1) and relkind in ('r', 'v')
-  or locktype = 'virtualxid' and backend_xmin is not null)
+from pg_locks join pg_stat_activity using (pid) join pg_class on pg_class.oid = relation
+where granted and datname = current_database() and pid <> pg_backend_pid()
+  and relnamespace = to_regnamespace($1) and relkind in ('r', 'v')
+"""
+
+# Describes a job whose lock has not expired, or else a worker whose process has sent a pulse in the
+# last five seconds. An idle worker matters, because a claim that it has sent already would wait
+# for the migration, and then start a job. The query must work on every version of the schema.
+_OLDER_WORK = """
+select description from (
+  select format('a process of an older release holds the lock of job %s', id)
+  from queue q, lateral (
+    select id from job where queue = q.name and state = 'active' and arrival > 0
+      and coalesce(beat_ms + lease_ms, due_ms) > _now() limit 1) running
+  union all
+  select format('the worker %s of an older release is running', w.id)
+  from worker w join session s on s.id = w.session where s.seen_ms > _now() - 5000
+) found (description) limit 1
 """
 
 _UPGRADER = """
@@ -96,6 +114,17 @@ select pid from pg_locks join pg_database d on d.oid = database
 where locktype = 'advisory' and granted and datname = current_database()
   and (classid::bigint << 32) | objid::bigint = hashtextextended($1, 0)
 """
+
+
+_log = logging.getLogger("bunqueue_py.postgres")
+
+
+class _OlderWork(Exception):
+    """A process of an older release is working on the schema."""
+
+
+def _scripts_after(level: Level) -> list[str]:
+    return [script for reached, script in migrations().items() if reached > level]
 
 
 class SchemaConnection:
@@ -157,10 +186,8 @@ class Upgrade:
             if self._step(self._migrate, below=Level(CURRENT.version, 0)):
                 return True
             level = self._read_level()
-        for script in scripts("revisions")[level.revision :]:
-            self._step(partial(self._change_tables, _INDEX.sub("", script)))
-            for index in _INDEX.finditer(script):
-                self._step(partial(self._build_index, index[1], index[0]))
+        for script in _scripts_after(level):
+            self._step(partial(self._change_tables, script))
         return self._step(self._replace_functions)
 
     def follow_rename(self) -> None:
@@ -182,12 +209,13 @@ class Upgrade:
 
     def _migrate(self) -> None:
         db = self._db
-        version = self._read_level().version
+        level = self._read_level()
         # IF NOT EXISTS would ask for the right to create a schema even if it exists
         if not db.value("select true from pg_namespace where nspname = $1", db.name):
             db.run(f"create schema {db.quoted}")
-        revisions = [_INDEX.sub(self._in_transaction, each) for each in scripts("revisions")]
-        self._change_tables(*scripts("migrations")[version:], *revisions)
+        if level.version and not self._virtual_clock:  # On a virtual clock, no lock would expire.
+            self._refuse_older_work()
+        self._change_tables(*_scripts_after(level))
         db.run("delete from bunqueue_schema")
         db.run(
             "insert into bunqueue_schema values ($1, $2, $3)",
@@ -197,8 +225,14 @@ class Upgrade:
         )
         self._replace_functions()
 
-    def _in_transaction(self, index: re.Match[str]) -> str:
-        return index[0].replace("concurrently", "if not exists", 1).replace("$.", "")
+    def _refuse_older_work(self) -> None:
+        """Keeps all other processes from changing jobs until this transaction ends. Raises
+        `_OlderWork` if one of them has work: it could not report the end of its job after the
+        migration, so the job would run twice."""
+        self._last_script = "lock table job in exclusive mode"
+        self._db.run(self._last_script)
+        if description := self._db.value(_OLDER_WORK):
+            raise _OlderWork(description)
 
     def _change_tables(self, *texts: str) -> None:
         """Runs scripts. What they create gets the owner and the grants of the older objects,
@@ -213,7 +247,7 @@ class Upgrade:
 
     def _replace_functions(self) -> None:
         db = self._db
-        self._change_tables(*scripts("functions"))
+        self._change_tables(*functions())
         called = db.value(
             "select array_agg(oid::regprocedure::text) from pg_proc where pronamespace = "
             "$1::regnamespace and $2::jsonb ? proname and not starts_with(proname, '_')",
@@ -226,25 +260,6 @@ class Upgrade:
             db.run(f"alter function {name} reset lock_timeout")
         db.run("update bunqueue_schema set revision = $1", CURRENT.revision)
 
-    def _build_index(self, name: str, statement: str) -> None:
-        """Builds an index on a second connection, because a concurrent build cannot be part of a
-        transaction. A build that waits for a lock holds up no worker, so it may wait long."""
-        db = self._db
-        index = f"{self._db.quoted}.{name}"
-        if db.value("select indisvalid from pg_index where indexrelid = to_regclass($1)", index):
-            return
-        # This statement has no parameters, so it also ends the snapshot of the last query. The
-        # build would wait for that snapshot.
-        db.run("set local idle_in_transaction_session_timeout = 0")
-        self._last_script = statement
-        with closing(db.address.connect()) as builder:
-            run = partial(builder.run, values=None, should_abort=lambda: False)
-            # Behind a pooler, other clients would inherit these settings.
-            if builder.is_direct(lambda: False):
-                run(f"set lock_timeout = {round(db.timeout_s * 1000)}; set statement_timeout = 0")
-            run(f"drop index concurrently if exists {index}")  # the remains of a failed build
-            run(statement.replace("$.", f"{db.quoted}."))
-
     # -- locks -------------------------------------------------------------------------------
 
     def _step(self, change: Callable[[], None], below: Level | None = None) -> bool:
@@ -256,8 +271,8 @@ class Upgrade:
         # The lock for upgrades stays held between the tries, so that only one process at a time
         # gets in the way of the workers.
         db.run(f"set local lock_timeout = {TABLE_LOCK_MS}; savepoint try")
-        if is_needed and not self._retry(change):
-            raise self._gave_up(self._describe_holder())
+        if is_needed:
+            self._retry(change)
         db.run("commit")
         return is_needed
 
@@ -285,19 +300,27 @@ class Upgrade:
                 raise self._gave_up(f"{holder} holds the advisory lock for upgrades")
             threading.Event().wait(PAUSE_S)
 
-    def _retry(self, change: Callable[[], None]) -> bool:
-        """Repeats the change until it gets its locks. Returns False after the storage's timeout."""
+    def _retry(self, change: Callable[[], None]) -> None:
+        """Repeats the change until nothing is in its way. Raises `StorageError` after the storage's
+        timeout."""
         deadline = elapsed.monotonic() + self._db.timeout_s
+        older_work = None
         while True:
             try:
                 change()
-                return True
+                return
+            except _OlderWork as error:
+                if older_work is None:
+                    _log.warning("%s needs an upgrade, and waits because %s", self._db.place, error)
+                older_work = str(error)
             except ServerError as error:
                 if error.code not in _LOCK_ERRORS:
                     raise
             self._db.run("rollback to try")
             if elapsed.monotonic() >= deadline:
-                return False
+                if older_work is not None:
+                    raise self._gave_up(older_work, "when all older processes have stopped")
+                raise self._gave_up(self._describe_holder())
             threading.Event().wait(PAUSE_S)
 
     def _describe_holder(self) -> str:
@@ -313,11 +336,11 @@ class Upgrade:
             return "other transactions keep locking its tables"
         words = set(re.findall(r"\w+", re.sub("--.*", "", self._last_script)))
         _, pid, application, mode, table = max(lasting, key=lambda each: each[-1] in words)
-        lock = f"the lock {mode} on {table}" if table else "a long transaction open"
-        return f"the server process {pid} ({application or 'unnamed'}) holds {lock}"
+        holder = f"the server process {pid} ({application or 'unnamed'})"
+        return f"{holder} holds the lock {mode} on {table}"
 
-    def _gave_up(self, reason: str) -> StorageError:
+    def _gave_up(self, reason: str, when: str = "when that transaction has ended") -> StorageError:
         return StorageError(
             f"{self._db.place} cannot be upgraded now: {reason}. Running processes are not "
-            "affected. Try again when that transaction has ended"
+            f"affected. Try again {when}"
         )

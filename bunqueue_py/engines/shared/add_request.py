@@ -4,9 +4,8 @@ Web processes send little else, and packing a `Request` and a `Job` would take m
 add itself. So both sides pack this request by hand, and the reply usually has only what the sender
 cannot know.
 
-Options with plain values are sent as a JSON object, and so are their tags. Older processes never
-send tags in that form, and expect them in the reply. So the reply leaves out only tags that came
-in that form.
+Options with plain values are sent as a JSON object, and so are their tags. The reply leaves out
+tags that came in that form.
 """
 
 from __future__ import annotations

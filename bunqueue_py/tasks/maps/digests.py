@@ -18,6 +18,7 @@ from hashlib import sha256
 from typing import Any
 
 from bunqueue_py._util.serialization import numpy_pandas, pydantic_models
+from bunqueue_py._util.serialization.former_names import module_in_digests
 from bunqueue_py._util.signatures import signature_of
 from bunqueue_py.errors import SerializationError
 from bunqueue_py.model.options import JobSpec
@@ -93,7 +94,7 @@ class Digests:
             parts = self._canonical(
                 is_custom or pydantic_models.is_model(kind), pydantic_models.parts_of(value)
             )
-            return ["object", kind.__module__, kind.__qualname__, fields_set, parts]
+            return ["object", module_in_digests(kind), kind.__qualname__, fields_set, parts]
         if is_custom:
             return ["encoded", self._serializer.dumps(value).decode()]
         if (split := numpy_pandas.split(value)) is None:

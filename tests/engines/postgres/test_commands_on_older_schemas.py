@@ -20,27 +20,9 @@ from tests.support.waiting import until
 pytestmark = pytest.mark.slow
 url, run = tools.url, tools.run
 
-LEVELS = {
-    "0.2": (1, 0),
-    "0.3": (2, 0),
-    "0.4": (2, 3),
-    "0.5": (2, 6),
-    "0.6": (2, 7),
-    "0.7": (2, 7),
-    "0.8": (2, 8),
-    "0.9": (2, 9),
-    "0.12": (2, 10),
-    "0.13": (2, 10),
-    "0.14": (2, 10),
-    "0.15": (2, 10),
-    "0.16": (2, 10),
-    "0.17": (2, 11),
-    "0.18": (2, 11),
-    "0.19": (2, 11),
-}
-OLDER_DUMPS = [
-    dump for dump in find_stored("postgres.sql.gz") if LEVELS[dump.parent.name] < CURRENT
-]
+#: One release for each level of the schema that commands can read.
+RELEASES = ("0.3", "0.4", "0.5", "0.6", "0.8", "0.9", "0.12", "0.19")
+OLDER_DUMPS = [dump for dump in find_stored("postgres.sql.gz") if dump.parent.name in RELEASES]
 
 
 @pytest.fixture(params=OLDER_DUMPS, ids=lambda dump: dump.parent.name)
@@ -53,6 +35,11 @@ def old(request, address, sql, schema, monkeypatch):
         with psycopg.connect(own, autocommit=True) as connection:
             connection.execute(read_compressed(request.param))
             connection.execute("update bunqueue.bunqueue_schema set virtual_clock = false")
+            # The dump's virtual times lie in the future, so its workers and locks would seem alive.
+            connection.execute("delete from bunqueue.worker; delete from bunqueue.session")
+            connection.execute(
+                "update bunqueue.job set beat_ms = 0, lease_ms = 1 where state = 'active'"
+            )
             yield lambda query: connection.execute(query).fetchone()[0]
     finally:
         sql(f"drop database {schema} with (force)")
@@ -78,9 +65,6 @@ def test_reading_commands_work_and_only_an_action_upgrades(run, old, tmp_path_fa
             connection.request(method, link.path + query, headers=OWN)
             return connection.getresponse().status
 
-    # Delete the dump's sessions. Their virtual times may lie in the future, and would hide the new
-    # pulses from `seen`.
-    old("with gone as (delete from bunqueue.session) select 1")
     seen = partial(old, "select max(seen_ms) from bunqueue.session")
     with (
         serve(tmp_path_factory.mktemp("events"), "bunqueue_py", "events") as events,

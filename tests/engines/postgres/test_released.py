@@ -5,6 +5,7 @@ import json
 import psycopg
 import pytest
 
+from tests.released.differences import as_told_today
 from tests.released.releases import assert_same, find_stored, program_of, read_compressed
 
 
@@ -21,4 +22,5 @@ def test_a_dump_from_a_release_keeps_its_contents_and_its_jobs_run(dump, address
         found = program_of(dump.parent).postgres_story(own)
     finally:
         sql(f"drop database {schema} with (force)")
-    assert_same(found, json.loads(read_compressed(dump.with_name("postgres.json.gz"))))
+    stored = json.loads(read_compressed(dump.with_name("postgres.json.gz")))
+    assert_same(found, as_told_today(stored))

@@ -1,4 +1,4 @@
-"""Fixtures for the tests of commands."""
+"""Fixtures for the tests of commands and upgrades."""
 
 from functools import partial
 
@@ -26,3 +26,21 @@ def has_schema(sql, name):
 def stored_level(storage):
     """The version and revision of an existing schema."""
     return _level_of(_with_schema(storage, _Schema.settings))
+
+
+@pytest.fixture
+def role(sql, schema):
+    name = f"{schema}_app"
+    sql(f"create role {name}")
+    yield name
+    sql(f"drop owned by {name}; drop role {name}")
+
+
+def grant_as_in_the_manual(sql, schema, role):
+    sql(
+        f"grant usage on schema {schema} to {role};"
+        f"grant select, insert, update, delete on all tables in schema {schema} to {role};"
+        f"grant usage on all sequences in schema {schema} to {role};"
+        f"revoke execute on all functions in schema {schema} from public;"
+        f"grant execute on all functions in schema {schema} to {role}"
+    )

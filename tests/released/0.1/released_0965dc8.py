@@ -77,7 +77,11 @@ PLAIN = {
     "own enums": [Colour.RED, Access.WRITE, Access.READ | Access.WRITE],
     "own dataclass": Address("Rome"),
     "states": list(bq.JobState),
-    "reasons": list(bq.FailureReason),
+    "reasons": [
+        bq.FailureReason(reason)
+        for reason in """max_attempts_exceeded unrecoverable timeout stalled worker_lost ttl_expired
+        dependency_failed discarded cancelled undecodable unknown""".split()
+    ],
     "any group": bq.ANY,
     "counts": bq.JobCounts(waiting=2, active=1),
     "outcome": bq.Outcome(applied=False, reason="gone"),

@@ -45,10 +45,6 @@ if TYPE_CHECKING:
 RESCAN_MS = 1_000
 """How often a claim scans from the head of the queue, where a job may have been committed late."""
 
-WORKER_MARK = "w"
-"""The last character of a worker's token prefix. It tells the SQL function `claim` that the worker
-will call `start_isolated` for a job that must run alone. That function cannot get another argument
-instead, because workers of earlier releases call it too."""
 
 _FIRST_JOBS = """
 select id, tag, data, fields from (
@@ -121,10 +117,9 @@ class Runs:
             until = now + RESCAN_MS
         only_group = None if claim.group is ANY else claim.group or ""
         tokens = f"{engine.context.new_token()}."
-        if isinstance(claim.holder, Holder):
-            tokens += WORKER_MARK
+        isolates = isinstance(claim.holder, Holder)  # Only a worker calls `start_isolated`.
         values = queue, limit, only_group, tokens, claim.lease_ms, claim.holder, claim.prefetch
-        return (*values, cursor), until
+        return (*values, isolates, cursor), until
 
     def claimed(self, claim: ClaimSpec, reply: Rows, until: int) -> tuple[list[Job], int | None]:
         """Makes the result of `claim` from the reply of the SQL function."""

@@ -48,12 +48,6 @@ FIRINGS_PER_CALL = 50
 """The most schedulers that one call fires. Each firing is a subtransaction, and more than 64 in one
 transaction slow the whole server down."""
 FIRING_BYTES = 1024 * 1024
-_FIRE_ALL = (
-    "select array_agg($.fire_schedule("
-    "c->>0, (c->>1)::bigint, c->2, c->3, substr($4::bytea, (c->>4)::int, (c->>5)::int))"
-    " order by n)"
-    " from jsonb_array_elements($3::jsonb) with ordinality calls (c, n)"
-)
 
 
 class Stored(NamedTuple):
@@ -255,7 +249,7 @@ class Firings:
         self._payloads = bytearray()
         if not calls:
             return
-        answers = self._engine.db.repeatable_query(_FIRE_ALL, calls, payloads)
+        answers = self._engine.db.repeatable("fire_schedules", calls, payloads)
         for (due, plan), was_fired_here in zip(plans, answers, strict=True):
             if was_fired_here:
                 self.done += 1

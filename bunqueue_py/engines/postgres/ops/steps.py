@@ -12,20 +12,9 @@ from bunqueue_py.model.steps import StepKind, StepRow, StepStatus
 if TYPE_CHECKING:
     from bunqueue_py.engines.postgres.engine import PostgresEngine
 
-FIRST_VERSION = 2
-"""The first version of the schema that has steps."""
-
 
 def read_steps(engine: PostgresEngine, job_id: str, *, settled: bool = False) -> list[StepRow]:
-    db = engine.db
-    # a manager that only reads does not migrate, but another one may have done so since it opened
-    if (
-        engine.server.version < FIRST_VERSION
-        and db.value("select version from $.bunqueue_schema") < FIRST_VERSION
-    ):
-        rows = db.select("select null, null from $.job where id = $1", job_id)
-    else:
-        rows = db.rows("read_settled_steps" if settled else "read_steps", job_id)
+    rows = engine.db.rows("read_settled_steps" if settled else "read_steps", job_id)
     if not rows:
         raise not_visible_error(job_id)
     return [StepRow._make([*json.loads(fields), value]) for fields, value in rows if fields]

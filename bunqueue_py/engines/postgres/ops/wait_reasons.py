@@ -70,9 +70,8 @@ def workers_by_queue(engine: PostgresEngine) -> dict[str, list[explain.WorkerLoa
 
 def _reported_load(row: WorkerRow) -> explain.WorkerLoad:
     reported = row["name"], row["concurrency"], row["busy"], row["paused"], row["opens_ms"]
-    # Workers of an older release do not report these.
-    replaced = sum(is_replaced for _, _, is_replaced in row.get("hung", ()))
-    hung = row.get("overdue", 0), row.get("busy_since_ms"), replaced
+    replaced = sum(is_replaced for _, _, is_replaced in row["hung"])
+    hung = row["overdue"], row["busy_since_ms"], replaced
     return explain.WorkerLoad(*reported, None, *hung)
 
 

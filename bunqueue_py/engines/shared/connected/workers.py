@@ -6,6 +6,7 @@ import os
 import socket
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
+from itertools import count
 
 from bunqueue_py.engines.base import EngineThreads
 from bunqueue_py.engines.interface import ManagedWorker
@@ -36,8 +37,7 @@ class _AttachedWorker:
     status: WorkerStatus
     beat_task: MaintenanceTask
     last_report: WorkerReport | None = None
-    #: the value of `status.hung` that the owner was last sent
-    reported_hung: dict[str | None, bool] = field(default_factory=dict)
+    serials: Iterator[int] = field(default_factory=count)
     #: The next report waits until this time, unless the worker is paused or resumed. Reports are
     #: spaced out, because each lists all running jobs.
     next_report_ms: int = 0
@@ -57,6 +57,7 @@ class _AttachedWorker:
         self.has_claimed = False
         self.last_report = report = WorkerReport(
             number=self.number,
+            serial=next(self.serials),
             concurrency=status.concurrency,
             active=status.active,
             busy=status.busy,
@@ -66,19 +67,28 @@ class _AttachedWorker:
             alive=status.alive,
             opens_ms=status.opens_ms(now),
             running=list(status.running()),
+            hung=status.hung,
+            problem=status.problem,
         )
         self.next_report_ms = now + scan_interval_ms(len(report.running))
         return report
 
     @property
     def id(self) -> str:
-        return f"{socket.gethostname()}:{os.getpid()}:{self.number}{self.worker._id_suffix}"
+        return f"{socket.gethostname()}:{os.getpid()}:{self.number}"
 
     def request(self, now: int) -> Request[None]:
         report = self.new_report(now)
-        self.reported_hung = {}  # A new owner knows of no hung runs.
         age_ms = now - self.worker._started_ms
-        return Request(PeerWorkers.attach, self.id, self.queue, self.status.name, report, age_ms)
+        return Request(
+            PeerWorkers.attach,
+            self.id,
+            self.queue,
+            self.status.name,
+            report,
+            age_ms,
+            self.worker._declarations,
+        )
 
 
 class Workers:
@@ -176,7 +186,7 @@ class Workers:
         if self._engine.clock.timeline_ms() >= attached.next_report_ms + FOLLOW_UP_MS:
             previous = attached.last_report
             self.report_workers(attached.queue)
-            if attached.last_report == previous:
+            if attached.last_report is None or not attached.last_report.differs_from(previous):
                 return
         self._postpone_report(attached)
 
@@ -201,20 +211,21 @@ class Workers:
         if attached.next_report_ms >= attached.watched_until_ms:
             return
         if now >= attached.next_report_ms + REFRESH_MS:
-            self._calls.best_effort(Request(PeerWorkers.update_workers, [attached.new_report(now)]))
+            self._report_now(attached)
         self._engine.beat_at(attached.next_report_ms + REFRESH_MS)
 
-    def report_problem(self, status: WorkerStatus, problem: str | None) -> None:
+    def report_problem(self, status: WorkerStatus) -> None:
         for attached in list(self._attached.values()):
             if attached.status is status:
-                request = Request(PeerWorkers.set_worker_problem, attached.number, problem)
-                self._calls.best_effort(request)
+                self._report_now(attached)
 
     def _report_hung(self, attached: _AttachedWorker) -> None:
-        hung = attached.status.hung
-        if hung != attached.reported_hung:
-            attached.reported_hung = hung
-            self._calls.best_effort(Request(PeerWorkers.set_hung_runs, attached.number, hung))
+        if attached.last_report is not None and attached.last_report.hung != attached.status.hung:
+            self._report_now(attached)
+
+    def _report_now(self, attached: _AttachedWorker) -> None:
+        report = attached.new_report(self._engine.clock.timeline_ms())
+        self._calls.best_effort(Request(PeerWorkers.update_workers, [report]))
 
     def due_reports(self, queue: str | None = None) -> list[WorkerReport]:
         """Returns a report for each worker whose status has changed or that holds jobs. If a worker
@@ -229,7 +240,7 @@ class Workers:
                 continue
             previous = None if attached.has_claimed else attached.last_report
             report = attached.new_report(now)
-            if report.active or report != previous:
+            if report.active or report.differs_from(previous):
                 due.append(report)
         return due
 

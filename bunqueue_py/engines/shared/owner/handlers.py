@@ -176,14 +176,17 @@ class RemoteWorker:
     """The `WorkerStatus` of a worker in another process, as that process last reported it."""
 
     loop = None
-    problem: str | None = None
 
     def __init__(self, name: str, report: WorkerReport, now: int) -> None:
         self.name = name
-        self.hung: dict[str | None, bool] = {}
+        self._report = report
         self.update(report, now)
 
     def update(self, report: WorkerReport, now: int) -> None:
+        if report.serial < self._report.serial:
+            return
+        self.hung = report.hung
+        self.problem = report.problem
         self.concurrency = report.concurrency
         self.active = report.active
         self.busy = report.busy
@@ -223,12 +226,18 @@ class PeerWorkers:
 
     @report_message
     def attach(
-        self, worker_id: str, queue: str, name: str, report: WorkerReport, age_ms: int
+        self,
+        worker_id: str,
+        queue: str,
+        name: str,
+        report: WorkerReport,
+        age_ms: int,
+        declarations: tuple[str, str] | None,
     ) -> None:
         now = self._state.now()
         host = worker_id.partition(":")[0]
-        entry = WorkerEntry(worker_id, queue, RemoteWorker(name, report, now), host, self._pid, now)
-        entry.started_ms = now - age_ms
+        status = RemoteWorker(name, report, now)
+        entry = WorkerEntry(worker_id, queue, status, host, self._pid, now - age_ms, declarations)
         self._entries[report.number] = entry
         workers.worker_joined(self._state, entry)
 
@@ -239,20 +248,6 @@ class PeerWorkers:
             if entry is not None:
                 assert isinstance(entry.status, RemoteWorker)
                 entry.status.update(report, self._state.now())
-
-    @message
-    def set_worker_problem(self, number: int, problem: str | None) -> None:
-        entry = self._entries.get(number)
-        if entry is not None:
-            assert isinstance(entry.status, RemoteWorker)
-            entry.status.problem = problem
-
-    @message
-    def set_hung_runs(self, number: int, hung: dict[str | None, bool]) -> None:
-        entry = self._entries.get(number)
-        if entry is not None:
-            assert isinstance(entry.status, RemoteWorker)
-            entry.status.hung = hung
 
     def postpone_removal(self) -> None:
         """Keeps the stale workers of a frozen process, whose removal would requeue their jobs."""

@@ -163,7 +163,9 @@ def cancel_jobs(
     return cancelled
 
 
-def retry_jobs(state: State, job_ids: Sequence[str]) -> int:
+def retry_jobs(state: State, job_ids: Sequence[str], *, reopens: bool) -> int:
+    if reopens:
+        return dead_letters.retry_selected(state, job_ids)
     retried = 0
     for job_id in job_ids:
         with suppress(JobNotFoundError, JobStateError, DuplicateJobError):

@@ -277,9 +277,9 @@ end $$;
 
 create or replace function _trim_dead_letters(queue_name text) returns void language plpgsql as $$
 declare
-  most int := _dlq(_need_queue(queue_name))->'max_entries';
+  most int := _dlq(_need_queue(queue_name))->>'max_entries';
   ids text[] := array(
-    select id from listed where queue = queue_name and state = 'failed'
+    select id from listed where queue = queue_name and state = 'failed' and most is not null
     order by entered_ms desc, arrival desc offset most);
 begin
   if ids = '{}' then

@@ -151,7 +151,7 @@ declare
   due bigint := _now() + delay;
 begin
   -- Repairing a flow must not run next week's job today.
-  if failed and j.started_ms is null and j.extras#>>'{failure,0}' = 'dependency_failed' then
+  if failed and j.started_ms is null and j.extras#>>'{failure,0}' in ('dependency_failed', 'dependency_removed') then
     due := greatest(due, j.run_at_ms);
   end if;
   j := _add_step(j, 'retried');
@@ -160,6 +160,10 @@ begin
   end if;
   if j.token is not null and _retired_run(j, j.token) is null then
     j := _retire(j, 'lock_lost');
+  end if;
+  if not automatic then
+    -- A late ack of a run that was lost before must not replace the new run.
+    j.retired := (select jsonb_agg(jsonb_set(run, '{1}', 'false')) from jsonb_array_elements(j.retired) run);
   end if;
   j.extras := j.extras - '{stalls,lost_unstarted,progress,message,failure,letter}'::text[] || jsonb_build_object(
     'retried', _now() + delay, 'retries', coalesce((j.extras->'retries')::int, 0) + failed::int);
@@ -210,9 +214,11 @@ begin
 end $$;
 
 -- Retries the listed jobs that are still in the state `wanted`. Each retry uses the next of `delays`,
--- and the function stops when none is left. Returns how many jobs were retried.
-create or replace function retry_jobs(listed_ids jsonb, wanted job_state, delays jsonb, announce_skips boolean)
-returns int language plpgsql as $$
+-- and the function stops when none is left. Returns how many jobs were retried. With `reopens`, a job
+-- waits again for its retried dependencies.
+create or replace function retry_jobs(
+  listed_ids jsonb, wanted job_state, delays jsonb, reopens boolean, announce_skips boolean
+) returns int language plpgsql as $$
 declare
   ids text[] := _texts(listed_ids);
   done int := 0;
@@ -220,6 +226,12 @@ declare
   obstacle text;
   j job;
 begin
+  if reopens then
+    -- Lock the dependencies before their dependents, as a call that ends a dependency does.
+    perform from job where state::text <> 'failed' and id = any(array(
+      select other from listed_edge where job = any(ids) and status in ('ignored', 'unlinked')
+      except select unnest(ids))) order by id for key share;
+  end if;
   perform from job where id = any(ids) order by id for update;
   foreach job_id in array ids loop
     exit when delays->done is null;
@@ -227,6 +239,9 @@ begin
     continue when j.state is distinct from wanted;
     obstacle := _retry_obstacle(j);
     if obstacle is null then
+      if reopens and j.has_edges then
+        perform _reopen_edges(j.id);
+      end if;
       perform _revive(j, (delays->done)::bigint);
       done := done + 1;
     elsif announce_skips then
@@ -266,6 +281,17 @@ begin
   end if;
   return _reschedule(j, 0);
 end $$;
+
+-- Promotes the `most` soonest jobs that are due after `after_ms` and have a `seq` of at most `last_seq`.
+-- Returns their number, and the `after_ms` for the next call.
+create or replace function promote_jobs(queue_name text, after_ms bigint, last_seq bigint, most int)
+returns bigint[] language sql as $$
+  select array[count(_reschedule(j, 0)), min((j).run_at_ms) - 1] from (
+    select job j from job
+    where queue = queue_name and state = 'delayed' and run_at_ms > greatest(after_ms, _now())
+      and seq <= last_seq and not extras ? 'steps'
+    order by run_at_ms, seq limit most for no key update) soonest
+$$;
 
 create or replace function change_delay(job_id text, queue_name text, delay bigint) returns boolean language sql as $$
   select _reschedule(_find_waiting(job_id, queue_name, 'delayed', 'put off: only a job that waits can be'), delay)

@@ -73,7 +73,7 @@ end $$;
 
 -- Handles one scheduled time. `firing` has the fields of a `Firing`, and the scheduler's options
 -- `needs_worker`, `prevent_overlap` and `limit`.
-create or replace function fire_schedule(schedule_id text, seen bigint, firing jsonb, units jsonb, payload bytea)
+create or replace function _fire_schedule(schedule_id text, seen bigint, firing jsonb, units jsonb, payload bytea)
 returns boolean language plpgsql as $$
 declare
   about jsonb := jsonb_build_object('scheduler', schedule_id, 'planned_at_ms', firing->'planned_ms');
@@ -115,6 +115,14 @@ exception when lock_not_available then
   -- due for a later try, so that other maintenance can continue.
   return false;
 end $$;
+
+-- Calls `_fire_schedule` for each of `calls`, which are [id, seen, firing, units, start of the payload in
+-- `payloads`, length of the payload]. Returns the answers in the same order.
+create or replace function fire_schedules(calls jsonb, payloads bytea) returns boolean[] language sql as $$
+  select array_agg(
+    _fire_schedule(c->>0, (c->>1)::bigint, c->2, c->3, substr(payloads, (c->>4)::int, (c->>5)::int)) order by n)
+  from jsonb_array_elements(calls) with ordinality each (c, n)
+$$;
 
 -- [[id, when it was added, state], ...], newest first.
 create or replace function schedule_history(queue_name text, schedule_id text) returns jsonb[] language sql stable as $$

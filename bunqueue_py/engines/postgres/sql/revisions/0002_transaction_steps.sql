@@ -1,1 +1,0 @@
--- Only functions: `begin_step_joined`, `_refuse_commit`, `save_step_joined` and `read_settled_steps`.

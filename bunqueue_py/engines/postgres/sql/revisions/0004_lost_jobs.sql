@@ -1,2 +1,0 @@
--- No table changes. The functions treat jobs that were lost with their process differently, and
--- `extras` has the new key `lost_unstarted`, which older processes ignore.

@@ -1,3 +1,0 @@
--- No table changes. A job with the tag `bunqueue:on_failure` adds a job when it fails permanently.
--- That job's `extras` has the new key `failed_job`, which older processes ignore.
--- `cancel` also ends a job that has not started.

@@ -1,1 +1,0 @@
--- No table changes. `drain` and `clean` keep the jobs that call an `on_failure` function.

@@ -1,3 +1,0 @@
--- No table changes. The functions are replaced.
--- The claim of a job with dependencies commits durably. Older processes ignore the new key
--- `free_start` in `extras`, and the new note `trimmed`.

@@ -1,3 +1,0 @@
--- No table changes. `cancel_jobs` accepts null for any queue. The error of a job that has waited for
--- the retry of a dependency says that the dependency was removed. Cancellations leave no
--- `failure` note. `claim` and `complete` do less for the usual job, and `complete_and_claim` is new.

@@ -1,2 +1,0 @@
--- No table changes. A large failure commits even if its client has stopped waiting, and a heartbeat
--- does not wait for a job that such a call is ending.

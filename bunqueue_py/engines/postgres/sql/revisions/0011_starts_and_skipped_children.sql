@@ -1,2 +1,0 @@
--- No table changes, and this revision is optional. Clean-up reads only the expired starts of a rate
--- limit. A parent can remove the children that it has skipped because of `continue_parent`.

@@ -1,2 +1,0 @@
--- No table changes. `promote_soonest` is no longer called. It stays in upgraded schemas, so do not
--- use this name again.

@@ -1,0 +1,97 @@
+"""What changes in a file from one version of the schema to the next.
+
+A step must keep its effect for ever, so it spells out the stored format instead of using the
+current encoder. It skips damaged rows, which the manager reports when it loads them.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Any
+
+from bunqueue_py.storage.sqlite.connection import Connection
+from bunqueue_py.storage.sqlite.rows import text_of, to_json
+from bunqueue_py.storage.sqlite.unflushed import MALFORMED
+
+MigrationStep = Callable[[Connection], None]
+
+
+def _lock_out_older_releases(connection: Connection) -> None:
+    """Changes no row. Older releases would misread what the new version adds: dependencies in
+    version 2, the details of attempts and paused schedulers in version 3, and steps in version
+    4."""
+
+
+def _keep_dead_letters(connection: Connection) -> None:
+    """Migrates to version 5, in which dead letters have no limits by default, and two kinds of
+    failure have a reason of their own."""
+    expiring_queues = set()
+
+    def change_settings(queue: str, body: Any) -> None:
+        # A queue with any setting of its own has stored the former defaults too.
+        settings = body["dlq"]
+        if settings[3] == 604_800_000:
+            settings[3] = None
+        if settings[4] == 10_000:
+            settings[4] = None
+        if settings[3] is not None:
+            expiring_queues.add(queue)
+
+    def change_dead_letter(queue: str, meta: Any) -> None:
+        extras = meta[8]
+        _give_own_reason(extras["failure"])
+        if queue not in expiring_queues:
+            extras["letter"][1] = None
+
+    _change_metadata(connection, "queue", change_settings)
+    _change_metadata(connection, "proof", lambda _, tombstone: _give_own_reason(tombstone[3]))
+    _change_jobs(connection, "state = 4", change_dead_letter)
+
+
+def _give_own_reason(failure: list[Any]) -> None:
+    reason, error, _ = failure
+    # After "failed: " comes the dependency's own error, which may mention an earlier removal.
+    if reason == "dependency_failed" and " was removed " in error.partition("failed: ")[0]:
+        failure[0] = "dependency_removed"
+    elif reason == "ttl_expired" and error.startswith("waited for other jobs"):
+        failure[0] = "dependency_timeout"
+
+
+STEPS: dict[int, MigrationStep] = {
+    2: _lock_out_older_releases,
+    3: _lock_out_older_releases,
+    4: _lock_out_older_releases,
+    5: _keep_dead_letters,
+}
+"""For each version, the function that migrates a file from the version before. All steps run in one
+transaction, so a step neither begins nor ends one."""
+
+_Change = Callable[[str, Any], None]
+"""Gets a row's queue or key, and changes the row's parsed JSON in place."""
+
+
+def _change_metadata(connection: Connection, kind: str, change: _Change) -> None:
+    query = "SELECT CAST(key AS BLOB), CAST(body AS BLOB) FROM rest WHERE kind = ?"
+    for key, body in connection.execute(query, (kind,)).fetchall():
+        if (changed := _changed(key, body, change)) is not None:
+            update = "UPDATE rest SET body = ? WHERE kind = ? AND key = ?"
+            connection.execute(update, (changed, kind, text_of(key)))
+
+
+def _change_jobs(connection: Connection, condition: str, change: _Change) -> None:
+    query = "SELECT CAST(queue AS BLOB), CAST(meta AS BLOB) FROM jobs WHERE rowid = ?"
+    for (rowid,) in connection.execute(f"SELECT rowid FROM jobs WHERE {condition}").fetchall():
+        queue, meta = connection.execute(query, (rowid,)).fetchone()
+        if (changed := _changed(queue, meta, change)) is not None:
+            connection.execute("UPDATE jobs SET meta = ? WHERE rowid = ?", (changed, rowid))
+
+
+def _changed(name: bytes, stored: bytes, change: _Change) -> str | bytearray | None:
+    """Returns the changed JSON, or `None` if the row lacks what `change` looks for."""
+    with suppress(*MALFORMED, AttributeError):
+        value = json.loads(text_of(stored))
+        change(text_of(name), value)
+        return to_json(value)
+    return None

@@ -1,0 +1,299 @@
+"""A process of an earlier release and one of this version open the same shared file, or the same
+PostgreSQL schema. They behave as docs/operating/upgrading.md says under "A file" and "PostgreSQL".
+"""
+
+import os
+import signal
+import subprocess
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+
+import pytest
+
+from bunqueue_py import (
+    PostgresStorage,
+    QueueManager,
+    SqliteStorage,
+    StorageError,
+    StorageLockedError,
+)
+from bunqueue_py.engines.postgres.schema import CURRENT
+from bunqueue_py.storage.sqlite import ownership
+from tests.engines.postgres import tools
+from tests.support.waiting import TIMEOUT, until
+
+pytestmark = [pytest.mark.slow, pytest.mark.posix]
+
+RELEASE = "0.19"
+PROGRAM = """
+import sys
+from bunqueue_py import QueueManager, SqliteStorage, StorageLockedError
+
+try:
+    manager = QueueManager(SqliteStorage(sys.argv[1], lock_timeout=0.5), share=True)
+except StorageLockedError as error:
+    print("refused:", error, flush=True)
+else:
+    print("open", flush=True)
+    for line in sys.stdin:
+        print(manager.push("q", line.strip()).data, flush=True)
+    manager.close()
+"""
+POSTGRES_PROGRAM = """
+import sys
+from bunqueue_py import QueueManager, SchemaVersionError
+
+try:
+    with QueueManager(sys.argv[1]) as manager:
+        print(manager.push("q", "old").id, flush=True)
+        for line in sys.stdin:
+            manager.counts()
+            print("works", flush=True)
+except SchemaVersionError as error:
+    print("refused:", error, flush=True)
+"""
+
+WORKER_PROGRAM = """
+import sys
+from bunqueue_py import Queue, QueueManager, SqliteStorage, Worker
+
+def handler(job):
+    print("running", flush=True)
+    return sys.stdin.readline().strip()
+
+where = sys.argv[1]
+with QueueManager(where, share=not where.startswith("postgres")) as manager:
+    with Worker(Queue("q", manager), handler):
+        print("open", flush=True)
+        sys.stdin.readline()
+        print(manager.push("q", attempts=1).result(timeout=60), flush=True)
+"""
+PULLING_PROGRAM = """
+import sys
+from bunqueue_py import QueueManager
+
+manager = QueueManager(sys.argv[1])
+manager.push("q", backoff=0)
+print(manager.pull("q", lock_duration=3).id, flush=True)
+sys.stdin.read()
+"""
+KILLED_PROGRAM = """
+import os, sys
+from bunqueue_py import QueueManager, SqliteStorage
+
+manager = QueueManager(SqliteStorage(sys.argv[1], flush_interval=60, max_lag=60))
+gone = manager.push("q", "gone")
+manager.push("q", "dependent", depends_on=[gone])
+gone.remove()
+manager.push("q", "waiting")
+os._exit(0)
+"""
+LISTING_PROGRAM = """
+import sys
+from bunqueue_py import QueueManager
+
+with QueueManager(sys.argv[1]) as manager:
+    print(*sorted(f"{job.data}:{job.failed_reason}" for job in manager.iter_jobs("q")))
+"""
+
+url, run, role = tools.url, tools.run, tools.role
+
+
+@pytest.fixture(scope="module")
+def old_package(package_of):
+    return package_of(RELEASE)
+
+
+@contextmanager
+def old_process(package, path, program=PROGRAM):
+    """Yields the process and the first line that it prints."""
+    with subprocess.Popen(
+        [sys.executable, "-c", program, os.fspath(path)],
+        cwd=package,
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        text=True,
+    ) as process:
+        try:
+            yield process, process.stdout.readline().strip()
+        finally:
+            process.kill()
+
+
+def add(process, data):
+    print(data, file=process.stdin, flush=True)
+    assert process.stdout.readline().strip() == data
+
+
+def test_a_new_process_is_refused_while_an_old_one_owns_the_file(old_package, tmp_path, caplog):
+    path = tmp_path / "jobs.db"
+    with old_process(old_package, path) as (old, first_line):
+        assert first_line == "open"
+        with pytest.raises(StorageLockedError, match=r"protocol 9, .* this one .* protocol"):
+            QueueManager(SqliteStorage(path, lock_timeout=0.2), share=True)
+        assert "waiting for the owner" in caplog.text
+        add(old, "the old owner still works")
+
+
+def test_an_old_process_is_refused_while_a_new_one_owns_the_file(old_package, tmp_path):
+    path = tmp_path / "jobs.db"
+    with QueueManager(path, share=True) as manager, old_process(old_package, path) as (_, line):
+        assert line.startswith("refused:")
+        assert "(protocol 9, schema 4): the versions are incompatible" in line
+        assert manager.health().ok
+
+
+def test_a_new_process_gets_all_jobs_when_the_old_ones_have_exited(old_package, tmp_path, caplog):
+    path = tmp_path / "jobs.db"
+    with (
+        ThreadPoolExecutor(1) as pool,
+        old_process(old_package, path) as (owner, _),
+        old_process(old_package, path) as (survivor, _),
+    ):
+        opening = pool.submit(QueueManager, SqliteStorage(path, lock_timeout=TIMEOUT), share=True)
+        until(lambda: "waiting for the owner" in caplog.text, "the new process waits")
+        add(survivor, "before the kill")
+        owner.kill()
+        add(survivor, "after the kill")
+        assert not opening.done()
+        survivor.stdin.close()
+        with opening.result(TIMEOUT) as manager:
+            assert [job.data for job in manager.get_jobs("q")] == [
+                "before the kill",
+                "after the kill",
+            ]
+
+
+def test_the_old_release_refuses_a_migrated_file_and_leaves_it_untouched(old_package, tmp_path):
+    path = tmp_path / "jobs.db"
+    with old_process(old_package, path) as (old, _):
+        add(old, "kept")
+        old.communicate()
+    with QueueManager(path) as manager:
+        assert manager.pull("q").data == "kept"
+    before = path.read_bytes()
+    command = [sys.executable, "-c", PROGRAM, os.fspath(path)]
+    done = subprocess.run(command, cwd=old_package, capture_output=True, text=True, timeout=TIMEOUT)
+    assert ("SchemaVersionError" in done.stderr, path.read_bytes()) == (True, before)
+
+
+@pytest.mark.parametrize("by_command", [False, True])
+def test_the_journal_of_a_killed_release_is_migrated_and_is_in_the_backup(
+    old_package, path, run, by_command, caplog
+):
+    with old_process(old_package, path, KILLED_PROGRAM) as (old, _):
+        old.wait(TIMEOUT)
+    if by_command:
+        assert run("upgrade", "--at", str(path))[0] == 0
+    with QueueManager(path) as manager:
+        reasons = {job.data: job.failed_reason for job in manager.iter_jobs("q")}
+    assert reasons == {"dependent": "dependency_removed", "waiting": None}
+    assert "ERROR" not in caplog.text
+    with old_process(old_package, f"{path}.v4.bak", LISTING_PROGRAM) as (_, jobs):
+        assert jobs == "dependent:dependency_failed waiting:None"
+
+
+@pytest.mark.parametrize("share", [True, False])
+def test_a_file_is_left_to_a_suspended_old_worker_whose_owner_has_died(
+    old_package, path, share, caplog, monkeypatch
+):
+    monkeypatch.setattr(ownership, "OLDER_PEERS_MS", TIMEOUT * 1000)
+    with (
+        ThreadPoolExecutor(1) as pool,
+        old_process(old_package, path) as (owner, _),
+        old_process(old_package, path, WORKER_PROGRAM) as (worker, _),
+    ):
+        assert ask(worker) == "running"
+        worker.send_signal(signal.SIGSTOP)
+        owner.kill()
+        owner.wait()
+        opening = pool.submit(QueueManager, SqliteStorage(path, lock_timeout=0.2), share=share)
+        until(lambda: "may still be running" in caplog.text, "the new process waits")
+        worker.send_signal(signal.SIGCONT)
+        with pytest.raises(StorageLockedError):
+            opening.result(TIMEOUT)
+        assert ask(worker, "finished") == "finished"
+    assert not os.path.exists(f"{path}.v4.bak")
+
+
+def test_a_stale_count_of_peers_only_delays_the_migration(old_package, path, caplog, monkeypatch):
+    monkeypatch.setattr(ownership, "OLDER_PEERS_MS", 300)
+    with old_process(old_package, path) as (owner, _), old_process(old_package, path) as (peer, _):
+        add(peer, "kept")
+        peer.send_signal(signal.SIGSTOP)
+        owner.kill()
+    for _ in range(2):
+        with QueueManager(path, share=True) as manager:
+            assert [job.data for job in manager.get_jobs("q")] == ["kept"]
+    assert caplog.text.count("may still be running") == 1
+
+
+def ask(process, line=""):
+    print(line, file=process.stdin, flush=True)
+    return process.stdout.readline().strip()
+
+
+def test_old_processes_are_refused_once_a_new_one_has_migrated_the_schema(old_package, url):
+    with (
+        old_process(old_package, url, POSTGRES_PROGRAM) as (old, job_id),
+        QueueManager(url) as manager,
+    ):
+        assert (manager.get_job(job_id).data, manager.signal(job_id, "go")) == ("old", True)
+        until(lambda: ask(old).startswith("refused:"), "the old process notices")
+        with old_process(old_package, url, POSTGRES_PROGRAM) as (_, line):
+            assert f"has version {CURRENT.version}, and this release knows 2" in line
+        assert (manager.counts().waiting, manager.verify().problems) == (1, ())
+
+
+@pytest.mark.parametrize("is_busy", [True, False])
+def test_a_schema_is_not_migrated_beside_an_old_worker(old_package, url, is_busy):
+    with old_process(old_package, url, WORKER_PROGRAM) as (worker, _):
+        if is_busy:
+            assert ask(worker) == "running"
+        with pytest.raises(StorageError, match=r"cannot be upgraded now: .* older release"):
+            QueueManager(PostgresStorage(url, timeout=1))
+        if not is_busy:
+            assert ask(worker) == "running"
+        assert ask(worker, "finished") == "finished"
+        worker.wait(TIMEOUT)
+    with QueueManager(url) as manager:
+        assert manager.counts().completed == 1
+
+
+def test_the_migration_waits_until_the_lock_of_a_killed_process_has_expired(
+    old_package, url, sql, schema
+):
+    with old_process(old_package, url, PULLING_PROGRAM) as (_, job_id):
+        (expiry,) = sql(f"select beat_ms + lease_ms from {schema}.job").fetchone()
+    with QueueManager(url) as manager:
+        assert sql(f"select {schema}._now()").fetchone()[0] >= expiry
+        assert manager.pull("q", timeout=TIMEOUT).id == job_id
+
+
+def test_readers_do_not_migrate_a_schema_and_keep_their_rights(
+    old_package, url, run, sql, schema, role
+):
+    readers_url = f"{url}&options=-c%20role%3D{role}"
+    storage = PostgresStorage(readers_url)
+    storage._reads_only = True
+    with old_process(old_package, url, POSTGRES_PROGRAM) as (old, job_id):
+        sql(f"grant usage on schema {schema} to {role}")
+        sql(f"grant select on all tables in schema {schema} to {role}")
+        for command in (["status"], ["jobs"], ["job", job_id]):
+            assert run("--at", readers_url, *command)[0] == 0
+        with QueueManager(storage) as reader:
+            assert (reader.job_steps(job_id), ask(old)) == ([], "works")
+            assert reader.verify().problems == ()
+            assert sql(f"select version from {schema}.bunqueue_schema").fetchone() == (2,)
+            with QueueManager(url) as manager:
+                manager.signal(job_id, "go")
+            assert [step.name for step in reader.job_steps(job_id)] == ["go"]
+
+
+def test_a_reading_command_asks_for_the_upgrade_of_the_first_schema(package_of, url, run):
+    with old_process(package_of("0.2"), url, POSTGRES_PROGRAM) as (old, _):
+        old.communicate()
+    code, _, error = run("status", "--at", url)
+    assert (code, "`bunqueue-py upgrade`" in error) == (3, True)
+    assert [run(command, "--at", url)[0] for command in ("upgrade", "status")] == [0, 0]
