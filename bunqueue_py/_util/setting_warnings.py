@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import logging
-from contextlib import suppress
-
+from bunqueue_py._util.loggers import get_logger
 from bunqueue_py._util.process_role import child_is_ready, in_child_of_worker
 
 _MAX_WARNINGS = 1_000
 
-_log = logging.getLogger("bunqueue_py")
+_log = get_logger("bunqueue_py")
 _warnings: set[str] = set()
 
 
@@ -17,8 +15,7 @@ def warn_once(message: str) -> None:
     """Warns of a mistake in the application's settings, unless this process has done so."""
     # A worker process repeats the imports of its parent, which has logged their warnings.
     if is_new_warning(message) and (child_is_ready.is_set() or not in_child_of_worker()):
-        with suppress(Exception):  # The application's log handlers may raise anything.
-            _log.warning(message, extra={"only_once": True})
+        _log.warning(message, extra={"only_once": True})
 
 
 def is_new_warning(message: str) -> bool:

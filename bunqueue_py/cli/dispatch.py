@@ -6,6 +6,7 @@ import logging
 from argparse import Namespace
 from collections.abc import Callable
 
+from bunqueue_py._util.loggers import get_logger
 from bunqueue_py.cli.commands import (
     add,
     job_list,
@@ -53,7 +54,7 @@ def run_command(args: Namespace) -> int:
     """Returns the exit code."""
     # Most commands hide the warnings about a shared file, such as that its owner has different
     # settings. Those warnings are meant for applications.
-    log = logging.getLogger("bunqueue_py.share")
+    log = get_logger("bunqueue_py.share").logger
     level = log.level
     if args.command_name not in ("run", "keep"):
         log.setLevel(logging.ERROR)

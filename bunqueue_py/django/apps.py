@@ -9,12 +9,15 @@ from django.apps import AppConfig
 from django.conf import settings
 from django.core import checks
 
+from bunqueue_py._util.loggers import enable_loggers
+
 
 class BunqueueConfig(AppConfig):
     name = "bunqueue_py.django"
     label = "bunqueue"
 
     def ready(self) -> None:
+        enable_loggers()  # Django has just applied the project's `LOGGING`.
         if django.VERSION >= (5, 1):  # Earlier versions have no `transaction_mode`.
             checks.register(check_sqlite_transactions)
         # Django checks task backends only after their package is imported. Without this import,

@@ -10,7 +10,6 @@ See `docs/internals/decisions/overlapping-releases.md`.
 from __future__ import annotations
 
 import json
-import logging
 import os
 import re
 import socket
@@ -22,7 +21,8 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from bunqueue_py._util.concurrency.threads import join_thread, spawn, wait_for_event
-from bunqueue_py._util.log_calls import LogThrottle
+from bunqueue_py._util.log_throttle import LogThrottle
+from bunqueue_py._util.loggers import get_logger
 from bunqueue_py._util.serialization.pydantic_models import is_model
 from bunqueue_py.errors import ManagerClosedError
 from bunqueue_py.model.fail_fast import fail_fast
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from bunqueue_py.model.figures import WorkerInfo
     from bunqueue_py.workers.worker import Worker
 
-_log = logging.getLogger("bunqueue_py.schedules")
+_log = get_logger("bunqueue_py.schedules")
 
 CHECK_MS = 5_000
 SILENT_CHECKS = 3

@@ -7,6 +7,7 @@ import os
 import threading
 from collections.abc import Callable, Hashable
 
+from bunqueue_py._util.loggers import enable_loggers
 from bunqueue_py._util.reprs import shown
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.tasks.on_failure import is_async_function
@@ -37,5 +38,8 @@ def run_once(setup: Setup) -> None:
     key = os.getpid(), setup
     with _locks.setdefault(key, threading.RLock()):
         if key not in _finished:
-            setup()
+            try:
+                setup()
+            finally:
+                enable_loggers()  # The setup may have configured logging, as Alembic does.
             _finished.add(key)

@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-import logging
 from dataclasses import dataclass
 from typing import Any, Protocol, runtime_checkable
 
-from bunqueue_py._util.log_calls import log
+from bunqueue_py._util.loggers import get_logger
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.job import Job
 from bunqueue_py.model.checks import checked_name, name_of_queue
 from bunqueue_py.tasks.task import Task
 
-_log = logging.getLogger("bunqueue_py.manager")
+_log = get_logger("bunqueue_py.manager")
 
 
 @runtime_checkable
@@ -57,9 +56,7 @@ class InjectedErrors:
 
     def close(self, used_queues: set[str]) -> None:
         for queue in sorted({injected.queue for injected in self.pending} - used_queues):
-            log(
-                _log,
-                logging.WARNING,
+            _log.warning(
                 "fail_next() had no effect, because the queue %r never existed. To fail a task, "
                 "pass the task itself instead of its name",
                 queue,

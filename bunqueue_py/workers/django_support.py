@@ -5,13 +5,13 @@ Django is looked up in `sys.modules`, so that a program without Django imports n
 
 from __future__ import annotations
 
-import logging
 import os
 from collections.abc import Mapping
 from importlib import import_module
 from inspect import iscoroutinefunction
 from typing import Any
 
+from bunqueue_py._util.loggers import enable_loggers, get_logger
 from bunqueue_py.client.django_connections import (
     SETTINGS,
     is_set_up,
@@ -32,7 +32,7 @@ def set_up_django() -> None:
         _ = import_module("django.conf").settings.INSTALLED_APPS
     except Exception as error:
         # Only warn, because the settings may become loadable once the application is imported.
-        logging.getLogger("bunqueue_py.worker").warning(
+        get_logger("bunqueue_py.worker").warning(
             "Django is not set up, because %s=%s cannot be loaded: %s",
             SETTINGS,
             os.environ[SETTINGS],
@@ -40,6 +40,7 @@ def set_up_django() -> None:
         )
     else:
         import_module("django").setup()
+        enable_loggers()  # Django has just applied the project's `LOGGING`.
 
 
 def closing_connections(handler: Any) -> Any:

@@ -8,7 +8,6 @@ test's thread, unless that would block the application's event loop.
 
 from __future__ import annotations
 
-import logging
 import threading
 from collections.abc import Callable, Iterable, Sequence
 from concurrent import futures
@@ -19,7 +18,7 @@ from typing import TYPE_CHECKING, Any
 
 from bunqueue_py._util.concurrency.threads import join_thread, spawn
 from bunqueue_py._util.cpython import running_loop
-from bunqueue_py._util.log_calls import log
+from bunqueue_py._util.loggers import get_logger
 from bunqueue_py.client.django_connections import like_a_request
 from bunqueue_py.client.listeners import check_process
 from bunqueue_py.clock import wait_in_steps
@@ -32,7 +31,7 @@ if TYPE_CHECKING:
     from bunqueue_py.workers.event_loop import SharedLoop
     from bunqueue_py.workers.worker import Worker
 
-_log = logging.getLogger("bunqueue_py.worker")
+_log = get_logger("bunqueue_py.worker")
 
 CLEAN_UP_S = 5.0
 """How long a close waits for the lifespan functions, even if its own timeout has passed."""
@@ -145,7 +144,7 @@ class Lifespan:
         self._has_timed_out = True
         if self._functions:
             text = "the workers are closed, but their lifespan or event loop has not ended"
-            log(_log, logging.WARNING, text)
+            _log.warning(text)
 
     def worker_ended(self, worker: Worker) -> None:
         """Closes the lifespan if this was its last running worker. Any thread may call this, also
@@ -199,7 +198,7 @@ class Lifespan:
             second_half()
         except BaseException as error:  # The other functions must still clean up.
             self.error = self.error or error
-            log(_log, logging.ERROR, "a lifespan raised after its yield", exc_info=error)
+            _log.error("a lifespan raised after its yield", exc_info=error)
 
     def _close(self) -> None:
         self._open_parts.close()

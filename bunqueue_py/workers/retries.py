@@ -6,13 +6,12 @@ only a substitute. So the process applies such rules itself, and sends its answe
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from inspect import iscoroutine
 from typing import Any
 
-from bunqueue_py._util.log_calls import log
+from bunqueue_py._util.loggers import get_logger
 from bunqueue_py.errors import (
     DelayJob,
     JobInterrupted,
@@ -26,7 +25,7 @@ from bunqueue_py.model.import_path import import_object, path_for_process
 from bunqueue_py.model.rows import CURRENT_JOB, JobSnapshot
 from bunqueue_py.model.steps import Suspension
 
-_log = logging.getLogger("bunqueue_py.worker")
+_log = get_logger("bunqueue_py.worker")
 
 _NO_FAILURES = (DelayJob, JobInterrupted, RateLimited, Suspension, WaitForChildren)
 
@@ -89,9 +88,7 @@ def _answer(fn: Callable[[Any], object], error: BaseException, no_answer: bool) 
             raise TypeError("the function returned a coroutine, but must return true or false")
         return bool(answer)
     except BaseException:  # The application's function may raise anything.
-        log(
-            _log,
-            logging.ERROR,
+        _log.error(
             "the function %s of retry_on or no_retry_on failed for a %s, so it allows a retry",
             name_of_function(fn),
             type(error).__name__,

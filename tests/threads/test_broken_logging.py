@@ -1,4 +1,4 @@
-"""Errors of the application's logging end no library thread, but reach the application's calls."""
+"""Errors of the application's logging stop neither background work nor a call."""
 
 import asyncio
 import io
@@ -6,12 +6,12 @@ import logging
 import os
 import subprocess
 import sys
-import traceback
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, redirect_stderr
 
 import pytest
 
-from bunqueue_py import Backoff, JobFailedError, ManagerConfig, Queue, QueueManager, Tasks, Worker
+from bunqueue_py import Backoff, ManagerConfig, Queue, QueueManager, Tasks, Worker
 from tests.support import ROOT
 from tests.support.processes import SIGKILL
 from tests.support.waiting import TIMEOUT, until
@@ -156,29 +156,36 @@ def queue_that_warns(manager):
 
 
 @each_part
-def test_a_call_gets_the_error_without_a_wrapper_on_the_stack(manager, part):
+def test_a_call_goes_on(manager, part, capsys):
     queue = queue_that_warns(manager)
-    with broken_logging(part), pytest.raises(LookupError) as raised:
-        queue.dlq.retry_all()
-    # A bridge such as loguru's would name the wrapper as the source of the record.
-    assert "loggers.py" not in "".join(traceback.format_tb(raised.tb))
+    with broken_logging(part):
+        assert queue.dlq.retry_all() == 1
+    assert "no request id" in capsys.readouterr().err
 
 
-def test_a_call_in_a_handler_gets_the_error():
+@each_part
+@pytest.mark.parametrize("error", [KeyboardInterrupt, SystemExit])
+def test_ctrl_c_and_exit_reach_a_thread_of_the_application(manager, part, error):
+    queue = queue_that_warns(manager)
+    with broken_logging(part, error), ThreadPoolExecutor(1) as pool:
+        assert isinstance(pool.submit(queue.dlq.retry_all).exception(TIMEOUT), error)
+
+
+def test_a_call_in_a_handler_goes_on():
     with QueueManager() as manager:
         cancelled = queue_that_warns(manager)
         queue = Queue("q", manager)
         with Worker(queue, lambda job: cancelled.dlq.retry_all()), broken_logging():
-            job = queue.add("retry", attempts=1)
-            with pytest.raises(JobFailedError, match="no request id"):
-                job.result(TIMEOUT)
+            assert queue.add("retry", attempts=1).result(TIMEOUT) == 1
 
 
-def test_an_awaited_call_gets_the_error(path):
+def test_an_awaited_call_goes_on(path):
     with QueueManager(path) as manager:
-        manager.push("q", backoff=Backoff.custom(broken_backoff))
-        with broken_logging(), pytest.raises(LookupError):
+        job = manager.push("q", backoff=Backoff.custom(broken_backoff))
+        with broken_logging() as await_log:
             asyncio.run(manager.aio.fail(manager.pull("q"), "declined"))
+            await_log("the custom back-off failed")
+        assert job.refresh().attempts_made == 1
 
 
 @pytest.mark.threads

@@ -1,4 +1,4 @@
-"""Failures reach the application's log, however and whenever the application configures it."""
+"""Failures reach the application's log, if the application configures it before a start."""
 
 import re
 import subprocess
@@ -6,14 +6,14 @@ import sys
 
 import pytest
 
-from tests.support import ROOT
+from bunqueue_py import QueueManager
 from tests.support.waiting import TIMEOUT
 
 pytestmark = pytest.mark.slow
 
 PROGRAM = """
 import configparser, logging.config
-from bunqueue_py import Queue, QueueManager, Worker
+from bunqueue_py import Queue, QueueManager, Tasks, Worker
 
 def from_dict(**loggers):
     logging.config.dictConfig(dict(version=1, loggers=loggers))
@@ -36,6 +36,7 @@ if __name__ == "__main__":
         queue = Queue("q", manager)
         worker = Worker(queue, charge, executor={executor!r})
         worker.on("failed", lambda job, error, will_retry: errors.append(error))
+        {before_start}
         with worker:
             queue.add("charge", attempts=1)
             queue.wait_until_empty()
@@ -56,7 +57,8 @@ MAIL = """
 @pytest.fixture
 def output_of(tmp_path):
     def run(**parts):
-        defaults = {"on_import": "", "in_task": "", "at_end": "", "executor": "thread"}
+        places = ["on_import", "before_start", "in_task", "at_end"]
+        defaults = {"executor": "thread", **dict.fromkeys(places, "")}
         script = tmp_path / "shop.py"
         script.write_text(PROGRAM.format_map(defaults | parts))
         return subprocess.check_output(
@@ -66,32 +68,77 @@ def output_of(tmp_path):
     return run
 
 
-@pytest.mark.parametrize("place", ["on_import", "in_task"])
+@pytest.mark.parametrize("place", ["on_import", "before_start"])
 @pytest.mark.parametrize("call", ["from_dict()", "from_file()"])
 def test_a_configuration_does_not_hide_failures(output_of, place, call):
     assert "failed permanently" in output_of(**{place: call})
+
+
+def test_a_later_configuration_must_leave_existing_loggers_enabled(output_of):
+    assert output_of(in_task="from_dict()") == ""
+    keeping = "logging.config.dictConfig(dict(version=1, disable_existing_loggers=False))"
+    assert "failed permanently" in output_of(in_task=keeping)
 
 
 @pytest.mark.parametrize(
     "code",
     [
         "from_dict(bunqueue_py=dict(level='CRITICAL'))",
-        "logging.getLogger('bunqueue_py.jobs').disabled = True; from_dict()",
+        "logging.getLogger('bunqueue_py.jobs').setLevel('CRITICAL'); from_dict()",
     ],
 )
 def test_an_application_can_silence_the_loggers_by_name(output_of, code):
     assert output_of(on_import=code) == ""
 
 
-def test_all_loggers_of_the_library_and_no_others_stay_enabled_in_a_worker_process(output_of):
-    source = "".join(file.read_text("utf-8") for file in (ROOT / "bunqueue_py").rglob("*.py"))
-    names = {"other", *re.findall(r'(?:getLogger|LogThrottle)\("(bunqueue_py[\w.]*)"', source)}
+LOGGERS = """
+names = ["bunqueue_py", "bunqueue_py.web", "bunqueue_python", "other"]
+loggers = list(map(logging.getLogger, names))
+def disabled():
+    return [each.name for each in loggers if each.disabled]
+"""
+OTHERS = "['bunqueue_python', 'other']"
+
+
+@pytest.mark.parametrize("opener", ["QueueManager", "QueueManager.open_readonly"])
+def test_opening_a_manager_enables_only_the_loggers_of_the_library(output_of, path, opener):
+    QueueManager(path).close()
+    at_end = f"from_dict(); {opener}({str(path)!r}).close(); print(disabled())"
+    assert OTHERS in output_of(on_import=LOGGERS, at_end=at_end)
+
+
+def test_a_worker_process_enables_the_loggers_after_its_imports(output_of):
     output = output_of(
         executor="process",
-        on_import=f"loggers = list(map(logging.getLogger, {names}))",
-        in_task="from_dict(); raise ValueError([each.name for each in loggers if each.disabled])",
+        on_import=f"{LOGGERS}from_dict()",
+        in_task="raise ValueError(disabled())",
     )
-    assert "ValueError: ['other']" in output
+    assert f"ValueError: {OTHERS}" in output
+
+
+CONFIGURING_TASKS = """
+def lifespan():
+    from_file()
+    yield
+
+with QueueManager() as manager:
+    tasks = Tasks(manager)
+    {}
+    with tasks.workers():
+        print(task.delay().result(30))
+"""
+
+
+@pytest.mark.parametrize(
+    "code",
+    [
+        "task = tasks.task(disabled); tasks.lifespan(lifespan)",
+        "task = tasks.task(setup=from_file)(disabled)",
+    ],
+    ids=["lifespan", "setup"],
+)
+def test_a_lifespan_or_a_setup_may_configure_logging(output_of, code):
+    assert OTHERS in output_of(on_import=LOGGERS + CONFIGURING_TASKS.format(code))
 
 
 def test_django_can_write_its_error_mail_for_an_exception_from_a_worker_process(output_of):
@@ -111,5 +158,5 @@ def with_job_name(*args, **kwargs):
 logging.setLogRecordFactory(with_job_name)
 logging.basicConfig(format="[%(job_name)s] %(filename)s:%(lineno)d %(message)s")
 """
-    line = r"\[charge\] \w+\.py:[1-9]\d* queue 'q': job 'charge' .* failed permanently"
+    line = r"\[charge\] diagnostics\.py:[1-9]\d* queue 'q': job 'charge' .* failed permanently"
     assert re.search(line, output_of(on_import=on_import))

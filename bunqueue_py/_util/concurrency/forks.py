@@ -6,7 +6,6 @@ that is about to use a file, socket or connection calls `notice`, which compares
 
 from __future__ import annotations
 
-import logging  # before the hook is registered, so that its locks are renewed first
 import mmap
 import os
 import sys
@@ -20,7 +19,9 @@ from types import MethodType
 from typing import Any
 from weakref import WeakKeyDictionary, ref
 
-_log = logging.getLogger("bunqueue_py.manager")
+from bunqueue_py._util.loggers import get_logger
+
+_log = get_logger("bunqueue_py.manager")
 
 generation = 0
 """The number of noticed forks between the first process and this one. Much faster to read than the

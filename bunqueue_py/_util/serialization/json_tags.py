@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import dataclasses
 import json
-import logging
 import os
 import sys
 from base64 import b64decode, b64encode
@@ -33,11 +32,12 @@ from zoneinfo import ZoneInfo
 
 from bunqueue_py._util.display import PATH_MODULES
 from bunqueue_py._util.durations import find_zone
+from bunqueue_py._util.loggers import get_logger
 from bunqueue_py._util.serialization import numpy_pandas, pydantic_models
 from bunqueue_py._util.serialization.numpy_scalars import from_numpy
 from bunqueue_py.errors import SerializationError, ValidationError
 
-_log = logging.getLogger("bunqueue_py.storage")
+_log = get_logger("bunqueue_py.storage")
 
 MAX_DEPTH = 500
 """How deeply the containers of a value may be nested."""

@@ -11,7 +11,7 @@ from typing import Any
 from bunqueue_py._util import stderr_handler
 from bunqueue_py._util.concurrency.signals import StopRequests, stop_requests
 from bunqueue_py._util.concurrency.threads import spawn
-from bunqueue_py._util.log_calls import log
+from bunqueue_py._util.loggers import get_logger
 from bunqueue_py._util.service_start import starting_service
 from bunqueue_py.cli.app import App, inspect_app
 from bunqueue_py.cli.location import describe_storage
@@ -27,7 +27,7 @@ from bunqueue_py.errors import StorageLockedError, ValidationError
 from bunqueue_py.storage.sqlite import ownership
 from bunqueue_py.storage.sqlite.storage import SqliteStorage
 
-_log = logging.getLogger("bunqueue_py.share")
+_log = get_logger("bunqueue_py.share")
 
 STOP_S = 45.0
 """After its own stop signal, `keep` leaves the file open up to this long for workers that are
@@ -62,10 +62,10 @@ def keep(path: str | None, arguments: Mapping[str, Any], say: Callable[[str], No
         say(runs_until_line())
         while not requests.received:
             requests.wait()
-        log(_log, logging.INFO, "received %s: closing the file", requests.received[0])
+        _log.info("received %s: closing the file", requests.received[0])
         if isinstance(engine := manager.backend, MemoryEngine):
             _serve_stopping_workers(engine.state, requests)
-    log(_log, logging.INFO, "the file is closed")
+    _log.info("the file is closed")
 
 
 def _serve_stopping_workers(state: State, requests: StopRequests) -> None:
@@ -100,12 +100,12 @@ def _await_outcomes(state: State, is_over: threading.Event) -> None:
             if not has_logged:
                 has_logged = True
                 text = "waiting up to %g s for stopping workers. A second signal ends the wait"
-                log(_log, logging.INFO, text, STOP_S)
+                _log.info(text, STOP_S)
         if now - last_needed >= _GRACE_S:
             return
         if now - began >= STOP_S:
             text = "gave up waiting for stopping workers, so their jobs may run again"
-            log(_log, logging.WARNING, text)
+            _log.warning(text)
             return
 
 

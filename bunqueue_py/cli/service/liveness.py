@@ -7,18 +7,18 @@ because the file's thread is frozen too.
 
 from __future__ import annotations
 
-import logging
 import threading
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
 
 from bunqueue_py._util.concurrency.threads import spawn
+from bunqueue_py._util.loggers import get_logger
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.workers.control import WorkerControl
 from bunqueue_py.workers.worker import Worker
 
-_log = logging.getLogger("bunqueue_py.worker")
+_log = get_logger("bunqueue_py.worker")
 
 INTERVAL_S = 1.0
 LOOP_S = 5.0

@@ -14,7 +14,7 @@ from typing import NoReturn
 
 from bunqueue_py._util import cpython
 from bunqueue_py._util.concurrency.threads import flush_output, spawn
-from bunqueue_py._util.log_calls import log
+from bunqueue_py._util.loggers import get_logger
 from bunqueue_py._util.open_files import flush_open_files
 from bunqueue_py.cli.output import (
     EXIT_NEGATIVE,
@@ -34,7 +34,7 @@ from bunqueue_py.workers.processes.open_pools import open_pools_have_tasks
 from bunqueue_py.workers.supervisor import by_close_timeout
 from bunqueue_py.workers.worker import Worker
 
-_log = logging.getLogger("bunqueue_py.worker")
+_log = get_logger("bunqueue_py.worker")
 
 ATEXIT_S = 10.0
 """How long a hard exit waits for the `atexit` functions, which may wait for the abandoned work."""
@@ -97,7 +97,7 @@ def explain_slow_exit() -> None:
         threading.Event().wait(_LAST_WAIT_S)
         if awaited := _awaited_at_exit():
             text = "the workers have stopped, but the process waits for your application's %s"
-            log(_log, logging.WARNING, text, " and ".join(awaited))
+            _log.warning(text, " and ".join(awaited))
 
     if _awaited_at_exit():
         spawn("slow exit", log_if_still_waiting)
@@ -178,7 +178,7 @@ def _hard_exit(error: Exception | None) -> NoReturn:
         say(without_password(f"bunqueue-py: {type(error).__name__}: {error}"))
         code = exit_code_of(error)
     text = "handlers were given up, and a pool is still working: exiting without waiting for it"
-    log(_log, logging.WARNING, text)
+    _log.warning(text)
 
     def exit_now() -> NoReturn:
         try:
@@ -190,7 +190,7 @@ def _hard_exit(error: Exception | None) -> NoReturn:
 
     def exit_when_overdue() -> None:
         threading.Event().wait(ATEXIT_S)
-        log(_log, logging.WARNING, "the atexit functions have not returned after %g s", ATEXIT_S)
+        _log.warning("the atexit functions have not returned after %g s", ATEXIT_S)
         logging.shutdown()
         exit_now()
 

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-import logging
 from weakref import WeakKeyDictionary
 
+from bunqueue_py._util.loggers import get_logger
 from bunqueue_py.engines.interface import Engine
 from bunqueue_py.model.failure import CANCELLED_REASONS
 from bunqueue_py.model.settings import DeadLetterFilter
 
-_log = logging.getLogger("bunqueue_py")
+_log = get_logger("bunqueue_py")
 
 _warned_queues: WeakKeyDictionary[Engine, set[str]] = WeakKeyDictionary()
 

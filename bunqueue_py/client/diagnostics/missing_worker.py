@@ -3,14 +3,13 @@ warns of a worker whose handlers all wait for jobs of their own queue."""
 
 from __future__ import annotations
 
-import logging
 import threading
 from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 
 from bunqueue_py._util.concurrency.threads import spawn
-from bunqueue_py._util.log_calls import log
+from bunqueue_py._util.loggers import get_logger
 from bunqueue_py.client.waiting.failed_setups import FailedSetups
 from bunqueue_py.engines.interface import Engine
 from bunqueue_py.engines.rules.explain import FREE_THE_SLOT, NO_WORKER
@@ -19,7 +18,7 @@ from bunqueue_py.job import Job, current_job, id_of_job
 from bunqueue_py.model.figures import WorkerInfo
 from bunqueue_py.types import JobState
 
-_log = logging.getLogger("bunqueue_py.jobs")
+_log = get_logger("bunqueue_py.jobs")
 
 WARN_AFTER_MS = 10_000
 """A wait without a timeout checks after this long whether a worker runs."""
@@ -79,7 +78,7 @@ class MissingWorker:
         if is_only_reason and queue not in self._warned_queues:
             self._warned_queues.add(queue)
             text = "wait_until_empty() has no timeout, and no job has started for about 10 s: %s"
-            log(_log, logging.WARNING, text, self.with_file(reasons))
+            _log.warning(text, self.with_file(reasons))
 
     def check_soon(self, job: Job | str) -> None:
         """Schedules a check that warns, once for each queue, if no worker runs for that job.
@@ -140,7 +139,7 @@ class MissingWorker:
                     "all handlers of worker %r wait for jobs of their own queue %r, which has no "
                     "free slot to run those jobs: %s"
                 )
-                log(_log, logging.WARNING, text, worker.name, queue, FREE_THE_SLOT)
+                _log.warning(text, worker.name, queue, FREE_THE_SLOT)
 
     def _is_blocked(self, worker: WorkerInfo) -> bool:
         awaited = [self._awaited_by[each] for each in worker.job_ids if each in self._awaited_by]
@@ -154,9 +153,7 @@ class MissingWorker:
 
     def _warn(self, job: Job) -> None:
         self._warned_queues.add(job.queue)
-        log(
-            _log,
-            logging.WARNING,
+        _log.warning(
             "a caller waits for the result of job %r (%s) without a timeout, but %s. Start "
             "one with `bunqueue-py run` or `with tasks.workers():`",
             job.name,

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import atexit
 import contextlib
-import logging
 import os
 import sys
 import threading
@@ -18,6 +17,7 @@ from bunqueue_py._util import cpython
 from bunqueue_py._util.concurrency import forks
 from bunqueue_py._util.concurrency.threads import LibraryThread
 from bunqueue_py._util.gc_tuning import call_with_collector_paused
+from bunqueue_py._util.loggers import get_logger
 from bunqueue_py._util.process_role import in_multiprocessing_child
 from bunqueue_py.engines.base import HOST
 from bunqueue_py.errors import ForkedManagerError, StorageError
@@ -25,7 +25,7 @@ from bunqueue_py.errors import ForkedManagerError, StorageError
 if TYPE_CHECKING:
     from bunqueue_py.client.manager import QueueManager
 
-_log = logging.getLogger("bunqueue_py.manager")
+_log = get_logger("bunqueue_py.manager")
 
 EXIT_TIMEOUT = 5.0
 """The timeout, in seconds, for closing a manager that is still open when the program ends."""

@@ -6,13 +6,13 @@ not finish, listeners would miss events, and new jobs would overtake old ones.
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable
 from typing import Any
 
+from bunqueue_py._util.loggers import get_logger
 from bunqueue_py.errors import StorageError
 
-_log = logging.getLogger("bunqueue_py.postgres")
+_log = get_logger("bunqueue_py.postgres")
 
 _IDENTITIES = {
     "new_event": "id",

@@ -6,12 +6,10 @@ and `health()` names it until the loop succeeds again.
 
 from __future__ import annotations
 
-import logging
-
 from bunqueue_py._util.concurrency.locks import LEAF, make_lock
-from bunqueue_py._util.log_calls import log
+from bunqueue_py._util.loggers import get_logger
 
-_log = logging.getLogger("bunqueue_py.storage")
+_log = get_logger("bunqueue_py.storage")
 
 
 class Faults:
@@ -30,7 +28,7 @@ class Faults:
             is_new = key not in self._texts
             self._texts[key] = text
         if is_new:
-            log(_log, logging.ERROR, "%s", text, exc_info=error)
+            _log.error("%s", text, exc_info=error)
 
     def end(self, key: str) -> None:
         """Records that the operation named `key` has succeeded, which removes its error from
@@ -40,7 +38,7 @@ class Faults:
         with self._lock:
             text = self._texts.pop(key, None)
         if text is not None:
-            log(_log, logging.INFO, "recovered from: %s", text)
+            _log.info("recovered from: %s", text)
 
     def problems(self) -> list[str]:
         """The texts of the current faults, oldest first."""

@@ -7,14 +7,13 @@ after a restart all stored timestamps seem older by the size of the jump.
 
 from __future__ import annotations
 
-import logging
 import threading
 from datetime import timedelta
 
-from bunqueue_py._util.log_calls import log
+from bunqueue_py._util.loggers import get_logger
 from bunqueue_py.clock import Clock, is_date_set_by_test
 
-_log = logging.getLogger("bunqueue_py.storage")
+_log = get_logger("bunqueue_py.storage")
 
 _MAX_JUMP_MS = 60_000
 _TICK_S = 0.02
@@ -46,4 +45,4 @@ class ClockJumps:
                 "owner, that counts as elapsed time: delayed jobs run that much earlier, and jobs "
                 "with a ttl, dead letters and other jobs with an age limit expire that much sooner"
             )
-            log(_log, logging.WARNING, text, str(timedelta(seconds=round(jump_ms / 1000))))
+            _log.warning(text, str(timedelta(seconds=round(jump_ms / 1000))))

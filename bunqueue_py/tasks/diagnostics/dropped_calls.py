@@ -5,11 +5,10 @@ What is enqueued never changes here, because programs may share a key on purpose
 
 from __future__ import annotations
 
-import logging
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
-from bunqueue_py._util.log_calls import log
+from bunqueue_py._util.loggers import get_logger
 from bunqueue_py.errors import BunqueueError
 from bunqueue_py.job import Job, UncommittedJob
 from bunqueue_py.model.options import JobSpec
@@ -20,7 +19,7 @@ from bunqueue_py.types import Deduplication, JobState
 if TYPE_CHECKING:
     from bunqueue_py.tasks.task import Task
 
-_log = logging.getLogger("bunqueue_py")
+_log = get_logger("bunqueue_py")
 
 _KEYS_REMEMBERED = 1_000
 _SHARED_KEY = (
@@ -132,7 +131,7 @@ class KeyWarnings:
     def _warn(self, task: Task[..., Any, Any], text: str, *arguments: object) -> None:
         if (task.queue, task.name, text) not in self._logged:
             self._logged.add((task.queue, task.name, text))
-            log(_log, logging.WARNING, text, *arguments)
+            _log.warning(text, *arguments)
 
 
 def _have_other_data(task: Task[..., Any, Any], spec: JobSpec, holder: Job) -> bool:

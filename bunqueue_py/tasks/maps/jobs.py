@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import logging
 import re
 from collections import OrderedDict, deque
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Any
 
+from bunqueue_py._util.loggers import get_logger
 from bunqueue_py.errors import BacklogFullError, BunqueueError, JobNotFoundError, ValidationError
 from bunqueue_py.job import Job
 from bunqueue_py.model.events import RawEvent
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from bunqueue_py.client.manager import QueueManager
     from bunqueue_py.tasks.task import Task
 
-_log = logging.getLogger("bunqueue_py")
+_log = get_logger("bunqueue_py")
 
 _LARGE_WINDOW_BYTES = 256 << 20
 

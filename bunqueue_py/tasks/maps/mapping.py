@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 import os
 import weakref
 from collections import deque
@@ -12,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Protocol
 
 from bunqueue_py._util.concurrency import forks
 from bunqueue_py._util.durations import timeout_to_ms
+from bunqueue_py._util.loggers import get_logger
 from bunqueue_py._util.reprs import shown
 from bunqueue_py._util.setting_warnings import warn_once
 from bunqueue_py.client.job_traceback import chain_job_traceback
@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from bunqueue_py.client.manager import QueueManager
     from bunqueue_py.tasks.task import Task
 
-_log = logging.getLogger("bunqueue_py")
+_log = get_logger("bunqueue_py")
 
 _Input = tuple[Any, ...] | Exception | None
 """An input as `Calls.capture` returns it, the exception that reading an input has raised, or `None`

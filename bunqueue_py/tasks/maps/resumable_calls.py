@@ -7,7 +7,6 @@ stays in the engine, where the next map finds the job by its custom id and *adop
 
 from __future__ import annotations
 
-import logging
 import os
 import threading
 from collections import deque
@@ -20,6 +19,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from weakref import WeakKeyDictionary, finalize
 
 from bunqueue_py._util.display import counted
+from bunqueue_py._util.loggers import get_logger
 from bunqueue_py.client.diagnostics.missing_worker import WARN_AFTER_MS
 from bunqueue_py.client.waiting.failed_setups import FIRST_CHECK_MS
 from bunqueue_py.errors import (
@@ -45,7 +45,7 @@ if TYPE_CHECKING:
     from bunqueue_py.client.manager import QueueManager
     from bunqueue_py.tasks.task import Task
 
-_log = logging.getLogger("bunqueue_py")
+_log = get_logger("bunqueue_py")
 
 WINDOWS_AHEAD = 100
 """How many windows of inputs may be read while the next result is missing."""

@@ -7,7 +7,7 @@ import contextlib
 import threading
 from collections.abc import Callable
 
-from bunqueue_py._util.log_calls import LogThrottle
+from bunqueue_py._util.log_throttle import LogThrottle
 from bunqueue_py.workers.event_loop import LoopThread, SharedLoop
 
 

@@ -3,16 +3,15 @@ counting against `concurrency`, so that other jobs can run in their place."""
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable, Container, Mapping, Sequence
 from typing import Any, Protocol
 
-from bunqueue_py._util.log_calls import log
+from bunqueue_py._util.loggers import get_logger
 from bunqueue_py.errors import BunqueueError
 from bunqueue_py.job import Job
 from bunqueue_py.workers.options import WorkerOptions
 
-_log = logging.getLogger("bunqueue_py.worker")
+_log = get_logger("bunqueue_py.worker")
 
 HUNG_AFTER_MS = 1_000
 """A handler hangs if it still runs this long after its job's timeout."""
@@ -125,9 +124,7 @@ class HungHandlers:
         return latest_ms + HUNG_AFTER_MS
 
     def _log_replacement(self, job: Job) -> None:
-        log(
-            _log,
-            logging.WARNING,
+        _log.warning(
             "queue %r: job %r (%s) still runs after its timeout, so other jobs get its slot "
             "(%d of max_hung=%d)",
             self._queue,
@@ -149,4 +146,4 @@ class HungHandlers:
         else:
             advice = f"max_hung={self._options.max_hung} is used up, so the process needs a restart"
         text = "queue %r: all slots of a worker hang after their timeouts, and it starts no job. %s"
-        log(_log, logging.ERROR, text, self._queue, advice)
+        _log.error(text, self._queue, advice)

@@ -7,17 +7,16 @@ deadline that has passed would run once a second forever.
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Callable, Sequence
 
 from bunqueue_py._util.concurrency.locks import LEAF, make_lock
-from bunqueue_py._util.log_calls import log
+from bunqueue_py._util.loggers import get_logger
 from bunqueue_py.errors import DelayJob, RateLimited
 from bunqueue_py.job import Job
 from bunqueue_py.model.failure import describe, one_line, plain_attribute
 from bunqueue_py.workers.observers.runs import RunEnd, RunObserver
 
-_log = logging.getLogger("bunqueue_py.worker")
+_log = get_logger("bunqueue_py.worker")
 
 WARN_AT = frozenset(10 * 2**n for n in range(40))
 """A warning is logged when a job has raised `RateLimited`, or `DelayJob` with a negative delay,
@@ -65,9 +64,7 @@ def _warning_for(error: BaseException | None) -> _Warn | None:
 
 
 def _warn_of_negative_delay(job: Job, count: int, error: BaseException | None) -> None:
-    log(
-        _log,
-        logging.WARNING,
+    _log.warning(
         "queue %r: job %r (%s) has raised DelayJob with a negative delay %d times in a row, and "
         "runs again every second. If its deadline has passed, raise UnrecoverableError instead",
         job.queue,
@@ -82,9 +79,7 @@ def _warn_of_rate_limit(job: Job, count: int, error: BaseException | None) -> No
     cause = plain_attribute(error, "__cause__")
     if cause is None and not plain_attribute(error, "__suppress_context__"):
         cause = plain_attribute(error, "__context__")
-    log(
-        _log,
-        logging.WARNING,
+    _log.warning(
         "queue %r: job %r (%s) has raised RateLimited %d times in a row, and holds up its %s. "
         "Cancel the job if it can never succeed%s",
         job.queue,

@@ -3,14 +3,13 @@ object that belongs to another loop."""
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Sequence
 
-from bunqueue_py._util.log_calls import log
+from bunqueue_py._util.loggers import get_logger
 from bunqueue_py.job import Job
 from bunqueue_py.workers.observers.runs import RunEnd, RunObserver
 
-_log = logging.getLogger("bunqueue_py.worker")
+_log = get_logger("bunqueue_py.worker")
 
 _SIGNS = ("a different loop", "a different event loop", "should be used inside a task")
 """Parts of the error messages that asyncio's futures, its locks and aiohttp give when they are used
@@ -33,4 +32,4 @@ class WrongLoopLog(RunObserver):
                 "work before that error. To run handlers on your application's loop, start the "
                 "workers with `async with`, or with an AsyncExitStack in a start hook"
             )
-            log(_log, logging.WARNING, message, jobs[0].name, jobs[0].id)
+            _log.warning(message, jobs[0].name, jobs[0].id)

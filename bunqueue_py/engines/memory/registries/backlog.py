@@ -2,19 +2,18 @@
 
 from __future__ import annotations
 
-import logging
 from collections.abc import Sequence
 from functools import partial
 from math import inf
 
 from bunqueue_py._util.concurrency.locks import LEAF, make_lock
-from bunqueue_py._util.log_calls import log
+from bunqueue_py._util.loggers import get_logger
 from bunqueue_py.engines.memory.shard.shard import Shard
 from bunqueue_py.engines.rules.health import NORMAL_SHARE
 from bunqueue_py.engines.runtime.alarms import DueTime
 from bunqueue_py.engines.runtime.context import Context
 
-_log = logging.getLogger("bunqueue_py.manager")
+_log = get_logger("bunqueue_py.manager")
 
 
 class Backlog:
@@ -65,7 +64,7 @@ class Backlog:
         )
         if not was_large:
             advice = "Add workers, keep large data outside the jobs, or set max_backlog_bytes"
-            warn = partial(log, _log, logging.WARNING, "%s. %s", problem, advice)
+            warn = partial(_log.warning, "%s. %s", problem, advice)
             if held is None:
                 warn()
             else:

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import json
-import logging
 from collections.abc import Sequence
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from bunqueue_py._util.durations import ms_to_datetime
+from bunqueue_py._util.loggers import get_logger
 from bunqueue_py.engines.postgres.ops.push import Units
 from bunqueue_py.engines.rules.missed_runs import MissedRuns, warn_of_dropped_run
 from bunqueue_py.engines.rules.schedules import (
@@ -42,7 +42,7 @@ from bunqueue_py.types import JobState
 if TYPE_CHECKING:
     from bunqueue_py.engines.postgres.engine import PostgresEngine
 
-_log = logging.getLogger("bunqueue_py.schedules")
+_log = get_logger("bunqueue_py.schedules")
 
 FIRINGS_PER_CALL = 50
 """The most schedulers that one call fires. Each firing is a subtransaction, and more than 64 in one

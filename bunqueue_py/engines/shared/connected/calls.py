@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 import threading
 from collections import deque
 from collections.abc import Callable, Iterable, Sequence
@@ -14,6 +13,7 @@ from typing import Any, Protocol, TypeVar, cast
 from bunqueue_py._util.concurrency import forks
 from bunqueue_py._util.concurrency.locks import LEAF, make_lock
 from bunqueue_py._util.concurrency.threads import join_thread, spawn
+from bunqueue_py._util.loggers import get_logger
 from bunqueue_py.engines.interface import FinishAckAndClaim
 from bunqueue_py.engines.operations import Operations, Replay
 from bunqueue_py.engines.rules.errors import closed_error
@@ -48,7 +48,7 @@ from bunqueue_py.job import Job
 from bunqueue_py.model.rows import ATTEMPTS_MADE, STARTED
 from bunqueue_py.types import Outcome
 
-_log = logging.getLogger("bunqueue_py.share")
+_log = get_logger("bunqueue_py.share")
 
 _POLL_S = 0.02
 _NO_RUN = None, None

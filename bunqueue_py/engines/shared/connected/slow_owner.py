@@ -7,13 +7,13 @@ owner's interpreter, and the warning is logged if several pings are late too.
 
 from __future__ import annotations
 
-import logging
 import threading
 from contextlib import suppress
 from math import inf
 from typing import TYPE_CHECKING
 
 from bunqueue_py._util.concurrency.threads import spawn
+from bunqueue_py._util.loggers import get_logger
 from bunqueue_py.engines.shared.ipc.channel import LATE_S, LateReply, OwnerSilent
 from bunqueue_py.engines.shared.ipc.transport import Disconnected
 from bunqueue_py.engines.shared.protocol import Packed
@@ -22,7 +22,7 @@ from bunqueue_py.errors import BunqueueError
 if TYPE_CHECKING:
     from bunqueue_py.engines.shared.connected.calls import Link
 
-_log = logging.getLogger("bunqueue_py.share")
+_log = get_logger("bunqueue_py.share")
 
 _PINGS = 150
 _PAUSE_S = 0.2

@@ -10,7 +10,7 @@ from math import inf
 from typing import Any, NamedTuple
 
 from bunqueue_py._util.concurrency.threads import wait_for_event
-from bunqueue_py._util.log_calls import LogThrottle
+from bunqueue_py._util.log_throttle import LogThrottle
 from bunqueue_py.clock import elapsed
 from bunqueue_py.engines.interface import Engine
 from bunqueue_py.engines.operations import Operations

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import logging
 import math
 import os
 import queue
@@ -16,8 +15,8 @@ from typing import IO, Any, cast
 
 from bunqueue_py._util.concurrency import forks
 from bunqueue_py._util.concurrency.threads import join_thread, spawn
-from bunqueue_py._util.log_calls import log
-from bunqueue_py._util.loggers import log_record_of_other_process
+from bunqueue_py._util.forwarded_logs import log_record_of_other_process
+from bunqueue_py._util.loggers import get_logger
 from bunqueue_py.clock import SystemIds, elapsed
 from bunqueue_py.config import ManagerConfig
 from bunqueue_py.engines.runtime.webhooks import as_json
@@ -28,7 +27,7 @@ from bunqueue_py.model.import_path import ByPath
 from bunqueue_py.model.timing import Backoff
 from bunqueue_py.storage.sqlite.storage import StorageSettings
 
-_log = logging.getLogger("bunqueue_py.share")
+_log = get_logger("bunqueue_py.share")
 
 _PROGRAM = os.path.join(os.path.dirname(os.path.abspath(__file__)), "program.py")
 _LAST_WRITE_S = 2.0
@@ -201,7 +200,7 @@ class Keeper:
             return math.nan if body is None else json.loads(body)
         except Exception:  # The application's serializer may raise anything.
             text = "a job's result could not be decoded for a webhook"
-            log(_log, logging.ERROR, text, exc_info=True)
+            _log.error(text, exc_info=True)
             return math.nan
 
 

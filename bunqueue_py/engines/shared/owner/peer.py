@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import logging
 import os
 import sys
 import threading
@@ -12,6 +11,7 @@ from functools import partial
 from itertools import count
 from typing import Any
 
+from bunqueue_py._util.loggers import get_logger
 from bunqueue_py._util.reprs import shown
 from bunqueue_py._util.version import VERSION
 from bunqueue_py.config import ManagerConfig
@@ -49,7 +49,7 @@ from bunqueue_py.errors import (
     ValidationError,
 )
 
-_log = logging.getLogger("bunqueue_py.share")
+_log = get_logger("bunqueue_py.share")
 
 OPERATIONS = Operations.__abstractmethods__ | OutboxOperations.__abstractmethods__
 ENGINE_CALLS = "health", "next_due", "backup", "verify", "new_worker_name"

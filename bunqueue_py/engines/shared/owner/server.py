@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import errno
-import logging
 import os
 import threading
 from functools import partial
@@ -11,6 +10,7 @@ from itertools import count
 
 from bunqueue_py._util.concurrency.locks import LEAF, make_lock
 from bunqueue_py._util.concurrency.threads import spawn
+from bunqueue_py._util.loggers import get_logger
 from bunqueue_py._util.reprs import shown
 from bunqueue_py._util.version import VERSION
 from bunqueue_py.clock import elapsed
@@ -24,7 +24,7 @@ from bunqueue_py.errors import StorageError
 from bunqueue_py.storage.sqlite.database import VERSION as SCHEMA
 from bunqueue_py.storage.sqlite.storage import SqliteStorage
 
-_log = logging.getLogger("bunqueue_py.share")
+_log = get_logger("bunqueue_py.share")
 
 LAST_CHANGES_S = 2.0
 """How long a closing owner waits for the changes that it is making."""
