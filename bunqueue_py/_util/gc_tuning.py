@@ -1,4 +1,4 @@
-"""Tunes Python's garbage collector, so that it does not examine very many new objects again and
+"""Pauses Python's garbage collector, so that it does not examine very many new objects again and
 again."""
 
 from __future__ import annotations
@@ -28,18 +28,3 @@ def call_with_collector_paused(function: Callable[..., _T], *args: Any) -> _T:
     finally:
         if ran:
             gc.enable()
-
-
-_full_runs = -1
-
-
-def move_to_oldest_generation() -> None:
-    """Moves all objects into the garbage collector's oldest generation, so that its next runs do
-    not examine very many new objects that will stay. Garbage among them is only found by a full
-    run, so this does nothing unless there was one since the last call."""
-    global _full_runs
-    runs = gc.get_stats()[-1]["collections"]
-    if runs != _full_runs and not gc.get_freeze_count():
-        _full_runs = runs
-        gc.freeze()
-        gc.unfreeze()
