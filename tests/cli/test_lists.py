@@ -56,14 +56,15 @@ def test_states_have_the_words_of_status_except_in_json(run, owner):
     assert states == ["active", "failed", "prioritized", "waiting-children"]
 
 
-def test_later_jobs_come_by_due_time_except_in_json(run, owner):
+def test_later_jobs_come_by_due_time(run, owner):
     queue = Queue("q", owner)
     first = queue.add("soon", delay=1.5 * 86_400 + 3000)
     queue.add("blocked", depends_on=[first.id])
     queue.add("late", delay=2.5 * 86_400 + 3000)
     out = run("jobs", "--state", "later")[1]
     assert column(out, "due") == ["in 1 d 12 h", "in 2 d 12 h", "after other jobs"]
-    assert json.loads(run("jobs", "--state", "later", "--json")[1])[0]["name"] == "late"
+    jobs = json.loads(run("jobs", "--state", "later", "--json")[1])
+    assert [job["name"] for job in jobs] == ["soon", "late", "blocked"]
     assert run("jobs", "--state", "later", "--limit", "0", "--look-at", "0")[0] == 2
 
 

@@ -31,7 +31,9 @@ def dicts_in(value):
 def keep_dead_letters(story):
     for facts in dicts_in(story):
         if "expires_at" in facts:
-            since, until = (datetime.fromisoformat(facts[key]) for key in ("entered_at", "expires_at"))
+            since, until = (
+                datetime.fromisoformat(facts[key]) for key in ("entered_at", "expires_at")
+            )
             if until - since == timedelta(days=7):
                 del facts["expires_at"]
         for name, former_default in (("max_age", 604_800), ("max_entries", 10_000)):
@@ -58,7 +60,8 @@ def give_own_reasons(story):
             if "failed_reason" in facts[name]:
                 facts[name]["failed_reason"] = OWN_REASONS[name]
         # The programs before 0.19 list jobs by id.
-        for job_id, letter in facts.get("letters", {}).items():
+        letters = facts.get("letters")
+        for job_id, letter in letters.items() if isinstance(letters, dict) else ():
             job = facts["jobs"][job_id]
             if " was removed " in job.get("error", "").partition("failed: ")[0]:
                 job["failed_reason"] = letter["reason"] = "dependency_removed"

@@ -109,7 +109,7 @@ CHANGES: dict[str, Step] = {
     "remove_jobs": lambda w: w.engine.remove_jobs("q", [w.waiting.id], [w.waiting.state]),
     "cancel_jobs": lambda w: w.engine.cancel_jobs("q", [w.waiting.id], [w.waiting.state], "why"),
     "retry_jobs": lambda w: w.m.get_job(w.dead).flow().retry(include_cancelled=True),
-    "retry_selected": lambda w: w.engine.retry_jobs([w.m.get_job(w.dead).id], reopens=True),
+    "retry_jobs, reopening": lambda w: w.engine.retry_jobs([w.m.get_job(w.dead).id], reopens=True),
     "drain": lambda w: w.q.drain(),
     "obliterate": lambda w: w.q.obliterate(force=True),
     "clean": lambda w: w.q.clean(0, state="completed"),

@@ -9,13 +9,13 @@ without their tables.
 from __future__ import annotations
 
 import json
-import logging
 import re
 import threading
 from collections.abc import Callable
 from functools import partial
 from typing import Any
 
+from bunqueue_py._util.loggers import get_logger
 from bunqueue_py.clock import elapsed
 from bunqueue_py.engines.postgres.connection import Address, Connection, ServerError
 from bunqueue_py.engines.postgres.database import BEGIN
@@ -116,7 +116,7 @@ where locktype = 'advisory' and granted and datname = current_database()
 """
 
 
-_log = logging.getLogger("bunqueue_py.postgres")
+_log = get_logger("bunqueue_py.postgres")
 
 
 class _OlderWork(Exception):

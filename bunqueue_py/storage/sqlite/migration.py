@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import logging
 import os
 from contextlib import closing, suppress
 
+from bunqueue_py._util.loggers import get_logger
 from bunqueue_py._util.reprs import shown
 from bunqueue_py.clock import Clock
 from bunqueue_py.errors import StorageError
@@ -24,7 +24,7 @@ from bunqueue_py.storage.sqlite.ownership import Ownership
 from bunqueue_py.storage.sqlite.paths import usable_path
 from bunqueue_py.storage.sqlite.unflushed import UnflushedPaths
 
-_log = logging.getLogger("bunqueue_py.storage")
+_log = get_logger("bunqueue_py.storage")
 
 
 def is_outdated(path: str) -> bool:

@@ -127,7 +127,9 @@ def test_a_dependency_that_cannot_complete_is_handled_when_the_dependent_is_adde
         expected = "failed"  # A removed dependency can never be retried.
     assert job.state == state(job) == expected
     if expected == "failed":
-        assert job.failed_reason == "dependency_failed"
+        assert job.failed_reason == (
+            "dependency_removed" if policy == "wait" else "dependency_failed"
+        )
         assert named in str(job.error)
     if policy == "ignore":
         assert list(job.ignored_failures()) == [named]
@@ -173,7 +175,7 @@ def test_a_blocked_job_can_be_read_changed_and_removed(queue: Queue) -> None:
         with pytest.raises(JobStateError):
             call()
     assert queue.drain() == 1  # `drain` deletes `first`, but not the blocked job.
-    assert job.refresh().failed_reason == "dependency_failed"
+    assert job.refresh().failed_reason == "dependency_removed"
     again = queue.add("again", depends_on=[queue.add("second")])
     assert again.remove()
     assert queue.counts().waiting_children == 0
@@ -284,7 +286,8 @@ def test_every_kind_of_failure_of_a_dependency_has_the_same_effect(
         expected = "failed"  # The dependency can never complete.
     assert state(job) == expected
     if expected == "failed":
-        assert job.failed_reason == "dependency_failed"
+        has_failed = policy == "fail" and (ending == "removed on failure" or not gone)
+        assert job.failed_reason == ("dependency_failed" if has_failed else "dependency_removed")
         assert first.id in str(job.error)
         assert state(after) == "failed"
         assert job.id in str(after.error)
@@ -396,7 +399,7 @@ def test_purging_a_dead_letter_fails_the_dependents_that_waited_for_its_retry(
     job = other.add("job", depends_on=[first], on_dependency_failure="wait")
     kill(queue)
     assert queue.dlq.purge() == 1
-    assert (state(job), job.failed_reason) == ("failed", "dependency_failed")
+    assert (state(job), job.failed_reason) == ("failed", "dependency_removed")
 
 
 def test_retrying_a_completed_dependency_does_not_delay_its_dependents(
@@ -728,7 +731,7 @@ def test_a_job_fails_if_one_call_removes_its_dependency_and_an_optional_child(
     job = other.add("ship", depends_on=[queue.add("pay", **options)])
     job.add_child(FlowNode("a", "optional", on_failure="continue_parent"))
     assert getattr(queue, way)() == 2
-    assert (state(job), job.failed_reason) == ("failed", "dependency_failed")
+    assert (state(job), job.failed_reason) == ("failed", "dependency_removed")
 
 
 def test_drain_fails_a_job_if_its_dependency_and_optional_child_are_in_separate_batches(

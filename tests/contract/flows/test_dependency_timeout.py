@@ -29,7 +29,11 @@ def test_a_long_wait_makes_a_dead_letter_and_a_retry_waits_afresh(h):
     third = h.manager.push("q", depends_on=[second])
     assert outcomes(h, second) == [WAITS]
     h.advance(seconds=12)
-    assert outcomes(h, first, second, third) == ["waiting", "ttl_expired", "dependency_failed"]
+    assert outcomes(h, first, second, third) == [
+        "waiting",
+        "dependency_timeout",
+        "dependency_failed",
+    ]
     assert "dependency_timeout of 100 s" in second.refresh().error
     h.queue("q").dlq.retry_all()
     h.advance(seconds=99)
@@ -47,7 +51,7 @@ def test_the_wait_begins_at_run_at_after_the_clock_was_set_back(h):
     h.advance(seconds=299)
     assert outcomes(h, job) == [WAITS]
     h.advance(seconds=12)
-    assert outcomes(h, job) == ["ttl_expired"]
+    assert outcomes(h, job) == ["dependency_timeout"]
 
 
 def test_the_wait_of_a_delayed_job_begins_when_it_is_due(h):
@@ -56,7 +60,7 @@ def test_the_wait_of_a_delayed_job_begins_when_it_is_due(h):
     h.advance(seconds=5)
     due = h.manager.push("q", depends_on=[first])
     h.advance(seconds=111)
-    assert outcomes(h, delayed[0], due) == [WAITS, "ttl_expired"]
+    assert outcomes(h, delayed[0], due) == [WAITS, "dependency_timeout"]
     h.advance(seconds=133)
     assert h.manager.counts().failed == 1
     h.advance(seconds=12)
@@ -72,7 +76,7 @@ def test_of_the_waits_in_steps_only_that_for_a_child_is_limited(h):
     jobs = [h.queue("q").add(name) for name in handlers]
     h.worker("q", handlers)
     h.advance(seconds=111)
-    assert outcomes(h, *jobs) == ["delayed", "delayed", "ttl_expired"]
+    assert outcomes(h, *jobs) == ["delayed", "delayed", "dependency_timeout"]
 
 
 def test_each_of_many_jobs_and_of_their_dependents_fails_once(h):
@@ -91,7 +95,7 @@ def test_a_restart_does_not_begin_a_new_wait(path):
         h.advance(seconds=60)
         h.crash_and_restart()
         h.advance(seconds=51)
-        assert outcomes(h, job) == ["ttl_expired"]
+        assert outcomes(h, job) == ["dependency_timeout"]
 
 
 def test_a_drain_of_the_harness_still_ends(h):

@@ -87,9 +87,7 @@ def test_a_job_that_did_not_start_within_its_ttl_fails_without_any_worker(
     assert (job.started_at, job.finished_at) == (None, clock.now)
     assert manager.dlq_len("q") == 1
     assert manager.pull("q") is None
-    assert manager.next_due() == clock.now + timedelta(days=7), (
-        "only the dead letter's expiry is due"
-    )
+    assert manager.next_due() is None
 
 
 @pytest.mark.parametrize(

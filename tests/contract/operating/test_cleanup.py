@@ -42,6 +42,7 @@ def deadlines(manager: QueueManager) -> int:
 def test_stale_deadlines_are_deleted_when_they_exceed_a_fifth_of_all_deadlines(
     manager: QueueManager, queue: Queue, clock: VirtualClock
 ) -> None:
+    queue.dlq.configure(max_age=100_000)
     jobs = [queue.add("n", ttl=100_000) for _ in range(300)]
     for _ in range(100):
         queue.add("n", ttl=100_000).discard()
@@ -302,7 +303,7 @@ def leave(manager: QueueManager, clock: VirtualClock, name: str, way: str) -> No
     elif way == "dead letter":
         queue.add("n", attempts=1)
         manager.fail(pulled_from(queue), "no")
-        pass_time(manager, clock, 7 * 86_400)
+        queue.dlq.purge()
     elif way == "cancelled":
         queue.add("n", remove_on_fail=True).discard()
     elif way == "resumed":

@@ -13,6 +13,7 @@ from bunqueue_py import (
     Job,
     JobEvent,
     JobFailedError,
+    JobSpec,
     JobState,
     KeepJobs,
     Queue,
@@ -61,7 +62,7 @@ def names(queue: Queue, **wanted: Any) -> list[str]:
 def test_settings_are_read_back_as_given_and_have_the_documented_defaults(
     queue: Queue,
 ) -> None:
-    assert queue.dlq.config == DlqConfig(False, 3600, 3, 7 * DAY, 10_000) == DlqConfig()
+    assert queue.dlq.config == DlqConfig(False, 3600, 3, None, None) == DlqConfig()
     queue.dlq.configure(True, timedelta(minutes=1), 5, None, 3)
     assert queue.dlq.config == DlqConfig(True, 60, 5, None, 3)
     queue.dlq.configure(max_retries=0)
@@ -80,7 +81,7 @@ BAD: list[tuple[str, object]] = [
     *(("retry_interval", value) for value in (0, None, *BAD_DURATIONS)),
     *(("max_retries", value) for value in (-1, 1001, 1.0, True, None, "3", float("nan"))),
     *(("max_age", value) for value in (0, timedelta(0), *BAD_DURATIONS)),
-    *(("max_entries", value) for value in (0, -1, 1_000_001, 1.0, True, None, "9")),
+    *(("max_entries", value) for value in (0, -1, 1_000_001, 1.0, True, "9")),
 ]
 
 
@@ -209,9 +210,28 @@ def test_lowering_max_entries_deletes_the_oldest_at_once(queue: Queue) -> None:
     assert names(queue) == ["3", "4"]
 
 
+@pytest.mark.parametrize("settings", [None, {"max_retries": 1}])
+def test_dead_letters_have_no_age_limit_by_default(h, settings):
+    queue = h.queue("q")
+    if settings is not None:
+        queue.dlq.configure(**settings)
+    dead(queue)
+    h.advance(days=400)
+    assert [entry.expires_at for entry in queue.dlq.entries()] == [None]
+
+
+@pytest.mark.slow
+def test_dead_letters_have_no_count_limit_by_default(h):
+    queue = h.queue("q")
+    queue.add_bulk([JobSpec("n", ttl=1)] * 10_001)
+    h.advance(seconds=2)
+    assert len(queue.dlq) == 10_001
+
+
 def test_an_entry_is_deleted_exactly_at_max_age(
     manager: QueueManager, queue: Queue, clock: VirtualClock
 ) -> None:
+    queue.dlq.configure(max_age=7 * DAY)
     job = dead(queue, custom_id="x")
     end = clock.now + timedelta(days=7)
     assert queue.dlq.entries()[0].expires_at == manager.next_due() == end
@@ -298,7 +318,7 @@ def test_ten_thousand_deleted_dead_letters_leave_no_memory_behind(
 def test_automatic_retries_come_at_doubling_intervals_and_keep_the_history(
     manager: QueueManager, queue: Queue, clock: VirtualClock, events: list[JobEvent]
 ) -> None:
-    queue.dlq.configure(auto_retry=True, retry_interval=60, max_retries=3)
+    queue.dlq.configure(auto_retry=True, retry_interval=60, max_retries=3, max_age=7 * DAY)
     start = clock.now
     job = dead(queue, attempts=1)
     for n, minutes in enumerate((1, 2, 4)):
@@ -345,7 +365,7 @@ def test_a_success_after_a_retry_deletes_the_dead_letter_history(
 def test_a_manual_retry_restarts_max_age_and_keeps_the_number_of_retries(
     manager: QueueManager, queue: Queue, clock: VirtualClock
 ) -> None:
-    queue.dlq.configure(auto_retry=True, retry_interval=60, max_retries=1)
+    queue.dlq.configure(auto_retry=True, retry_interval=60, max_retries=1, max_age=7 * DAY)
     job = dead(queue)
     step(manager, clock, minutes=1)
     dies_again(queue)

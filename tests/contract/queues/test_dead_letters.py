@@ -71,7 +71,7 @@ def test_an_entry_has_the_job_its_attempts_and_when_and_why_it_failed(
         return start + timedelta(seconds=seconds)
 
     assert list(entry.attempts) == [
-        Attempt(1, at(1), at(3), "unknown", "ValueError: first", 2.0),
+        Attempt(1, at(1), at(3), "unknown", "ValueError: first", 2.0, "ValueError"),
         Attempt(2, at(13), at(17), "timeout", "ran longer than its timeout of 4 s", 4.0),
         Attempt(3, at(27), at(27.5), "unknown", "third", 0.5),
     ]
