@@ -62,7 +62,7 @@ def _option_text(name: str, value: object) -> str:
 def schedule_of(manager: BaseManager, job: Job) -> str | None:
     """Returns the id of the schedule that has added the job, or `None` if none is found. A schedule
     remembers only its last ten jobs."""
-    candidates = manager.scheduler_list(job.queue, with_data=False)
+    candidates = manager.schedulers.list(job.queue, with_data=False)
     candidates.sort(key=lambda each: (each.last_job_id != job.id, each.job.name != job.name))
     keys = [(each.queue, each.id) for each in candidates[:_MAX_HISTORIES]]
     for each, history in zip(candidates, manager._engine.schedule_histories(keys), strict=False):

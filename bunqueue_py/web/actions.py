@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 
 from bunqueue_py._util.durations import ms_to_datetime
 from bunqueue_py.client.base_manager import BaseManager
+from bunqueue_py.client.queue import queue_without_creating
 from bunqueue_py.errors import JobStateError, ValidationError
 from bunqueue_py.model.checks import checked_name
 from bunqueue_py.model.failure import CANCELLED_REASONS
@@ -127,10 +128,12 @@ _BOUNDS = ("until", "last")
 ACTIONS = {
     "pause": Action(_QUEUE, lambda m, q, _: m.pause(q["queue"]), "Paused. Running jobs continue."),
     "resume": Action(_QUEUE, lambda m, q, _: m.resume(q["queue"]), "The queue is resumed."),
-    # `dlq_retry` accepts only a dead letter. Someone else may have retried the job since the page
+    # `dlq.retry` accepts only a dead letter. Someone else may have retried the job since the page
     # was rendered.
     "retry": Action(
-        _BOTH, lambda m, q, _: m.dlq_retry(q["queue"], q["id"]), "The job will run again."
+        _BOTH,
+        lambda m, q, _: queue_without_creating(q["queue"], m).dlq.retry(q["id"]),
+        "The job will run again.",
     ),
     "run-again": Action(_ID, lambda m, q, _: m.retry(q["id"]), "The job will run again."),
     "promote": Action(_ID, lambda m, q, _: m.promote(q["id"]), "The job is ready."),

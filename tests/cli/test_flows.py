@@ -8,7 +8,7 @@ from unittest.mock import patch
 
 import pytest
 
-from bunqueue_py import QueueManager, Tasks
+from bunqueue_py import Queue, QueueManager, Tasks
 from bunqueue_py.client.base_manager import BaseManager
 from tests.support.commands import run_command
 
@@ -110,7 +110,7 @@ def test_tables_lead_with_the_task_that_failed_first(run, broken):
 
 def test_tables_show_the_stored_error_once_the_first_job_is_deleted(run, path, broken):
     with QueueManager(path) as manager:
-        manager.dlq_remove("q", broken[0])
+        Queue("q", manager).dlq.remove(broken[0])
     assert f"dependency {broken[0]}" in run("jobs")[1]
 
 

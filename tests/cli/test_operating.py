@@ -137,7 +137,7 @@ def test_status_reads_no_schedulers_for_retries_in_another_queue(run, path, queu
         manager.push("idle")
         manager.push("mail", delay=3_000)
         manager.push("sms", delay=3_000)
-    with patch("bunqueue_py.client.base_manager.BaseManager.scheduler_list") as read:
+    with patch("bunqueue_py.client.schedulers.ManagerSchedulers.list") as read:
         assert run("status", *queues)[0] == 0
         read.assert_not_called()
         run("status", "stock")
@@ -610,5 +610,5 @@ def test_status_reads_no_scheduler_unless_a_scheduled_job_is_retried_late(run, p
         fail_first_run(manager, "q", 30, every=3_600)
         manager.push("q", backoff=3_000)
         manager.fail(manager.pull("q"), "no")
-    monkeypatch.setattr("bunqueue_py.client.base_manager.BaseManager.scheduler_list", None)
+    monkeypatch.setattr("bunqueue_py.client.schedulers.ManagerSchedulers.list", None)
     assert run("status")[0] == 0

@@ -22,6 +22,7 @@ from bunqueue_py import (
     JobSpec,
     JobStateError,
     ManagerConfig,
+    Queue,
     QueueManager,
 )
 from bunqueue_py.engines.memory.ops.persistence import persist
@@ -369,7 +370,7 @@ class Actor:
 
             def call() -> tuple[Any, None]:
                 try:
-                    return {"revived": self.manager.dlq_retry(queue, self.ids[n])}, None
+                    return {"revived": Queue(queue, self.manager).dlq.retry(self.ids[n])}, None
                 except (DuplicateJobError, JobStateError):
                     # Another job has its key or custom id now.
                     return {"revived": False}, None

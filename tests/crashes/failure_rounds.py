@@ -17,7 +17,7 @@ from collections import Counter
 from contextlib import ExitStack
 from pathlib import Path
 
-from bunqueue_py import QueueManager
+from bunqueue_py import Queue, QueueManager
 from tests.crashes.failure_child import LEDGER, QUEUES, STORAGE
 from tests.support import ROOT
 from tests.support.postgres_server import Server
@@ -68,7 +68,7 @@ def run_rounds(engine, rounds, seed):
         stack.callback(processes.kill, processes.running)
         with QueueManager(storage) as manager:
             for queue in QUEUES:
-                manager.dlq_configure(queue, max_entries=1_000_000)
+                Queue(queue, manager).dlq.configure(max_entries=1_000_000)
         for number in range(rounds):
             while len(processes.running) < 2:
                 processes.start("adds")

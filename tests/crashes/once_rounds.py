@@ -20,7 +20,7 @@ from contextlib import ExitStack, suppress
 from itertools import count
 from pathlib import Path
 
-from bunqueue_py import QueueManager, Tasks
+from bunqueue_py import Queue, QueueManager, Tasks
 from tests.crashes.once_app import CONCURRENCY, CONFIG, QUEUES, STORAGE, WORKER
 from tests.support import ROOT
 from tests.support.keeper_processes import keepers_in, kill_all
@@ -106,7 +106,7 @@ def run_rounds(engine, rounds, seed):
         storage = server.address if server else str(folder / "jobs.db")
         with QueueManager(storage, config=CONFIG) as manager:
             for queue in QUEUES:
-                manager.dlq_configure(queue, max_entries=1_000_000)
+                Queue(queue, manager).dlq.configure(max_entries=1_000_000)
         commands = Commands(folder, storage)
         stack.callback(commands.kill_all)
         for number in range(rounds):

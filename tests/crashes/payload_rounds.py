@@ -14,7 +14,7 @@ import time
 from collections import Counter, defaultdict
 from pathlib import Path
 
-from bunqueue_py import QueueManager
+from bunqueue_py import Queue, QueueManager
 from tests.crashes.failure_rounds import Processes
 from tests.support.waiting import until
 
@@ -27,7 +27,7 @@ def run_rounds(rounds, seed):
         ledger = Path(folder, "ledger")
         ledger.touch()
         with QueueManager(storage) as manager:
-            manager.dlq_configure("default", max_entries=1_000_000)
+            Queue("default", manager).dlq.configure(max_entries=1_000_000)
         processes = Processes(storage, ledger, "tests.crashes.payload_child")
         try:
             for number in range(rounds):

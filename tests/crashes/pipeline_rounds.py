@@ -20,7 +20,7 @@ from contextlib import ExitStack
 from itertools import cycle, islice
 from pathlib import Path
 
-from bunqueue_py import QueueManager, Tasks
+from bunqueue_py import Queue, QueueManager, Tasks
 from tests.crashes.pipeline_app import ADDED_BY, CONFIG, PARENTS, QUEUES, STORAGE
 from tests.support import ROOT
 from tests.support.keeper_processes import keepers_in, kill_all
@@ -110,7 +110,8 @@ def run_rounds(engine, kills, seed, added_by="delay"):
         storage = server.address if server else str(folder / "jobs.db")
         with QueueManager(storage, config=CONFIG) as manager:
             for queue in (*QUEUES, PARENTS):
-                manager.stalls_configure(queue, max_stalls=0)  # Many kills may hit the same job.
+                # Many kills may hit the same job.
+                Queue(queue, manager).stalls.configure(max_stalls=0)
         processes = Processes(folder, storage, added_by)
         stack.callback(processes.kill_all)
         for victim in islice(cycle(VICTIMS[added_by]), kills):

@@ -19,7 +19,7 @@ from contextlib import ExitStack
 from itertools import count, cycle
 from pathlib import Path
 
-from bunqueue_py import JobCounts, QueueManager
+from bunqueue_py import JobCounts, Queue, QueueManager
 from tests.crashes.share_rounds import owner_of
 from tests.crashes.step_child import BANK, CONFIG, LEDGER, ROLES, TRANSFERS, VERSION, Ledger
 from tests.support import ROOT
@@ -115,7 +115,7 @@ def run_rounds(engine, rounds, seed):
         storage = server.address if server else str(folder / "jobs.db")
         with QueueManager(storage, config=CONFIG) as manager:
             for queue in QUEUES:
-                manager.stalls_configure(queue, max_stalls=0)
+                Queue(queue, manager).stalls.configure(max_stalls=0)
         if server:
             server.sql(
                 "create table account (name, balance) as values ('from', 0), ('to', 0);"

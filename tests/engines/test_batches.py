@@ -21,6 +21,7 @@ from bunqueue_py import (
     KeepJobs,
     LockError,
     ManagerConfig,
+    Queue,
     QueueManager,
     Repeat,
     SerializationError,
@@ -105,7 +106,7 @@ class World:
         """The state that the public interface shows."""
         manager = self.manager
         check(manager)
-        seen: list[Any] = [manager.counts("q"), manager.minute_counts("q", "completed")]
+        seen: list[Any] = [manager.counts("q"), Queue("q", manager).metrics("completed")]
         for job in jobs:
             found = manager.get_job(job.id)
             seen.append(None if found is None else found.to_dict())
@@ -128,7 +129,7 @@ def play(world: World, seed: int) -> list[Any]:
     held: list[Job] = []
     plain = seed % 4 * 3 + 1
     if seed % 7 == 0:
-        manager.set_concurrency("q", 8)
+        Queue("q", manager).limits.set_concurrency(8)
     if seed % 5 == 0:
         # one of the jobs has a dependent
         jobs.append(manager.push("q", "first"))
@@ -219,7 +220,7 @@ def test_the_same_job_twice_in_a_batch_is_completed_once(manager: QueueManager) 
     outcomes = manager.ack_batch([Ack(one, 1), Ack(two, 2), Ack(one, 3), Ack(three, 4)])
     assert [outcome.reason for outcome in outcomes] == [None, None, "already_finalized", None]
     assert [job.result() for job in (one, two, three)] == [1, 2, 4]
-    assert manager.minute_counts("q", "completed")[0].count == 3
+    assert Queue("q", manager).metrics("completed")[0].count == 3
 
 
 def test_of_several_claimed_jobs_only_the_first_starts_at_once(

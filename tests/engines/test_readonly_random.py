@@ -10,7 +10,7 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from bunqueue_py import DuplicateJobError, Job, JobStateError, QueueManager
+from bunqueue_py import DuplicateJobError, Job, JobStateError, Queue, QueueManager
 from bunqueue_py.testing import VirtualClock
 
 LISTS: list[Any] = [None, "waiting", "prioritized", "delayed", "active", "completed", "failed"]
@@ -115,4 +115,4 @@ def test_the_view_lists_what_the_manager_lists(
                 (job.id, job.state) for job in expected
             ]
     assert view.counts(queue) == manager.counts(queue)
-    assert view.dlq_entries(queue) == manager.dlq_entries(queue)
+    assert Queue(queue, view).dlq.entries() == Queue(queue, manager).dlq.entries()

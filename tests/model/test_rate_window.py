@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from bunqueue_py import QueueManager
+from bunqueue_py import Queue, QueueManager
 from bunqueue_py.model.limits import Limits, RateWindow
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import check
@@ -109,7 +109,9 @@ def test_pulls_respect_every_time_window_and_start_as_soon_as_possible(
     clock = VirtualClock()
     with QueueManager(clock=clock, background=False) as manager:
         group = "g" if grouped else None
-        manager.set_rate_limit("q", most, per / 1000, group=group)
+        queue = Queue("q", manager)
+        limits = queue.limits if group is None else queue.groups[group]
+        limits.set_rate_limit(most, per / 1000)
         manager.push_batch("q", [])
         starts: list[int] = []
         for step, wanted in pattern:

@@ -6,6 +6,7 @@ from collections import Counter
 from typing import Any
 
 from bunqueue_py import Job, JobCounts, QueueManager, ResultExpiredError
+from bunqueue_py.client.queue import queue_without_creating
 from tests.stateful.model import Model, ModelJob, ModelQueue
 from tests.stateful.model.times import datetime_to_ms
 from tests.support.checks import check
@@ -23,7 +24,7 @@ def compare(manager: QueueManager, model: Model) -> None:
         _compare_limits(manager, model, queue)
         for key in KEYS:
             owner = model.key_owner(queue.name, key)
-            found = manager.deduplication_owner(queue.name, key)
+            found = queue_without_creating(queue.name, manager).deduplication.owner(key)
             assert found == (None if owner is None else owner.id), f"owner of key {key}"
 
 
@@ -105,10 +106,11 @@ def _adopt_order(model: Model, order: list[str]) -> None:
 
 def _compare_dead(manager: QueueManager, model: Model, queue: ModelQueue) -> None:
     dead = model.of(queue.name, "failed")
-    assert manager.dlq_len(queue.name) == len(dead)
+    dlq = queue_without_creating(queue.name, manager).dlq
+    assert len(dlq) == len(dead)
     if not dead:
         return
-    entries = manager.dlq_entries(queue.name, limit=1000)
+    entries = dlq.entries(limit=1000)
     order = [entry.job.id for entry in entries]
     assert sorted(order) == sorted(job.id for job in dead), "the dead letters differ"
     entered = [model.get(job_id).entered for job_id in order]
@@ -130,7 +132,7 @@ def _compare_dead(manager: QueueManager, model: Model, queue: ModelQueue) -> Non
 
 def _compare_limits(manager: QueueManager, model: Model, queue: ModelQueue) -> None:
     name, now, limits = queue.name, model.now, queue.limits
-    status = manager.limit_status(name)
+    status = queue_without_creating(name, manager).limits.status()
     limits.settle(now)
     rate = status.rate_limit
     found = (
@@ -155,7 +157,7 @@ def _compare_limits(manager: QueueManager, model: Model, queue: ModelQueue) -> N
     live = [job for job in model.of(name, "pending", "active") if job.group is not None]
     there = {group for group, its in queue.groups.items() if its.is_set(now)}
     there |= {job.group for job in live if job.group}
-    assert manager.group_names(name) == sorted(there), "groups"
+    assert list(queue_without_creating(name, manager).groups) == sorted(there), "groups"
     for group in there:
         pending, active, paused = manager.backend.group_of(name, group)
         its = [job for job in live if job.group == group]

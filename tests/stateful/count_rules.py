@@ -9,6 +9,7 @@ from typing import Any
 from hypothesis import strategies as st
 from hypothesis.stateful import invariant, rule
 
+from bunqueue_py.client.queue import queue_without_creating
 from tests.stateful.base import STATISTICS, Base, needs, seldom
 from tests.stateful.choices import QUEUES
 from tests.support.webhook_server import to
@@ -87,7 +88,7 @@ class CountRules(Base):
             self.manager.events.drain()
         for queue in QUEUES:
             for kind in KINDS:
-                points = self.manager.minute_counts(queue, kind)
+                points = queue_without_creating(queue, self.manager).metrics(kind)
                 found = sum(point.count for point in points)
                 assert found == self.model.counted(queue, kind), (queue, kind, points)
                 ended = sum(e[:2] == (queue, kind) for e in self.model.ends)

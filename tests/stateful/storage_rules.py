@@ -10,6 +10,7 @@ from typing import Any
 from hypothesis.stateful import rule
 
 from bunqueue_py import QueueManager, SqliteStorage
+from bunqueue_py.client.queue import queue_without_creating
 from tests.stateful.base import STATISTICS, Base, needs, seldom
 from tests.stateful.choices import DIE, QUEUES
 from tests.support.internals import memory_engine
@@ -101,7 +102,7 @@ class StorageRules(Base):
         """A kill may lose the latest counts of finished jobs, but must never increase a count."""
         for queue in QUEUES:
             for kind in ("completed", "failed"):
-                points = self.manager.minute_counts(queue, kind)
+                points = queue_without_creating(queue, self.manager).metrics(kind)
                 lost = self.model.counted(queue, kind) - sum(point.count for point in points)
                 assert lost >= 0
                 if lost:

@@ -57,7 +57,7 @@ class World:
         flow = FlowProducer(manager).add(FlowNode("parent", "f", children=[FlowNode("child", "f")]))
         self.parent, self.child = flow.job, flow.children[0].job
         q.schedulers.upsert("hourly", every=3600)
-        manager.set_rate_limit("limited", 5, 60)
+        Queue("limited", manager).limits.set_rate_limit(5, 60)
         self.hook = self.add_webhook()
 
     def add_webhook(self) -> str:
@@ -115,19 +115,19 @@ CHANGES: dict[str, Step] = {
     "clean": lambda w: w.q.clean(0, state="completed"),
     "remove_dependency": lambda w: w.m.remove_dependency(w.parent, w.child),
     "remove_unprocessed_children": lambda w: w.m.remove_unprocessed_children(w.parent),
-    "release_key": lambda w: w.m.deduplication_release("q", "key"),
+    "release_key": lambda w: w.q.deduplication.release("key"),
     "set_paused": lambda w: w.q.pause(),
-    "set_group_paused": lambda w: w.m.pause_group("q", "g", paused=True),
-    "set_concurrency": lambda w: w.m.set_concurrency("q", 3),
-    "set_rate": lambda w: w.m.set_rate_limit("q", 5, 60),
-    "clear_rate": lambda w: w.m.clear_rate_limit("limited"),
-    "cool_down": lambda w: w.m.cool_down("q", 60),
-    "configure_stalls": lambda w: w.m.stalls_configure("q", max_stalls=7),
-    "configure_dead_letters": lambda w: w.m.dlq_configure("q", max_entries=7),
-    "retry_dead_letter": lambda w: w.m.dlq_retry("q", w.dead),
-    "retry_dead_letters": lambda w: w.m.dlq_retry_all("q"),
-    "remove_dead_letter": lambda w: w.m.dlq_remove("q", w.dead),
-    "purge_dead_letters": lambda w: w.m.dlq_purge("q"),
+    "set_group_paused": lambda w: w.q.groups["g"].pause(),
+    "set_concurrency": lambda w: w.q.limits.set_concurrency(3),
+    "set_rate": lambda w: w.q.limits.set_rate_limit(5, 60),
+    "clear_rate": lambda w: Queue("limited", w.m).limits.clear_rate_limit(),
+    "cool_down": lambda w: w.q.limits.cool_down(60),
+    "configure_stalls": lambda w: w.q.stalls.configure(max_stalls=7),
+    "configure_dead_letters": lambda w: w.q.dlq.configure(max_entries=7),
+    "retry_dead_letter": lambda w: w.q.dlq.retry(w.dead),
+    "retry_dead_letters": lambda w: w.q.dlq.retry_all(),
+    "remove_dead_letter": lambda w: w.q.dlq.remove(w.dead),
+    "purge_dead_letters": lambda w: w.q.dlq.purge(),
     "upsert_schedule": lambda w: w.q.schedulers.upsert("daily", every=86_400),
     "remove_schedule": lambda w: w.q.schedulers.remove("hourly"),
     "set_schedule_paused": lambda w: w.q.schedulers.pause("hourly"),

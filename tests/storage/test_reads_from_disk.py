@@ -21,6 +21,7 @@ from bunqueue_py import (
     JobStateError,
     KeepJobs,
     ManagerConfig,
+    Queue,
     QueueManager,
     ResultExpiredError,
     StorageCorruptError,
@@ -353,7 +354,7 @@ def test_a_key_held_by_a_job_that_is_only_in_the_file_can_be_released(
         assert found is not None
         assert found.data == LONG
         if released:
-            manager.deduplication_release("q", "k")
+            Queue("q", manager).deduplication.release("k")
         manager.flush()
         assert manager.get_job(job.id).data == LONG  # type: ignore[union-attr]
     with opened(path, **ALL) as manager:

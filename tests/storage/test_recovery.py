@@ -132,7 +132,7 @@ def test_a_job_that_kills_its_process_again_and_again_ends_as_worker_lost(
     for _ in range(kills):
         assert pulled(manager).id == job.id
         manager = bench.reopen(manager)
-    (entry,) = manager.dlq_entries("q")
+    (entry,) = Queue("q", manager).dlq.entries()
     assert (entry.job.id, entry.reason, entry.job.attempts_made) == (job.id, "worker_lost", kills)
     assert manager.pull("q") is None
 
@@ -459,15 +459,15 @@ def test_names_and_settings_survive_a_kill(bench: Bench) -> None:
     manager.push("q", 2, deduplication=Deduplication("key", ttl=100))
     manager.push("p", 3, group="customer")
     manager.pause("q")
-    manager.set_concurrency("p", 2)
-    manager.set_rate_limit("p", 5, 60)
-    manager.pause_group("p", "customer", True)
+    Queue("p", manager).limits.set_concurrency(2)
+    Queue("p", manager).limits.set_rate_limit(5, 60)
+    Queue("p", manager).groups["customer"].pause()
     manager = bench.reopen(manager)
     assert manager.push("q", 1, custom_id="order-7").duplicate
     assert manager.push("q", 2, deduplication=Deduplication("key", ttl=100)).duplicate
     assert manager.is_paused("q")
     assert manager.pull("p") is None
-    assert manager.limit_status("p").concurrency == 2
+    assert Queue("p", manager).limits.status().concurrency == 2
     bench.clock.advance(seconds=101)
     assert not manager.push("q", 2, deduplication=Deduplication("key", ttl=100)).duplicate
 
@@ -511,7 +511,7 @@ def test_a_clock_set_back_during_a_restart_delays_no_job(bench: Bench) -> None:
     manager.ack(pulled(manager, "other"))
     ready, later = manager.push("q", "ready"), manager.push("q", "later", delay=60)
     manager.push("cool", 1)
-    manager.cool_down("cool", 30)
+    Queue("cool", manager).limits.cool_down(30)
     bench.kill(manager)
     bench.clock = VirtualClock(START - timedelta(days=365))
     manager = bench.open()
@@ -559,7 +559,7 @@ def test_an_undecodable_row_becomes_a_dead_letter_with_its_raw_bytes(
         connection.execute(f"UPDATE jobs SET {broken} WHERE id = ?", (bad.id,))
     for _ in range(2):
         manager = bench.open()
-        (entry,) = manager.dlq_entries("q")
+        (entry,) = Queue("q", manager).dlq.entries()
         assert (entry.job.id, entry.reason) == (bad.id, "undecodable")
         assert json.loads(memory_engine(manager).state.index[bad.id].data) == {"kept": "raw"}
         assert manager.counts("q").waiting == 1

@@ -15,6 +15,7 @@ import pytest
 
 from bunqueue_py import (
     Deduplication,
+    Queue,
     QueueManager,
     SqliteStorage,
     StorageCorruptError,
@@ -142,7 +143,7 @@ def test_the_next_open_applies_the_saved_changes_and_renames_their_file(
     manager.fail(manager.pull("other"), "naïve")
     manager.remove(gone)
     manager.resume("old")
-    manager.set_concurrency("other", 5)
+    Queue("other", manager).limits.set_concurrency(5)
     closed_in_vain(manager, disk)
     assert {row[0] for row in look(path, "SELECT id FROM jobs")} == {before.id, gone.id}
 
@@ -153,8 +154,8 @@ def test_the_next_open_applies_the_saved_changes_and_renames_their_file(
             assert found.data == job.data
         assert again.get_job(gone.id) is None
         assert (again.is_paused("emails"), again.is_paused("old")) == (True, False)
-        assert again.limit_status("other").concurrency == 5
-        assert again.dlq_entries("other")[0].error == "naïve"
+        assert Queue("other", again).limits.status().concurrency == 5
+        assert Queue("other", again).dlq.entries()[0].error == "naïve"
     assert {row[0] for row in look(path, "SELECT id FROM payloads")} == {before.id, long.id}
     assert names(path.parent) == ["jobs.db", "jobs.db.unflushed.jsonl.taken"]
 
@@ -167,7 +168,7 @@ def test_a_result_on_disk_stays_when_only_its_job_has_changed(
     job = manager.push("emails", deduplication=Deduplication("key", ttl=3600, hold="ttl"))
     manager.ack(manager.pull("emails"), result)
     disk.fail()
-    assert manager.deduplication_release("emails", "key")
+    assert Queue("emails", manager).deduplication.release("key")
     closed_in_vain(manager, disk)
     with managed(path) as again:
         assert again.get_result(job) == result

@@ -285,7 +285,7 @@ def automatic_retry_of_grouped_jobs_with_keys(world: World) -> Verb:
     world.clock.advance(seconds=60)
 
     def aftermath() -> None:
-        world.manager.deduplication_release("q", "taken")
+        world.keys.release("taken")
 
     world.aftermath = aftermath
     return world.manager.run_pending

@@ -543,7 +543,8 @@ def test_four_threads_never_exceed_a_rate_limit(
     manager: QueueManager, queue: Queue, group: str | None
 ) -> None:
     most, per, n = 10, 0.05, 80
-    manager.set_rate_limit("q", most, per, group=group)
+    limits = queue.limits if group is None else queue.groups[group]
+    limits.set_rate_limit(most, per)
     queue.add_bulk([JobSpec("j", i, group=group) for i in range(n)])
     starts: list[float] = []
     guard = threading.Lock()

@@ -4,7 +4,7 @@ from importlib.util import find_spec
 
 import pytest
 
-from bunqueue_py import JobSpec
+from bunqueue_py import JobSpec, Queue
 from bunqueue_py.testing import Harness
 from tests.support.dashboard import fail
 from tests.tools.dashboard_pictures import CHROMIUM, LOOKS, chromium, fill_shop, fill_tasks, serving
@@ -85,7 +85,7 @@ def test_buttons_and_filters_work_by_keyboard_and_without_script(shop):
     press("Workers", "nav")
     press("Cancel")
     press("Cancel permanently")
-    assert manager.dlq_stats("documents").by_reason["cancelled"] == 1
+    assert Queue("documents", manager).dlq.stats().by_reason["cancelled"] == 1
 
     press("Jobs", "nav")
     page.fill("[name=text]", "ada@")

@@ -381,3 +381,11 @@ def test_cancelling_or_removing_several_jobs_says_that_their_dependents_fail(h):
     for action, warns in (("cancel", True), ("remove", True), ("promote", False)):
         page = client(h.manager).get(f"?page=confirm&do={action}-matching").text
         assert ("jobs that still wait for these jobs fail too" in page) == warns
+
+
+@pytest.mark.parametrize("action", ["retry&id=none", "retry-all", "purge", "purge&tag=a"])
+def test_an_action_on_the_dead_letters_of_a_mistyped_queue_does_not_create_it(h, action):
+    web = client(h.manager, hide={"iban"})
+    reply = web.post(f"?do={action}&queue=typo", headers=OWN)
+    assert reply.status_code == (404 if "id=" in action else 303)
+    assert h.manager.queues() == []

@@ -78,7 +78,7 @@ def _blocked_schedules(manager: BaseManager, queues: set[str]) -> list[str]:
     retries = [job for job in found.jobs if job.queue in queues]
     has_distant = any(job.planned_at and job.run_at > soon for job in retries)
     is_needed = has_distant or found.looked_at < found.total
-    stored = manager.scheduler_list(only_queue, with_data=False) if is_needed else []
+    stored = manager.schedulers.list(only_queue, with_data=False) if is_needed else []
     chosen = [each for each in stored if each.queue in queues]
     return blocked_schedules(manager, chosen)
 
@@ -91,7 +91,7 @@ def _overdue_schedules(args: Namespace, manager: BaseManager) -> dict[str, list[
     that no process fires the schedule."""
     overdue: dict[str, list[str]] = {}
     now = manager.now
-    for each in [] if args.max_wait is None else manager.scheduler_list(with_data=False):
+    for each in [] if args.max_wait is None else manager.schedulers.list(with_data=False):
         late = 0 if each.next_run_at is None else (now - each.next_run_at).total_seconds()
         texts = overdue.setdefault(each.queue, [])
         if late > args.max_wait:

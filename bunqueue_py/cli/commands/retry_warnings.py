@@ -10,6 +10,7 @@ from bunqueue_py._util.durations import to_ms
 from bunqueue_py.cli.app import App, tasks_by_queue
 from bunqueue_py.cli.output import command_line, say
 from bunqueue_py.client.base_manager import BaseManager
+from bunqueue_py.client.queue import queue_without_creating
 from bunqueue_py.errors import BunqueueError
 from bunqueue_py.job import Job
 from bunqueue_py.model.failure import CANCELLED_REASONS
@@ -53,8 +54,9 @@ class KeptOptions:
     def check_dead_letters(self, manager: BaseManager, queue: str, filters: dict[str, Any]) -> None:
         if queue not in self._tasks:
             return
+        dlq = queue_without_creating(queue, manager).dlq
         for offset in range(0, MAX_CHECKED, PAGE_SIZE):
-            entries = manager.dlq_entries(queue, offset=offset, limit=PAGE_SIZE, **filters)
+            entries = dlq.entries(offset=offset, limit=PAGE_SIZE, **filters)
             for entry in entries:
                 if not (self._args.skip_cancelled and entry.reason in CANCELLED_REASONS):
                     self.check(entry.job)

@@ -48,7 +48,7 @@ def manage_schedules(args: Namespace) -> int:
         return _remove(args)
     with find_location(args).open_for_writing() as manager:
         schedulers = manager.schedulers
-        stored = manager.scheduler_list(with_data=False)
+        stored = manager.schedulers.list(with_data=False)
         chosen = [_find(name, stored) for name in args.schedules]
         change = {"pause": schedulers.pause, "resume": schedulers.resume}.get(args.action)
         jobs = [(change or schedulers.run_now)(each.queue, each.id) for each in chosen]
@@ -69,7 +69,7 @@ def _remove(args: Namespace) -> int:
     location = find_location(args)
     tasks = None if location.app is None else location.app.tasks
     with location.open_for_writing() as manager:
-        stored = manager.scheduler_list(with_data=False)
+        stored = manager.schedulers.list(with_data=False)
         found = [_find(name, stored) for name in args.schedules]
         chosen = {_full_name(each): each for each in found}
         names = _shown_names(chosen.values(), stored)
@@ -123,7 +123,7 @@ def _find(name: str, schedulers: list[Scheduler]) -> Scheduler:
 def _list(args: Namespace) -> int:
     location = find_location(args)
     with location.open_for_reading() as manager:
-        stored = manager.scheduler_list(with_data=False)
+        stored = manager.schedulers.list(with_data=False)
         now = manager.now
         named = [_find(name, stored) for name in args.schedules] or stored
         found = search_schedules(manager, named, args.find or "", are_all=not args.schedules)

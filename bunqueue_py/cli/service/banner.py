@@ -11,6 +11,7 @@ from bunqueue_py._util import stderr_handler
 from bunqueue_py._util.durations import to_ms
 from bunqueue_py.cli.commands.schedules import describe_timing
 from bunqueue_py.cli.location import describe_storage
+from bunqueue_py.client.queue import queue_without_creating
 from bunqueue_py.errors import StorageError
 from bunqueue_py.model.handler_options import Errors, name_of_function
 from bunqueue_py.storage.choice import checked_storage
@@ -65,7 +66,7 @@ class Banner:
     def _print_limits(self, queue: str) -> None:
         """Prints the stored limits, which include those that another process has set."""
         try:
-            status = self._manager.limit_status(queue)
+            status = queue_without_creating(queue, self._manager).limits.status()
         except StorageError as error:
             self._print(f"the limits of {queue!r} cannot be read: {error}", level=logging.WARNING)
             return

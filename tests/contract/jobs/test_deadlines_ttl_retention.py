@@ -19,6 +19,7 @@ from bunqueue_py import (
     JobState,
     KeepJobs,
     ManagerConfig,
+    Queue,
     QueueManager,
     ResultExpiredError,
 )
@@ -85,7 +86,7 @@ def test_a_job_that_did_not_start_within_its_ttl_fails_without_any_worker(
     assert (job.failed_reason, job.attempts_made) == ("ttl_expired", 0)
     assert "ttl of 10 s" in (job.error or "")
     assert (job.started_at, job.finished_at) == (None, clock.now)
-    assert manager.dlq_len("q") == 1
+    assert len(Queue("q", manager).dlq) == 1
     assert manager.pull("q") is None
     assert manager.next_due() is None
 
@@ -547,7 +548,7 @@ def test_a_job_removed_on_failure_leaves_a_tombstone_of_how_it_failed(
     manager: QueueManager,
 ) -> None:
     job = failed(manager, remove_on_fail=True)
-    assert manager.counts("q").total == manager.dlq_len("q") == 0
+    assert manager.counts("q").total == len(Queue("q", manager).dlq) == 0
     assert manager.get_job(job.id) is None
     assert manager.get_result(job) is None
     with pytest.raises(JobFailedError, match="boom") as caught:
@@ -618,7 +619,7 @@ def test_completed_and_failed_jobs_with_a_keep_count_are_counted_together(
         assert manager.get_jobs("q") == jobs[-2:]
         clock.advance(milliseconds=1)
     counts = manager.counts("q")
-    assert (counts.completed, counts.failed, manager.dlq_len("q")) == (1, 1, 1)
+    assert (counts.completed, counts.failed, len(Queue("q", manager).dlq)) == (1, 1, 1)
 
 
 def test_a_keep_count_applies_only_to_its_own_queue(manager: QueueManager) -> None:

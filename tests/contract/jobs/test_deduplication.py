@@ -27,6 +27,7 @@ from bunqueue_py import (
     QueueManager,
     ValidationError,
 )
+from bunqueue_py.client.queue import queue_without_creating
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import break_off, check
 from tests.support.internals import memory_engine
@@ -123,8 +124,9 @@ def test_looking_up_an_invalid_key_is_refused(queue: Queue, bad: Any) -> None:
 
 
 def test_looking_up_a_key_does_not_create_the_queue(manager: QueueManager) -> None:
-    assert manager.deduplication_owner("nowhere", "k") is None
-    assert manager.deduplication_release("nowhere", "k") is False
+    keys = queue_without_creating("nowhere", manager).deduplication
+    assert keys.owner("k") is None
+    assert keys.release("k") is False
     assert manager.queues() == []
 
 
@@ -133,9 +135,10 @@ def test_a_closed_manager_refuses_to_answer_about_keys() -> None:
     queue = Queue("q", manager)
     manager.close()
     for name in ("q", "nowhere"):
-        for verb in (manager.deduplication_owner, manager.deduplication_release):
+        keys = queue_without_creating(name, manager).deduplication
+        for verb in (keys.owner, keys.release):
             with pytest.raises(ManagerClosedError):
-                verb(name, "k")
+                verb("k")
     with pytest.raises(ManagerClosedError):
         queue.add("a", deduplication=SKIP)
 

@@ -501,7 +501,7 @@ def test_a_dead_letter_is_replaced_when_its_custom_id_is_used_again(manager: Que
     second = manager.push("q", custom_id="x")
     assert second.duplicate is False
     assert manager.get_job(first.id) is None
-    assert manager.dlq_len("q") == 0
+    assert len(Queue("q", manager).dlq) == 0
     assert manager.counts("q").failed == 0
 
 

@@ -20,6 +20,7 @@ from bunqueue_py import (
     QueueManager,
     ValidationError,
 )
+from bunqueue_py.client.queue import queue_without_creating
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import check
 from tests.support.pulling import pulled_from
@@ -538,8 +539,9 @@ def test_the_custom_id_of_a_purged_job_can_be_used_again(queue: Queue) -> None:
 def test_reading_dead_letters_of_an_unknown_queue_does_not_create_it(
     manager: QueueManager,
 ) -> None:
-    assert manager.dlq_entries("none") == []
-    assert (manager.dlq_len("none"), manager.dlq_purge("none")) == (0, 0)
-    assert (manager.dlq_retry_all("none"), manager.dlq_stats("none").total) == (0, 0)
-    assert manager.dlq_config("none") == DlqConfig()
+    dlq = queue_without_creating("none", manager).dlq
+    assert dlq.entries() == []
+    assert (len(dlq), dlq.purge()) == (0, 0)
+    assert (dlq.retry_all(), dlq.stats().total) == (0, 0)
+    assert dlq.config == DlqConfig()
     assert manager.queues() == []

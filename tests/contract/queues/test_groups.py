@@ -9,7 +9,6 @@ from datetime import timedelta
 from enum import Enum
 from types import FrameType
 from typing import Any
-from uuid import UUID
 
 import pytest
 
@@ -381,23 +380,17 @@ def test_a_drain_of_many_groups_removes_all_their_jobs(manager: QueueManager, qu
     assert len(queue.groups) == 0
 
 
-@pytest.mark.parametrize(
-    ("group", "name"),
-    [(7, "7"), (UUID(int=7), str(UUID(int=7))), (Words.REPORT, "report")],
-)
-def test_the_managers_calls_for_groups_take_what_group_by_takes(h, group, name):
-    queue = h.queue("q")
+def test_a_group_can_be_named_by_a_member_of_a_text_enum(manager, queue):
     for _ in range(3):
-        queue.add("job", group=name)
-    h.manager.set_concurrency(queue, 1, group=group)
-    assert len(h.manager.pull_batch(queue, 3)) == 1
-    h.manager.pause_group(queue, group, True)
-    assert queue.groups[name].is_paused
-    h.manager.pause_group(queue, group, False)
-    assert not queue.groups[name].is_paused
-    assert list(queue.groups) == [name]
-    with pytest.raises(ValidationError, match="group"):
-        h.manager.cool_down(queue, 5, group=[name])
+        queue.add("job", group="report")
+    group = queue.groups[Words.REPORT]
+    group.set_concurrency(1)
+    assert len(manager.pull_batch(queue, 3)) == 1
+    group.pause()
+    assert queue.groups["report"].is_paused
+    group.resume()
+    assert not queue.groups["report"].is_paused
+    assert list(queue.groups) == ["report"]
 
 
 # -- group_limit -----------------------------------------------------------------------------

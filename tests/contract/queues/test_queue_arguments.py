@@ -23,28 +23,18 @@ TAKE_A_QUEUE = [
 ]
 JOB_ID = re.compile("[0-9a-f-]{36}")
 VALUES = {
-    "bound": 1,
     "data": 2,
     "delay": 5,
-    "duration": 5,
     "group": "g",
-    "key": "key",
-    "kind": "completed",
-    "max": 1,
     "max_jobs": 1,
-    "n": 1,
     "name": "name",
     "older_than": 0,
-    "paused": True,
-    "per": 1,
     "priority": 3,
-    "schedule_id": "tick",
     "specs": [("name", 1)],
     "state": "delayed",
 }
 MORE = {
     "get_job": {"custom_id": "later"},
-    "scheduler_upsert": {"every": 5},
     "wait_until_empty": {"timeout": 0},
 }
 
@@ -57,7 +47,7 @@ def outcome_of(method, as_object):
         queue.schedulers.upsert("tick", every=60)
         if method == "cancel":
             manager.pull("q")
-        if method in ("retry", "dlq_retry", "dlq_remove"):
+        if method == "retry":
             job.discard()
         given = {**VALUES, "job": job, "queue": queue if as_object else "q"}
         parameters = list(signature(getattr(QueueManager, method)).parameters.values())[1:]
@@ -85,8 +75,6 @@ def test_a_job_is_found_in_its_own_queue_object_only(manager, queue):
     with pytest.raises(JobNotFoundError):
         manager.promote(job, Queue("other", manager))
     assert manager.promote(job, queue)
-    manager.set_concurrency(queue, 1)
-    assert queue.limits.status().concurrency == 1
 
 
 def test_another_object_with_a_name_is_not_taken_for_a_queue(manager, queue):

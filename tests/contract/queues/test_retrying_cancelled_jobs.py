@@ -1,5 +1,7 @@
 """What bulk retries do with cancelled jobs."""
 
+from functools import partial
+
 import pytest
 
 from bunqueue_py import ValidationError
@@ -16,19 +18,19 @@ def dead(manager, queue):
     return jobs
 
 
-@pytest.fixture(params=["retry_all", "dlq_retry_all"])
-def retry_all(request, manager):
-    return getattr(manager, request.param)
+@pytest.fixture(params=["manager", "dlq"])
+def retry_all(request, manager, queue):
+    return partial(manager.retry_all, queue) if request.param == "manager" else queue.dlq.retry_all
 
 
 def states(jobs):
     return [job.refresh().state for job in jobs]
 
 
-def test_a_bulk_retry_can_skip_cancelled_jobs(queue, dead, retry_all):
+def test_a_bulk_retry_can_skip_cancelled_jobs(dead, retry_all):
     with pytest.raises(ValidationError):
-        retry_all(queue, skip_cancelled="no")
-    assert retry_all(queue, skip_cancelled=True) == 2
+        retry_all(skip_cancelled="no")
+    assert retry_all(skip_cancelled=True) == 2
     assert states(dead) == ["failed", "failed", "waiting", "waiting"]
 
 
@@ -42,10 +44,10 @@ def test_skipped_jobs_do_not_count_towards_the_spread(queue, dead):
     assert (dead[3].refresh().run_at - dead[2].refresh().run_at).total_seconds() == 300
 
 
-def test_a_bulk_retry_warns_once_of_cancelled_jobs(queue, dead, retry_all, caplog):
-    assert retry_all(queue) == 4
+def test_a_bulk_retry_warns_once_of_cancelled_jobs(dead, retry_all, caplog):
+    assert retry_all() == 4
     dead[0].cancel()
-    assert retry_all(queue) == 1
+    assert retry_all() == 1
     [warning] = [text for text in caplog.messages if "skip_cancelled=True" in text]
     assert "found 2 " in warning
 

@@ -90,7 +90,7 @@ def test_daemonic_workers_are_unhealthy_only_while_jobs_depend_on_them(
         until(lambda: manager.health().ok, "no job is ready")
 
         # The limit keeps a job ready while the third worker runs.
-        manager.set_concurrency(queue, 1)
+        queue.limits.set_concurrency(1)
         queue.add_bulk([("invert", None)] * 2)
         manager.pull(queue)
         until(lambda: not manager.health().ok, "the problem is back")

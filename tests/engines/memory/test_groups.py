@@ -11,6 +11,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
 from bunqueue_py import ANY, Backoff, Job, QueueManager
+from bunqueue_py.client.queue import QueueGroup, QueueLimits, queue_without_creating
 from bunqueue_py.testing import SeededIds, VirtualClock
 from tests.support.checks import check
 from tests.support.internals import memory_engine
@@ -194,32 +195,37 @@ class GroupedQueue(RuleBasedStateMachine):
         self.clock.advance(milliseconds=ms)
         self.manager.run_pending()
 
+    def limits_of(self, group: str | None) -> QueueLimits | QueueGroup:
+        queue = queue_without_creating("q", self.manager)
+        return queue.limits if group is None else queue.groups[group]
+
     @rule(name=st.sampled_from(NAMES), paused=st.booleans())
     def pause(self, name: str, paused: bool) -> None:
-        self.manager.pause_group("q", name, paused)
+        group = self.limits_of(name)
+        (group.pause if paused else group.resume)()
         self.settings[name].paused = paused
 
     @rule(name=GROUPS, bound=st.sampled_from([None, 1, 2]))
     def concurrency(self, name: str | None, bound: int | None) -> None:
-        self.manager.set_concurrency("q", bound, name)
+        self.limits_of(name).set_concurrency(bound)
         self.settings[name].concurrency = bound
 
     @rule(name=GROUPS, rate=st.none() | st.tuples(st.integers(1, 3), st.just(10)))
     def rate(self, name: str | None, rate: tuple[int, int] | None) -> None:
         setting = self.settings[name]
         if rate is None:
-            self.manager.clear_rate_limit("q", name)
+            self.limits_of(name).clear_rate_limit()
         else:
             if setting.rate is None:
                 setting.starts.clear()
             else:
                 setting.starts = setting.starts[-min(rate[0], setting.rate[0]) :]
-            self.manager.set_rate_limit("q", rate[0], rate[1] / 1000, group=name)
+            self.limits_of(name).set_rate_limit(rate[0], rate[1] / 1000)
         setting.rate = rate
 
     @rule(name=GROUPS, ms=st.sampled_from([0, 4, 15]))
     def cool(self, name: str | None, ms: int) -> None:
-        self.manager.cool_down("q", ms / 1000, name)
+        self.limits_of(name).cool_down(ms / 1000)
         self.settings[name].cool_until = self.now + ms
 
     # -- what always holds -----------------------------------------------------------------
@@ -317,4 +323,4 @@ def test_a_retried_job_returns_to_its_own_group(retried: list[tuple[str, int]]) 
                 pending, active, _ = manager.backend.group_of("q", name)
                 assert sum(pending.values()) + active == left[name]
             check(manager)
-        assert manager.group_names("q") == []
+        assert list(queue_without_creating("q", manager).groups) == []

@@ -12,6 +12,7 @@ from bunqueue_py import (
     FlowNode,
     FlowProducer,
     JobSpec,
+    Queue,
     QueueManager,
     SqliteStorage,
     StorageError,
@@ -103,7 +104,7 @@ def test_a_clock_set_back_during_a_restart_lengthens_no_ttl_and_moves_no_run_at(
         retried.retry()
         manager.push("q", deduplication=key)
         dated = manager.push("q", run_at=START + timedelta(seconds=5))
-        manager.set_rate_limit("q", 1, per=3600, ttl=10)
+        Queue("q", manager).limits.set_rate_limit(1, per=3600, ttl=10)
     clock = VirtualClock(START - timedelta(days=1))
     with opened(path, clock) as manager:
         assert manager.push("q", deduplication=key).duplicate

@@ -31,6 +31,7 @@ from bunqueue_py import (
     JobSpec,
     ManagerConfig,
     PostgresStorage,
+    Queue,
     QueueEvents,
     QueueManager,
     Repeat,
@@ -166,11 +167,11 @@ def run_rounds(rounds, seed, *, stops_server=True):
         manager = stack.enter_context(QueueManager(storage, config=CONFIG))
         QueueEvents(None, manager).on("*", events.append)
         for queue in QUEUES:
-            manager.stalls_configure(queue, max_stalls=0)
-        manager.set_concurrency("limited", AT_ONCE)
-        manager.set_rate_limit("limited", STARTS, WINDOW_S)
+            Queue(queue, manager).stalls.configure(max_stalls=0)
+        Queue("limited", manager).limits.set_concurrency(AT_ONCE)
+        Queue("limited", manager).limits.set_rate_limit(STARTS, WINDOW_S)
         for group in (f"{letter}{i}" for letter in "gk" for i in range(6)):
-            manager.set_concurrency("grouped", IN_A_GROUP, group)
+            Queue("grouped", manager).groups[group].set_concurrency(IN_A_GROUP)
 
         def start():
             text = "import sys, tests.engines.postgres.rounds as r; r.work(*sys.argv[1:])"

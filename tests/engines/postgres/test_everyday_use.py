@@ -6,7 +6,15 @@ from concurrent.futures import ThreadPoolExecutor
 import psycopg
 import pytest
 
-from bunqueue_py import Ack, JobSpec, PostgresStorage, QueueManager, StorageError, ValidationError
+from bunqueue_py import (
+    Ack,
+    JobSpec,
+    PostgresStorage,
+    Queue,
+    QueueManager,
+    StorageError,
+    ValidationError,
+)
 from tests.support.postgres_server import held_up_by
 
 pytestmark = pytest.mark.slow
@@ -77,8 +85,8 @@ def test_enum_members_are_accepted_as_numbers(manager):
 @pytest.mark.parametrize("group", ["", "a\0", "g" * 257], ids=["empty", "nul", "long"])
 def test_a_limit_for_an_invalid_group_name_is_refused(manager, group):
     with pytest.raises(ValidationError, match="group"):
-        manager.set_concurrency("q", 1, group)
-    assert manager.limit_status("q").concurrency is None
+        Queue("q", manager).groups[group].set_concurrency(1)
+    assert Queue("q", manager).limits.status().concurrency is None
 
 
 @pytest.mark.parametrize("text", ["host=db dbname=app password=secret", "dbname=app user=ann"])

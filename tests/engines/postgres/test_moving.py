@@ -63,9 +63,7 @@ def look(manager, path):
             g: (queue.groups[g].is_paused, queue.groups[g].counts_per_priority())
             for g in queue.groups
         }
-        seen[f"keys of {name}"] = [
-            manager.deduplication_owner(name, k) for k in ("k", "held", "short")
-        ]
+        seen[f"keys of {name}"] = [queue.deduplication.owner(k) for k in ("k", "held", "short")]
         for job in manager.iter_jobs(name):
             seen["jobs"][job.id]["more"] = (
                 [list(vars(attempt).values()) for attempt in job.failed_attempts],

@@ -320,7 +320,7 @@ def test_managers_open_an_empty_database_concurrently_and_share_a_limit(server, 
     def use(_):
         together.wait()
         with QueueManager(server.address.replace("/postgres?", f"/{name}?")) as manager:
-            manager.set_concurrency("q", 5)
+            Queue("q", manager).limits.set_concurrency(5)
             added = [Queue("q", manager).add("n", custom_id=f"c{i}") for i in range(20)]
             together.wait()
             return sum(not job.duplicate for job in added), len(manager.pull_batch("q", 3))

@@ -746,7 +746,7 @@ def test_ctrl_c_ends_a_call_that_waits_for_the_server(server):
 
 def test_a_process_frozen_during_a_claim_blocks_no_other_process(server):
     with opened(server, timeout=10, duties=False) as manager:
-        manager.set_concurrency("q", 2000)
+        Queue("q", manager).limits.set_concurrency(2000)
         manager.push_batch("q", [("n" * 200, "x" * 1000)] * 1001)
         blocker = psycopg.connect(server.address)
         blocker.execute("lock bunqueue.lane_change in share mode")

@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 import psycopg
 import pytest
 
-from bunqueue_py import PostgresStorage, QueueEvents, QueueManager, Tasks, Worker, steps
+from bunqueue_py import PostgresStorage, Queue, QueueEvents, QueueManager, Tasks, Worker, steps
 from bunqueue_py.testing import Harness
 from tests.engines.postgres.pgbouncer import POOL, needs_pgbouncer, pgbouncer_for
 from tests.support.postgres_server import Server, needs_programs
@@ -52,7 +52,7 @@ def test_jobs_results_and_events_pass_between_managers(server, pooler, direct):
     completed = []
     with QueueManager(storage) as adder, QueueManager(storage) as runner:
         QueueEvents("q", adder).on("completed", completed.append)
-        adder.set_rate_limit("q", 10, 0.05)
+        Queue("q", adder).limits.set_rate_limit(10, 0.05)
         Worker("q", lambda job: job.data, manager=runner, concurrency=4).start()
         jobs = [adder.push("q", i, group=f"g{i % 3}", delay=i % 2 / 20) for i in range(30)]
         with psycopg.connect(pooler) as connection, adder.joining(connection):

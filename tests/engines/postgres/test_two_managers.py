@@ -289,7 +289,7 @@ def test_stats_count_the_jobs_of_all_machines_before_and_after_clean_up(machine,
     for _ in range(2):
         stats = a.stats()
         assert (stats.totals, stats.counts) == ((10, 1, 0), b.counts("q"))
-        assert [minute.count for minute in a.minute_counts("q", "completed")] == [1]
+        assert [minute.count for minute in Queue("q", a).metrics("completed")] == [1]
         clean_up(b, clock, 60)
 
 

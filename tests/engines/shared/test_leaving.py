@@ -3,7 +3,7 @@
 import time
 from contextlib import closing
 
-from bunqueue_py import QueueManager, Tasks
+from bunqueue_py import Queue, QueueManager, Tasks
 from bunqueue_py.engines.shared import links
 from bunqueue_py.engines.shared.ipc.channel import Connection
 from tests.support.waiting import TIMEOUT
@@ -26,7 +26,8 @@ def test_the_rows_of_a_map_are_removed_after_two_managers_have_closed(tmp_path, 
     path = tmp_path / "jobs.db"
     with QueueManager(path, share=True), QueueManager(path, share=True) as guest:
         tasks = Tasks(guest)
-        guest.set_rate_limit("default", 1, per=3600)  # The limit keeps four rows waiting.
+        # The limit keeps four rows waiting.
+        Queue("default", guest).limits.set_rate_limit(1, per=3600)
         answers = tasks.task(ask).map(range(5), checkpoint=tmp_path / "answers.db")
         with tasks.workers():
             assert next(answers) == 0

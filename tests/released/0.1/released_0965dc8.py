@@ -365,12 +365,12 @@ def story(path):
 def look(manager, path):
     """What a manager and a read-only view both tell."""
     jobs = {job.id: job for queue in manager.queues() for job in manager.iter_jobs(queue)}
-    letters = [entry for queue in manager.queues() for entry in manager.dlq_entries(queue)]
+    letters = [entry for queue in manager.queues() for entry in bq.Queue(queue, manager).dlq.entries()]
     minutes = {
         f"{queue} {kind}": [told(minute, "at count") for minute in counts]
         for queue in manager.queues()
         for kind in ("completed", "failed")
-        if (counts := manager.minute_counts(queue, kind))
+        if (counts := bq.Queue(queue, manager).metrics(kind))
     }
     return {
         "jobs": {job_id: describe(manager, job, path) for job_id, job in jobs.items()},
@@ -442,8 +442,8 @@ def look_further(manager):
         "dead letters": told(queue.dlq.config, "auto_retry retry_interval max_age max_entries"),
         "groups": {name: queue.groups[name].is_paused for name in queue.groups},
         "keys": [
-            manager.deduplication_owner("done", "held"),
-            manager.deduplication_owner("waiting", "k"),
+            bq.Queue("done", manager).deduplication.owner("held"),
+            bq.Queue("waiting", manager).deduplication.owner("k"),
         ],
         "webhooks": [told(h, "id url events queue enabled has_secret header_names") for h in hooks],
         "families": {
