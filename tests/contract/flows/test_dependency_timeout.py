@@ -105,6 +105,7 @@ def test_a_drain_of_the_harness_still_ends(h):
     assert outcomes(h, job) == ["completed"]
 
 
+@pytest.mark.engine_independent
 @pytest.mark.parametrize("value", [0, 0.5, "1h", True, 1e12])
 def test_an_invalid_limit_is_refused_by_name(value):
     with pytest.raises(ValidationError, match="dependency_timeout"):

@@ -409,6 +409,7 @@ def test_a_change_of_one_child_does_not_affect_its_siblings(
     assert last.children_ids == ()
 
 
+@pytest.mark.engine_independent
 @pytest.mark.parametrize(
     ("options", "kind"),
     [
@@ -970,6 +971,7 @@ def test_dependencies_that_failed_before_a_retry_are_known_after_a_crash(
         assert again.ignored_failures() == before
 
 
+@pytest.mark.engine_independent
 @pytest.mark.parametrize("policy", ["fail_parent", "ignore_dependency"])
 def test_a_child_damaged_in_the_file_fails_its_parent(tmp_path: Path, policy: Any) -> None:
     """A child that cannot be decoded has the same effect on its parent as any failed child."""

@@ -293,7 +293,7 @@ class TestRefusals:
         assert h.manager.counts().total == 0
         assert run(same.delay(value)).result() == 1
 
-    @pytest.mark.not_on("file shared postgres", reason="the caller refuses")
+    @pytest.mark.engine_independent
     def test_too_many_inputs(self, h, same, caplog):
         with pytest.raises(FlowError, match="at most 9,999 new inputs"):
             same.delay([same.result_of(n) for n in range(10_001)])

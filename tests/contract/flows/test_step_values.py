@@ -144,7 +144,7 @@ def test_closing_the_manager_ends_the_wait(manager):
         asyncio.run(main())
 
 
-@pytest.mark.not_on("file shared postgres", reason="it opens its own file")
+@pytest.mark.engine_independent
 def test_the_reader_must_know_the_class_of_the_value(tmp_path):
     @dataclass
     class Link:

@@ -569,6 +569,7 @@ def test_a_job_has_at_most_ten_thousand_steps(h, start, effects):
     assert len(job.steps()) == 10_000
 
 
+@pytest.mark.engine_independent
 def test_steps_need_a_running_job():
     for call in (lambda: steps.run("x", int), lambda: asyncio.run(steps.aio.sleep("x", 1))):
         with pytest.raises(JobStateError, match="running job"):

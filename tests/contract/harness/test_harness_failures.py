@@ -141,12 +141,14 @@ def test_an_unrecoverable_error_ends_the_job_at_once() -> None:
         h.assert_failed(job, "unrecoverable")
 
 
+@pytest.mark.engine_independent
 @pytest.mark.parametrize("error", [3, None, int, object()])
 def test_fail_next_refuses_anything_but_an_error(error: Any) -> None:
     with Harness() as h, pytest.raises(ValidationError, match="exception or text"):
         h.fail_next("q", error)
 
 
+@pytest.mark.engine_independent
 @pytest.mark.parametrize("times", [0, -1, 1.5, True])
 def test_fail_next_refuses_an_invalid_number_of_times(times: Any) -> None:
     with Harness() as h, pytest.raises(ValidationError, match="times"):

@@ -225,6 +225,7 @@ def test_each_of_many_immediate_adds_returns_when_its_job_has_run():
         asyncio.run(test(App(h)))
 
 
+@pytest.mark.engine_independent
 def test_app_loop_must_be_a_bool():
     with pytest.raises(ValidationError, match="app_loop"):
         Harness(app_loop="yes")

@@ -189,6 +189,7 @@ def test_messages_show_the_due_time_of_run_at_by_the_wall_clock() -> None:
         h.assert_completed(job)
 
 
+@pytest.mark.engine_independent
 def test_invalid_arguments_are_refused_by_name() -> None:
     class Refusal(Exception):
         def __init__(self, code: int, text: str) -> None:

@@ -38,6 +38,7 @@ def test_inputs_retries_and_serialization_stay_real(h, tasks, function):
     assert (job.result(), second.fn) == (Size(9), function)
 
 
+@pytest.mark.engine_independent
 def test_copies_share_patches_which_can_be_nested(tasks, monkeypatch):
     task = tasks.task(grow)
     urgent = task.using(priority=1)
@@ -59,6 +60,7 @@ def test_the_private_attribute_can_be_patched_too(h, tasks):
         assert job.result() == task(1) == 7
 
 
+@pytest.mark.engine_independent
 def test_a_wrapper_keeps_its_own_fn(tasks):
     task = tasks.task(grow)
     assert update_wrapper(SimpleNamespace(fn=task), task).fn is task

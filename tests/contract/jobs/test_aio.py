@@ -107,6 +107,7 @@ def test_a_cancelled_pull_leaves_its_job_to_the_next_pull(manager: QueueManager)
     assert run(main) == 1
 
 
+@pytest.mark.engine_independent
 def test_a_pull_cancelled_while_its_job_is_written_releases_the_job(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -143,6 +144,7 @@ def test_a_pull_cancelled_while_its_job_is_written_releases_the_job(
         assert manager.get_job(job.id).attempts_made == 0  # type: ignore[union-attr]
 
 
+@pytest.mark.engine_independent
 def test_a_durable_push_does_not_block_the_loop(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -223,6 +225,7 @@ def async_calls() -> dict[str, Any]:
 ASYNC_CALLS = async_calls()
 
 
+@pytest.mark.engine_independent
 @pytest.mark.parametrize("name", ASYNC_CALLS)
 def test_each_call_has_the_parameters_of_its_synchronous_version(name: str) -> None:
     mine = inspect.signature(ASYNC_CALLS[name])

@@ -12,6 +12,7 @@ import pytest
 from bunqueue_py import QueueManager
 
 
+@pytest.mark.engine_independent
 @pytest.mark.parametrize("has_django", [False, True])
 def test_an_async_push_batch_reads_its_iterable_on_the_callers_thread_except_under_django(
     tmp_path, monkeypatch, has_django
@@ -25,6 +26,7 @@ def test_an_async_push_batch_reads_its_iterable_on_the_callers_thread_except_und
         assert [job.data == threading.get_ident() for job in jobs] == [not has_django] * 2
 
 
+@pytest.mark.engine_independent
 def test_an_async_push_batch_gives_an_override_all_its_jobs_and_options(tmp_path):
     class Counting(QueueManager):
         def push_batch(self, queue, specs, *, factor):
@@ -34,6 +36,7 @@ def test_an_async_push_batch_gives_an_override_all_its_jobs_and_options(tmp_path
         assert asyncio.run(manager.aio.push_batch("q", range(150_000), factor=2)) == 300_000
 
 
+@pytest.mark.engine_independent
 def test_an_async_push_batch_gives_an_override_jobs_that_it_can_count(tmp_path):
     class Counting(QueueManager):
         def push_batch(self, queue, specs):

@@ -467,12 +467,14 @@ def test_completed_jobs_can_all_be_run_again(manager: QueueManager, queue: Queue
     assert queue.counts().waiting == 700
 
 
+@pytest.mark.engine_independent
 @pytest.mark.parametrize("state", ["waiting", "active", "paused", "", None, 3, ("failed",)])
 def test_only_finished_states_can_be_retried(queue: Queue, state: Any) -> None:
     with pytest.raises(ValidationError, match="state must be among completed, failed"):
         queue.retry_all(state)
 
 
+@pytest.mark.engine_independent
 @pytest.mark.parametrize("limit", [-1, True, 1.0, "5", float("nan"), float("inf"), 1e300])
 def test_a_bad_limit_is_refused(queue: Queue, limit: Any) -> None:
     for call in (

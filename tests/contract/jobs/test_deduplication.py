@@ -115,6 +115,7 @@ def test_a_key_can_be_a_default_of_the_queue(manager: QueueManager) -> None:
     assert [job == first for job in queue.add_bulk([("c", 1), JobSpec("d")])] == [True, True]
 
 
+@pytest.mark.engine_independent
 @pytest.mark.parametrize("bad", ["", "x" * 257, "a\0b", "\ud83d", 5, None, b"k", ["k"]])
 def test_looking_up_an_invalid_key_is_refused(queue: Queue, bad: Any) -> None:
     with pytest.raises(ValidationError, match="key"):
@@ -803,28 +804,33 @@ def test_a_job_keeps_its_key_through_all_attempts(
 FULL = Deduplication("k", 60, "extend", "ttl")
 
 
+@pytest.mark.engine_independent
 def test_every_field_but_the_key_has_a_default() -> None:
     made = Deduplication("k")
     assert (made.key, made.ttl, made.mode, made.hold) == ("k", None, "skip", "live")
 
 
+@pytest.mark.engine_independent
 def test_every_field_may_be_given_by_name_and_by_position() -> None:
     named = Deduplication(hold="ttl", mode="extend", ttl=60, key="k")
     assert (named.key, named.ttl, named.mode, named.hold) == ("k", 60, "extend", "ttl")
     assert named == FULL
 
 
+@pytest.mark.engine_independent
 @pytest.mark.parametrize("wrong", [{}, {"key": "k", "size": 1}])
 def test_a_missing_key_and_an_unknown_field_are_refused(wrong: dict[str, Any]) -> None:
     with pytest.raises(TypeError):
         Deduplication(**wrong)
 
 
+@pytest.mark.engine_independent
 def test_the_repr_of_a_deduplication_object_is_its_constructor_call() -> None:
     assert repr(FULL) == "Deduplication(key='k', ttl=60, mode='extend', hold='ttl')"
     assert eval(repr(FULL)) == FULL
 
 
+@pytest.mark.engine_independent
 def test_deduplication_objects_with_equal_fields_are_equal_and_have_the_same_hash() -> None:
     same = Deduplication("k", 60, "extend", "ttl")
     assert same == FULL
@@ -832,6 +838,7 @@ def test_deduplication_objects_with_equal_fields_are_equal_and_have_the_same_has
     assert {same, FULL} == {FULL}
 
 
+@pytest.mark.engine_independent
 @pytest.mark.parametrize(
     "other",
     [
@@ -850,6 +857,7 @@ def test_a_deduplication_object_differs_from_objects_with_other_fields_or_types(
     assert other != FULL
 
 
+@pytest.mark.engine_independent
 @pytest.mark.parametrize("field", ["key", "ttl", "mode", "hold", "size"])
 def test_a_deduplication_object_is_immutable(field: str) -> None:
     with pytest.raises(AttributeError):
@@ -859,6 +867,7 @@ def test_a_deduplication_object_is_immutable(field: str) -> None:
     assert Deduplication("k", 60, "extend", "ttl") == FULL
 
 
+@pytest.mark.engine_independent
 @pytest.mark.parametrize(
     "how",
     [
@@ -877,6 +886,7 @@ def test_copies_and_unpickled_values_are_equal(how: Callable[[Any], Any]) -> Non
         assert again == value
 
 
+@pytest.mark.engine_independent
 def test_a_deduplication_object_supports_positional_pattern_matching() -> None:
     match FULL:
         case Deduplication(key, ttl, mode, hold):

@@ -114,6 +114,7 @@ def test_a_function_is_not_asked_about_timeouts_and_the_errors_of_the_library(h)
     assert asked == []
 
 
+@pytest.mark.engine_independent
 @pytest.mark.parametrize("bad", [throw_async, [KeyError, int], Union[KeyError, OSError]])  # noqa: UP007
 def test_other_callables_are_refused(bad):
     with pytest.raises(ValidationError, match="no_retry_on"):
@@ -181,6 +182,7 @@ def test_a_worker_with_processes_refuses_a_lambda(manager):
         Worker("q", throw, manager=manager, executor="process", retry_on=lambda error: True)
 
 
+@pytest.mark.engine_independent
 @pytest.mark.parametrize("on_task", [True, False])
 def test_the_harness_refuses_a_lambda_for_processes(h, on_task):
     tasks, rule = Tasks(h.manager), {"no_retry_on": lambda error: True}

@@ -55,6 +55,7 @@ def is_temporary(error, job):
     return True
 
 
+@pytest.mark.engine_independent
 @pytest.mark.parametrize("option", ["retry_on", "no_retry_on"])
 def test_a_retry_function_that_cannot_be_called_warns_once(manager, warnings_with, option):
     decorated = wraps(is_temporary)(lambda error: True)
@@ -66,6 +67,7 @@ def test_a_retry_function_that_cannot_be_called_warns_once(manager, warnings_wit
     assert "is_temporary takes (error, job)" in warning
 
 
+@pytest.mark.engine_independent
 @pytest.mark.posix
 @pytest.mark.parametrize(
     ("name", "expected"),

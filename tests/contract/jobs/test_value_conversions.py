@@ -108,6 +108,7 @@ def test_only_results_keep_integer_keys_nan_and_infinity(manager, job, value):
     assert repr(job.result()) == repr(value)
 
 
+@pytest.mark.engine_independent
 def test_a_model_still_computes_its_private_counter():
     pydantic = pytest.importorskip("pydantic")
     serializer = JsonSerializer()
@@ -174,7 +175,7 @@ with harness, default_task_backend.workers():
 
 
 @pytest.mark.slow
-@pytest.mark.not_on("file shared postgres", reason="the program opens its own manager")
+@pytest.mark.engine_independent
 def test_a_django_task_may_return_numpy_scalars_and_nan(np, tmp_path):
     pytest.importorskip("django_tasks")
     (tmp_path / "measuring.py").write_text(DJANGO_TASKS)

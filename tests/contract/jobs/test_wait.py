@@ -804,6 +804,7 @@ with QueueManager() as manager:
 """
 
 
+@pytest.mark.engine_independent
 @pytest.mark.slow
 def test_an_idle_manager_with_twenty_worker_threads_runs_no_code() -> None:
     """The threads may finish their work late, but a thread that polls never becomes quiet."""

@@ -67,6 +67,7 @@ def test_the_chart_covers_an_hour_a_day_or_two_weeks(manager, clock):
     assert totals(manager) == [("1", "1"), ("2", "2"), ("3", "3")]
 
 
+@pytest.mark.engine_independent
 def test_a_read_only_view_has_the_same_charts(path, clock):
     with QueueManager(path, clock=clock, background=False) as manager:
         work_for_weeks(manager, clock)

@@ -148,6 +148,7 @@ def test_a_long_chain_has_pages_and_stays_chosen(h):
     assert tree_of(web.get(second).text) == [("201", "step 1"), ("202", "step 0")]
 
 
+@pytest.mark.engine_independent
 @pytest.mark.parametrize("width", [7, 40])
 def test_a_read_only_view_shows_the_same_flow(path, clock, width):
     with QueueManager(path, clock=clock, background=False) as manager:

@@ -391,6 +391,7 @@ def test_a_queue_sends_its_events_to_its_own_manager(manager: QueueManager) -> N
             QueueEvents("q", wrong)  # type: ignore[arg-type]
 
 
+@pytest.mark.engine_independent
 def test_an_invalid_subscription_is_refused(manager: QueueManager) -> None:
     with pytest.raises(ValueError, match="types must be among"):
         manager.events.subscribe(print, types="finished")

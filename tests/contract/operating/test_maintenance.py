@@ -42,6 +42,7 @@ def line_of(manager: QueueManager, name: str) -> Any:
 # -- one task --------------------------------------------------------------------------------------
 
 
+@pytest.mark.engine_independent
 def test_a_maintenance_task_runs_when_it_is_due_and_no_sooner(clock: VirtualClock) -> None:
     alarm = Alarm()
     duty = DueTime(alarm)
@@ -64,6 +65,7 @@ def test_a_maintenance_task_runs_when_it_is_due_and_no_sooner(clock: VirtualCloc
     assert (runs, duty.due_ms) == ([start + 3000], NEVER)
 
 
+@pytest.mark.engine_independent
 def test_a_due_time_that_is_set_while_the_task_runs_is_kept(clock: VirtualClock) -> None:
     duty = DueTime(Alarm())
     later = clock.timeline_ms() + 70
@@ -93,6 +95,7 @@ def failing(
     return MaintenanceTask("t", tick, duty, registry=errors, retry=pace), plan
 
 
+@pytest.mark.engine_independent
 def test_a_failing_task_backs_off_and_its_circuit_opens_after_five_failures(
     clock: VirtualClock,
 ) -> None:
@@ -118,6 +121,7 @@ def test_a_failing_task_backs_off_and_its_circuit_opens_after_five_failures(
     assert reported[1:] == [("t", None)], "one success must close the circuit"
 
 
+@pytest.mark.engine_independent
 def test_a_task_that_fails_now_and_then_opens_no_circuit(clock: VirtualClock) -> None:
     errors, reported = MaintenanceRegistry(2), list[tuple[str, str | None]]()
     task, plan = failing(errors, reported)
@@ -130,6 +134,7 @@ def test_a_task_that_fails_now_and_then_opens_no_circuit(clock: VirtualClock) ->
     assert errors.all()[0].failures == 10
 
 
+@pytest.mark.engine_independent
 @pytest.mark.parametrize("error", [SystemExit(3), KeyboardInterrupt(), GeneratorExit()])
 def test_the_background_thread_survives_every_exception_of_a_task(
     clock: VirtualClock, error: BaseException
@@ -156,6 +161,7 @@ def test_the_background_thread_survives_every_exception_of_a_task(
         stepped.run_pass()
 
 
+@pytest.mark.engine_independent
 def test_an_exception_whose_str_raises_is_reported_too(clock: VirtualClock) -> None:
     class Nasty(Exception):
         def __str__(self) -> str:
@@ -286,6 +292,7 @@ BOUNDS = {
 }
 
 
+@pytest.mark.engine_independent
 @pytest.mark.parametrize(("name", "bounds"), BOUNDS.items())
 def test_a_period_or_threshold_out_of_bounds_is_refused_by_its_name(
     name: str, bounds: tuple[float, float]
@@ -301,6 +308,7 @@ def test_a_period_or_threshold_out_of_bounds_is_refused_by_its_name(
             ManagerConfig(**{name: bad, **whole})
 
 
+@pytest.mark.engine_independent
 def test_periods_are_durations_and_a_worker_is_stale_before_it_is_removed() -> None:
     config = ManagerConfig(cleanup_interval=timedelta(minutes=1), empty_queue_after=None)
     assert config.periods().cleanup_interval == 60_000

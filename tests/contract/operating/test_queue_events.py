@@ -223,6 +223,7 @@ def test_without_threads_run_pending_calls_the_callbacks() -> None:
             next(reader)
 
 
+@pytest.mark.engine_independent
 def test_invalid_arguments_are_refused_at_once(queue: Queue) -> None:
     events = QueueEvents(queue)
     with pytest.raises(ValidationError, match="event must be among"):

@@ -68,6 +68,7 @@ def test_a_search_finds_jobs_however_they_were_added(manager, queue, terms):
     assert data_of(queue.find(**terms).jobs) == [0, 1, 2, 3, 4]
 
 
+@pytest.mark.engine_independent
 @pytest.mark.parametrize("term", ["name", "tag", "group"])
 @pytest.mark.parametrize("value", ["", 7, ["ada"]])
 def test_a_term_must_be_text(queue, term, value):

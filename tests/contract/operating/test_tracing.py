@@ -299,6 +299,7 @@ def test_every_kind_of_handler_records_its_error(
     assert failures(exporter, "process q") == ["bunqueue_py.errors.UnrecoverableError"]
 
 
+@pytest.mark.engine_independent
 def test_the_context_survives_a_restart(
     provider: TracerProvider, exporter: InMemorySpanExporter, tmp_path: Path
 ) -> None:
@@ -313,6 +314,7 @@ def test_the_context_survives_a_restart(
     assert run.context.trace_id == added.context.trace_id
 
 
+@pytest.mark.engine_independent
 def test_the_run_of_a_job_added_without_tracing_starts_a_new_trace(
     provider: TracerProvider, exporter: InMemorySpanExporter, tmp_path: Path
 ) -> None:
@@ -404,6 +406,7 @@ def test_adding_a_flow_is_one_span_and_the_parent_of_its_runs(
     assert [run.parent and run.parent.span_id for run in runs].count(child.context.span_id) == 2
 
 
+@pytest.mark.engine_independent
 def test_jobs_added_by_a_coroutine_with_a_file_are_children_of_its_span(
     provider: TracerProvider, exporter: InMemorySpanExporter, tmp_path: Path
 ) -> None:
@@ -453,12 +456,13 @@ def test_the_trace_context_cannot_be_given_as_an_option() -> None:
             manager.push("q", **{"trace context": "x" * 5000})  # type: ignore[arg-type]
 
 
+@pytest.mark.engine_independent
 def test_an_invalid_tracing_provider_is_refused() -> None:
     with pytest.raises(ValidationError, match="tracing must be True, False or an OpenTelemetry"):
         ManagerConfig(tracing="yes")
 
 
-@pytest.mark.not_on("shared", reason="the constructor raises before the manager connects")
+@pytest.mark.engine_independent
 def test_without_its_extra_tracing_raises_and_names_what_to_install(
     monkeypatch: pytest.MonkeyPatch, path: Path
 ) -> None:

@@ -57,13 +57,13 @@ OUTSIDE = """1.1.1.1 93.184.215.14 172.32.0.1 100.128.0.1 2606:4700::1111 ::ffff
 64:ff9b::101:101""".split()
 
 
-@pytest.mark.not_on("postgres", reason="it is about SQLite, or about no engine")
+@pytest.mark.engine_independent
 @pytest.mark.parametrize("address", INSIDE)
 def test_addresses_that_are_not_public_are_recognized_in_every_form(address: str) -> None:
     assert not is_public(address)
 
 
-@pytest.mark.not_on("postgres", reason="it is about SQLite, or about no engine")
+@pytest.mark.engine_independent
 @pytest.mark.parametrize("address", OUTSIDE)
 def test_public_addresses_are_accepted(address: str) -> None:
     assert is_public(address)

@@ -60,6 +60,7 @@ def test_a_timeout_says_what_is_left_and_does_not_blame_the_caller(pages, timeou
         asyncio.run(main())
 
 
+@pytest.mark.engine_independent
 def test_a_negative_timeout_is_refused(pages):
     with pytest.raises(ValidationError, match="timeout"):
         asyncio.run(pages.aio.wait_until_empty(-1))

@@ -120,6 +120,7 @@ def test_an_invalid_filter_is_refused_by_name(
     assert len(queue.dlq) == 1
 
 
+@pytest.mark.engine_independent
 @pytest.mark.parametrize("call", ["entries", "retry_all", "purge"])
 def test_a_filter_that_does_not_exist_is_a_type_error(queue: Queue, call: str) -> None:
     with pytest.raises(TypeError, match="colour"):

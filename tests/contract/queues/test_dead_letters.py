@@ -121,6 +121,7 @@ def test_a_page_holds_a_hundred_entries_unless_asked_otherwise(
     assert len(queue.dlq) == len(queue.dlq.entries(limit=200)) == 101
 
 
+@pytest.mark.engine_independent
 @pytest.mark.parametrize(
     "page", [{"offset": -1}, {"limit": -1}, {"limit": 1.5}, {"offset": True}], ids=str
 )

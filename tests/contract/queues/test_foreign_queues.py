@@ -70,7 +70,7 @@ def test_a_manager_with_its_own_worker_for_the_queue_does_not_warn(pages, caplog
         assert caplog.messages == []
 
 
-@pytest.mark.not_on("file shared postgres", reason="it names its own storages")
+@pytest.mark.engine_independent
 @pytest.mark.parametrize(("name", "warnings"), [("a.db", 0), ("b.db", 1)])
 def test_a_manager_on_the_same_file_does_not_warn(tmp_path, monkeypatch, caplog, name, warnings):
     monkeypatch.chdir(tmp_path)

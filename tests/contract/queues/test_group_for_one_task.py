@@ -65,6 +65,7 @@ def test_a_concurrency_limit_applies_only_to_the_task(h, app):
     assert sorted(job.name for job in pulled) == ["export", "notify", "notify"]
 
 
+@pytest.mark.engine_independent
 def test_a_task_cannot_have_both_group_and_group_by(app):
     with pytest.raises(ValidationError, match="computes its group"):
 

@@ -137,6 +137,7 @@ def test_iter_jobs_includes_only_jobs_added_before_its_start(queue: Queue) -> No
     assert too_late not in [first, *rest]
 
 
+@pytest.mark.engine_independent
 @pytest.mark.parametrize("states", ["paused", "nothing", 5, ["waiting", None]])
 def test_an_invalid_state_is_refused_at_the_call(queue: Queue, states: Any) -> None:
     with pytest.raises((ValidationError, TypeError)):

@@ -627,12 +627,14 @@ def test_a_misplaced_limit_is_a_type_error(
         misplaced(manager, queue)
 
 
+@pytest.mark.engine_independent
 @pytest.mark.parametrize("bad", [5, "5", (1, 1), {"max": 1}, True, math.nan])
 def test_a_worker_refuses_anything_but_a_rate_limit_as_rate_limit(queue: Queue, bad: Any) -> None:
     with pytest.raises(ValidationError, match="rate_limit must be a RateLimit"):
         Worker(queue, print, rate_limit=bad)
 
 
+@pytest.mark.engine_independent
 @pytest.mark.parametrize("bad", BAD_MAX)
 def test_invalid_numbers_in_the_limits_of_a_worker_are_refused(queue: Queue, bad: Any) -> None:
     with pytest.raises(ValidationError, match="rate_limit: max"):
@@ -642,6 +644,7 @@ def test_invalid_numbers_in_the_limits_of_a_worker_are_refused(queue: Queue, bad
             Worker(queue, print, group_concurrency=bad)
 
 
+@pytest.mark.engine_independent
 @pytest.mark.parametrize("bad", BAD_PER)
 def test_invalid_durations_in_the_limits_of_a_worker_are_refused(queue: Queue, bad: Any) -> None:
     with pytest.raises(ValidationError, match="rate_limit: per"):

@@ -60,6 +60,7 @@ def cells() -> list[tuple[str, str, str, str]]:
 CELLS = [*cells(), ('update_data(job, "new")', HELD, "True", "the same")]
 
 
+@pytest.mark.engine_independent
 def test_the_table_has_every_operation_in_every_state() -> None:
     seen = {(call, state) for call, state, _, _ in CELLS}
     assert len(seen) == len(CELLS), "a call is listed twice"

@@ -130,6 +130,7 @@ def test_the_custom_id_of_a_cleaned_job_is_free(queue: Queue) -> None:
     assert not queue.add("mine", custom_id="one").duplicate
 
 
+@pytest.mark.engine_independent
 @pytest.mark.parametrize(
     "state", ["active", "paused", "unknown", "waiting-children", "", "WAITING", None, 1, ["failed"]]
 )
@@ -138,12 +139,14 @@ def test_a_state_that_cannot_be_cleaned_is_refused(queue: Queue, state: Any) -> 
         queue.clean(0, state=state)
 
 
+@pytest.mark.engine_independent
 @pytest.mark.parametrize("age", [-1, float("nan"), float("inf"), 1e300, True, "5", None])
 def test_a_bad_age_is_refused(queue: Queue, age: Any) -> None:
     with pytest.raises(ValidationError, match="older_than"):
         queue.clean(age, state="failed")
 
 
+@pytest.mark.engine_independent
 def test_a_clean_limit_above_the_batch_maximum_is_refused(queue: Queue) -> None:
     with pytest.raises(ValidationError, match="limit must be an int from 0 to 100,000"):
         queue.clean(0, state="failed", limit=100_001)

@@ -277,6 +277,7 @@ def test_reading_the_data_of_a_job_deleted_since_its_listing_raises(queue: Queue
     assert kept.data == {"n": 2}
 
 
+@pytest.mark.engine_independent
 @pytest.mark.parametrize("states", ["bogus", ["waiting", "bogus"], [None], [5], [[]], "paused", ""])
 def test_an_unknown_state_is_refused_with_the_valid_ones(queue: Queue, states: Any) -> None:
     with pytest.raises(ValidationError, match="waiting, prioritized, delayed, ") as caught:
@@ -284,6 +285,7 @@ def test_an_unknown_state_is_refused_with_the_valid_ones(queue: Queue, states: A
     assert "states" in str(caught.value)
 
 
+@pytest.mark.engine_independent
 @pytest.mark.parametrize("states", [5, True, 1.5, object()])
 def test_invalid_values_for_states_are_refused(queue: Queue, states: Any) -> None:
     with pytest.raises((ValidationError, TypeError)):
@@ -844,6 +846,7 @@ def test_get_job_finds_by_id_or_custom_id_in_this_queue_alone(
     assert manager.get_job(queue=other, custom_id="x") == theirs
 
 
+@pytest.mark.engine_independent
 @pytest.mark.parametrize(
     "arguments", [{}, {"job_id": "a", "custom_id": "b"}, {"custom_id": ""}, {"custom_id": 5}]
 )
@@ -927,12 +930,14 @@ def test_a_job_of_another_manager_is_not_found(queue: Queue) -> None:
         assert theirs.refresh().state == "waiting"
 
 
+@pytest.mark.engine_independent
 @pytest.mark.parametrize("bad", [5, "manager", object(), True, {}])
 def test_a_queue_requires_a_manager(bad: Any) -> None:
     with pytest.raises(ValidationError, match="manager"):
         Queue("mail", bad)
 
 
+@pytest.mark.engine_independent
 def test_a_queue_knows_its_name_and_manager(queue: Queue, manager: QueueManager) -> None:
     assert queue.name == "mail"
     assert queue.manager is manager

@@ -63,6 +63,7 @@ def test_schedules_change_and_go_when_the_old_release_has_stopped(h):
     assert stored(h) == {"code:changed": {0, 8}}
 
 
+@pytest.mark.engine_independent
 @pytest.mark.parametrize(
     "wrong, error",
     [

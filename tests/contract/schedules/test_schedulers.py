@@ -719,6 +719,7 @@ def test_invalid_input_is_refused_by_name_and_changes_nothing(
     assert manager.next_due() is None
 
 
+@pytest.mark.engine_independent
 def test_invalid_ids_and_unknown_options_are_refused(manager: QueueManager) -> None:
     for bad in ("", "x" * 257, "a\0b", 5, None):
         with pytest.raises(ValidationError, match=r"^id must"):

@@ -183,6 +183,7 @@ def test_defaults_and_enqueue_hooks_are_overridden(tasks, pay):
     assert pay.delay().max_attempts == 1
 
 
+@pytest.mark.engine_independent
 @pytest.mark.parametrize("option", [{"attempts": 3}, {"durable": False}])
 def test_an_option_that_contradicts_it_is_refused(tasks, pay, option):
     with pytest.raises(ValidationError, match="at_most_once implies"):

@@ -382,6 +382,7 @@ def test_an_error_in_rerun_ends_the_map_and_keeps_the_results(tasks, echo, mappe
     assert calls == []
 
 
+@pytest.mark.engine_independent
 @pytest.mark.parametrize("method", ["map", "amap"])
 def test_rerun_needs_a_checkpoint_and_a_plain_function(echo, file, method):
     with pytest.raises(ValidationError, match="checkpoint"):

@@ -42,6 +42,7 @@ def test_an_omitted_limit_is_left_alone_and_none_removes_one(h, tasks):
     assert limits.status().concurrency is None
 
 
+@pytest.mark.engine_independent
 def test_declaring_limits_opens_nothing_and_checks_them(tmp_path):
     tasks = Tasks(tmp_path / "jobs.db")
     tasks.limits("api", concurrency=2)

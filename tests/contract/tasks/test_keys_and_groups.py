@@ -183,6 +183,7 @@ class TestGroupBy:
         assert [h.manager.get_job(each).group for each in ids] == ["a:2", "b:1", "c:1"]
         assert FlowProducer(h.manager).add(task.node("d")).job.group == "d:1"
 
+    @pytest.mark.engine_independent
     def test_it_cannot_use_a_result(self, tasks):
         task = tasks.task(group_by=lambda customer: customer.lower())(work)
         with pytest.raises(TypeError, match="result of another job"):
@@ -200,6 +201,7 @@ class TestGroupBy:
         assert "wait while any job of 'ungrouped' is ready" in warning
 
 
+@pytest.mark.engine_independent
 @pytest.mark.parametrize("value", [1.5, datetime(2030, 1, 1), [1], {"id": 1}])
 def test_a_value_without_a_stable_text_is_refused(tasks, value):
     with pytest.raises(TypeError, match="give it a function"):
@@ -208,7 +210,7 @@ def test_a_value_without_a_stable_text_is_refused(tasks, value):
         tasks.task(name="computed", unique_by=lambda customer: customer)(work).delay(value)
 
 
-@pytest.mark.not_on("file shared postgres", reason="no engine is involved")
+@pytest.mark.engine_independent
 @pytest.mark.parametrize(
     ("options", "error", "text"),
     [
@@ -229,6 +231,7 @@ def test_mistakes_are_refused_at_the_import(tasks, options, error, text):
         tasks.task(**options)(work)
 
 
+@pytest.mark.engine_independent
 def test_a_subclass_of_date_has_the_key_and_group_of_the_date(tasks):
     class Day(date):
         def __str__(self):

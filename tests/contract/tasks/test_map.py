@@ -134,6 +134,7 @@ def test_amap_yields_results_while_its_source_waits_and_raises_the_error_of_the_
         asyncio.run(main())
 
 
+@pytest.mark.engine_independent
 def test_bad_arguments_are_refused_at_the_call(divide):
     with pytest.raises(ValidationError, match="window"):
         divide.map([1], window=0)
@@ -298,6 +299,7 @@ def test_map_reads_lines_that_its_loop_appends_to_the_source(tasks, tmp_path):
     assert number == 0
 
 
+@pytest.mark.engine_independent
 def test_only_a_map_that_is_dropped_unread_logs_a_warning(divide, caplog):
     assert list(divide.map([])) == collect(divide.amap([])) == []
     assert "never read" not in caplog.text

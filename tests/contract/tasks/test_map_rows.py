@@ -112,6 +112,7 @@ def test_a_refused_row_names_its_position_and_a_remedy(mapped):
         assert "jobs[" not in str(caught.value)
 
 
+@pytest.mark.engine_independent
 def test_an_empty_cell_that_group_by_refuses_names_its_row(tasks):
     @tasks.task(group_by="shop")
     def sync(shop): ...
@@ -204,6 +205,7 @@ def test_only_with_json_does_a_webhook_omit_arrays_and_series(pd, serializer):
                 assert (body["dataOmitted"], body.get("data")) == (True, None)
 
 
+@pytest.mark.engine_independent
 def test_amap_does_not_encode_stored_rows_on_the_event_loop(path):
     threads = set()
 

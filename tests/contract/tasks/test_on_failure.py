@@ -175,6 +175,7 @@ def test_a_task_without_the_option_adds_nothing(h, tasks, export):
     assert (job.tags, h.added("q")) == ((), [job])
 
 
+@pytest.mark.engine_independent
 def test_combinations_that_cannot_work_are_refused(h, tasks, export):
     def work(): ...
 

@@ -41,6 +41,7 @@ def test_a_waiting_job_gets_the_new_class(h, cell, kind, decorator):
     assert notebook.serializer.registered() == ["notebook_of_test:Mode"] * bool(decorator)
 
 
+@pytest.mark.engine_independent
 def test_two_classes_that_a_function_has_made_cannot_share_a_name(cell):
     notebook = cell("def make():\n    class Mode(enum.Enum):\n        DRY = 1\n    return Mode")
     notebook.serializer.register(notebook.make())

@@ -92,6 +92,7 @@ def test_the_harness_runs_a_setup_before_the_first_real_job(h, error):
     assert load.call_count == 2
 
 
+@pytest.mark.engine_independent
 @pytest.mark.parametrize("setup", [coroutine, generator, "load"])
 def test_a_setup_must_be_a_plain_function(h, setup):
     with pytest.raises(ValidationError, match="plain function"):

@@ -196,6 +196,7 @@ def serializer_of(*classes):
     return serializer
 
 
+@pytest.mark.engine_independent
 def test_only_allowed_models_and_the_classes_of_their_fields_are_built():
     stored = serializer_of(Upload).dumps(upload())
     assert serializer_of(Upload).loads(stored) == upload()
@@ -205,6 +206,7 @@ def test_only_allowed_models_and_the_classes_of_their_fields_are_built():
         serializer_of(Upload).loads(stored.replace(b".Part", b".Line"))
 
 
+@pytest.mark.engine_independent
 def test_a_time_in_the_repeated_hour_keeps_its_instant():
     serializer = serializer_of(Visit)
     for fold in (0, 1):
@@ -212,6 +214,7 @@ def test_a_time_in_the_repeated_hour_keeps_its_instant():
         assert serializer.loads(serializer.dumps(Visit(at=at))).at.timestamp() == at.timestamp()
 
 
+@pytest.mark.engine_independent
 def test_a_model_that_contains_itself_twice_is_refused():
     account = Account()
     account.anything = [account, account]
@@ -247,6 +250,7 @@ def test_a_sqlmodel_row_arrives_unless_a_commit_has_expired_it(h, tasks):
     engine.dispose()
 
 
+@pytest.mark.engine_independent
 def test_a_field_that_a_pydantic_dataclass_has_gained_gets_its_default():
     @pydantic.dataclasses.dataclass
     class Mail:
@@ -271,6 +275,7 @@ def test_a_field_that_a_pydantic_dataclass_has_gained_gets_its_default():
         serializer_of(Mail).loads(stored)
 
 
+@pytest.mark.engine_independent
 def test_a_model_stored_by_its_fields_gains_defaults_and_loses_no_field():
     class Mail(BaseModel):
         body: bytes
@@ -333,6 +338,7 @@ def test_a_model_that_no_longer_validates_is_a_dead_letter_until_it_does(h, task
     assert job.result() == 5
 
 
+@pytest.mark.engine_independent
 def test_a_class_is_found_in_another_module_once_it_has_left_its_own(monkeypatch):
     with Harness() as h:
         old = load(monkeypatch, "old_of_test", Tasks(h.manager), most=9)

@@ -154,6 +154,7 @@ def positional(a, /):
     pass
 
 
+@pytest.mark.engine_independent
 @pytest.mark.parametrize(
     ("fn", "why"),
     [
@@ -173,6 +174,7 @@ def test_invalid_task_functions_are_refused(tasks, fn, why):
         tasks.task(fn)
 
 
+@pytest.mark.engine_independent
 def test_invalid_task_definitions_are_refused_at_once(tasks):
     with pytest.raises(TypeError, match="'to'"):
         tasks.periodic(every=1)(greet)

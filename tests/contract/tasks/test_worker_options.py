@@ -66,6 +66,7 @@ def test_the_hooks_of_all_declarations_run(h):
     assert entered == ["all", "call", "queue"]
 
 
+@pytest.mark.engine_independent
 def test_wrong_worker_options_are_refused_without_opening_the_storage(tmp_path):
     tasks, _ = application(tmp_path / "jobs.db")
     with pytest.raises(TypeError, match="'threads' is no worker option"):

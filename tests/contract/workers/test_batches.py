@@ -110,12 +110,14 @@ def test_close_requeues_a_whole_batch_without_using_an_attempt(queue: Queue) -> 
     gate.set()
 
 
+@pytest.mark.engine_independent
 @pytest.mark.parametrize("bad", [5, BatchOptions(1), BatchOptions(2, -1), BatchOptions(10**6)])
 def test_bad_batch_options_are_refused(manager: QueueManager, bad: Any) -> None:
     with pytest.raises(ValidationError, match="batch"):
         Worker("q", lambda jobs: None, manager=manager, batch=bad)
 
 
+@pytest.mark.engine_independent
 def test_batches_are_refused_for_a_mapping_of_handlers(manager: QueueManager) -> None:
     with pytest.raises(ValidationError, match="mapping"):
         Worker("q", {"*": lambda jobs: None}, manager=manager, batch=BatchOptions(2))

@@ -116,10 +116,12 @@ def test_a_job_that_delays_itself_by_zero_reruns_at_once_and_uses_no_attempt() -
         assert (first.refresh().state, first.attempts_made) == ("completed", 0)
 
 
+@pytest.mark.engine_independent
 def test_only_delay_job_keeps_a_delay_of_zero() -> None:
     assert (DelayJob(0).delay_ms, RateLimited(0).delay_ms) == (0, 1000)
 
 
+@pytest.mark.engine_independent
 @pytest.mark.parametrize("delay", [False, "5", None, float("nan"), 1e300])
 @pytest.mark.parametrize("error", [DelayJob, RateLimited])
 def test_a_bad_delay_is_refused_where_it_is_given(error: Any, delay: Any) -> None:
@@ -127,6 +129,7 @@ def test_a_bad_delay_is_refused_where_it_is_given(error: Any, delay: Any) -> Non
         error(delay)
 
 
+@pytest.mark.engine_independent
 @pytest.mark.parametrize("error", [DelayJob(2.5), RateLimited(1), JobInterrupted("timeout")])
 def test_the_exceptions_for_handlers_can_be_pickled(error: Any) -> None:
     again = pickle.loads(pickle.dumps(error))
@@ -286,6 +289,7 @@ def test_a_cancelled_job_frees_its_concurrency_slot_and_its_key() -> None:
         h.assert_completed(second)
 
 
+@pytest.mark.engine_independent
 def test_a_durable_job_that_is_cancelled_is_on_disk(tmp_path: Any) -> None:
     with QueueManager(tmp_path / "jobs.db") as manager:
         job = manager.push("q", durable=True)

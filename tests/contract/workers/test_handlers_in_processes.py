@@ -307,7 +307,7 @@ def test_the_later_of_two_quick_progress_reports_arrives_during_the_run(
         job.result(timeout=TIMEOUT)
 
 
-@pytest.mark.not_on("file shared postgres", reason="a worker process has no engine")
+@pytest.mark.engine_independent
 @pytest.mark.parametrize("handler", ["load_table", "load_table_async", "load_table_in_step"])
 def test_a_process_frees_the_locals_of_a_failed_attempt_at_once(queue: Queue, handler: str) -> None:
     with Worker(queue, getattr(data_handlers, handler), executor="process", concurrency=1):

@@ -179,6 +179,7 @@ def test_a_plain_handler_must_not_return_a_coroutine_past_its_hooks(h):
     assert "async def" in run(h, lambda job: coroutine(job), hook).error
 
 
+@pytest.mark.engine_independent
 @pytest.mark.parametrize("around", [[plain], [contextmanager(twice)], twice, [twice_async]])
 def test_a_worker_with_an_unusable_hook_is_refused(h, around):
     with pytest.raises(ValidationError, match="hook"):

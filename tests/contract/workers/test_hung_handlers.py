@@ -69,6 +69,7 @@ def test_the_handler_of_a_cancelled_job_hangs_only_after_its_timeout(h, timeout,
     assert later.refresh().state == state
 
 
+@pytest.mark.engine_independent
 @pytest.mark.parametrize("value", [-1, 1.5, "2", True])
 def test_a_wrong_max_hung_is_refused(h, value):
     with pytest.raises(ValidationError, match="max_hung"):
@@ -121,7 +122,7 @@ def test_a_timeout_logs_the_stack_of_the_handler(start, kind, reply, caplog):
 
 
 @pytest.mark.slow
-@pytest.mark.not_on("file shared postgres", reason="the engine has no part in it")
+@pytest.mark.engine_independent
 @pytest.mark.parametrize("kind", WORKERS)
 def test_a_shutdown_logs_the_stack_of_a_handler_that_it_gives_up(start, kind, reply, caplog):
     worker, queue = start(kind)

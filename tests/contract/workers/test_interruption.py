@@ -36,7 +36,7 @@ BATCH_STATES = {
 }
 IN_PROCESSES = [
     pytest.mark.slow,
-    pytest.mark.not_on("file shared postgres", reason="the process decides without the engine"),
+    pytest.mark.engine_independent,
 ]
 KINDS = ["thread", "async", pytest.param("process", marks=IN_PROCESSES)]
 

@@ -128,7 +128,7 @@ def test_an_outcome_is_reported_without_a_further_thread(queue, limit, data, sta
         until(lambda: job.refresh().state == state, "the outcome was reported")
 
 
-@pytest.mark.not_on("file shared postgres", reason="it opens its own file")
+@pytest.mark.engine_independent
 def test_the_search_for_an_owner_begins_once_a_thread_can_start(path, limit):
     with QueueManager(path, share=True) as owner, QueueManager(path, share=True) as connected:
         limit.names = ["share-finder"]

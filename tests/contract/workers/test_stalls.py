@@ -573,6 +573,7 @@ def test_after_three_late_passes_the_next_one_ends_expired_runs(
     assert job.refresh().stall_count == 1
 
 
+@pytest.mark.engine_independent
 def test_an_on_time_pass_resets_the_count_of_late_passes() -> None:
     late = LatePasses()
     for start in (0, 100_000, 200_000):
@@ -608,6 +609,7 @@ def test_run_pending_is_never_late(
     assert job.refresh().stall_count == 1
 
 
+@pytest.mark.engine_independent
 def test_the_background_thread_knows_how_late_its_pass_is(clock: VirtualClock) -> None:
     alarm = Alarm()
     loop = MaintenanceLoop("test", clock, alarm, threaded=True)
@@ -820,6 +822,7 @@ def test_a_short_freeze_extends_neither_timeouts_nor_runs_without_a_lock(
     assert job.refresh().error == "ran longer than its timeout of 1 s"
 
 
+@pytest.mark.engine_independent
 def test_the_background_thread_knows_how_long_a_pass_is_overdue(clock: VirtualClock) -> None:
     alarm = Alarm()
     loop = MaintenanceLoop("test", clock, alarm, threaded=True)

@@ -776,6 +776,7 @@ def test_a_subscriber_of_every_event_may_raise_block_add_and_unsubscribe(
 # -- options ---------------------------------------------------------------------------------
 
 
+@pytest.mark.engine_independent
 @pytest.mark.parametrize(
     ("option", "value"),
     [
@@ -827,6 +828,7 @@ def test_an_option_within_bounds_is_accepted(queue: Queue, options: dict[str, An
 async def a_coroutine(job: Job) -> None: ...
 
 
+@pytest.mark.engine_independent
 @pytest.mark.parametrize("handler", [None, 3, "text", {}, {"a": 1}, {"": print}, {1: print}])
 def test_an_invalid_handler_is_refused(queue: Queue, handler: Any) -> None:
     with pytest.raises(ValidationError, match="handler"):
@@ -924,6 +926,7 @@ def refused(manager: QueueManager, handler: Any, match: str, **options: Any) -> 
             harness.worker("q", given)
 
 
+@pytest.mark.engine_independent
 @pytest.mark.parametrize(
     "handler",
     [
