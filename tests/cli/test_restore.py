@@ -13,7 +13,14 @@ import pytest
 from bunqueue_py import QueueManager, SqliteStorage, StorageCorruptError, StorageLockedError
 from bunqueue_py.storage.sqlite.database import VERSION
 from bunqueue_py.storage.sqlite.unflushed import UnflushedPaths
-from tests.released.releases import HERE, STORIES, assert_same, copied, program_of
+from tests.released.releases import (
+    HERE,
+    STORIES,
+    assert_same,
+    copied,
+    program_of,
+    story_after_migration,
+)
 from tests.support.commands import clock_in_the_past, files, run_command
 from tests.support.sqlite_files import kill_with_a_journal
 
@@ -275,10 +282,14 @@ def test_an_upgrade_keeps_everything_and_a_restore_rolls_it_back(
     levels = {"from": {"version": version}, "to": {"version": VERSION}}
     assert json.loads(run("upgrade", "--json")[1]) == {"upgraded": True, **levels, "backup": copy}
     assert version_of(path) == VERSION
-    assert_same(program_of(folder).story(path), STORIES[folder][name])
+    expected = story_after_migration(folder, name)
+    if name == "unflushed.sqlite":  # The upgrade has applied the changes, so a view sees them.
+        expected["the view differed in"] = {part: [] for part in expected["opened"]}
+    assert_same(program_of(folder).story(path), expected)
     assert (run("restore", copy, "-y")[0], version_of(path)) == (0, version)
     if name != "unflushed.sqlite":
-        assert_same(program_of(folder).story(path), STORIES[folder][name])
+        expected = STORIES[folder][name]
+    assert_same(program_of(folder).story(path), expected)
 
 
 def test_an_upgrade_fires_no_schedule_and_says_what_it_did(run, path):
@@ -291,9 +302,13 @@ def test_an_upgrade_fires_no_schedule_and_says_what_it_did(run, path):
             connection.execute("PRAGMA user_version = 3")
         assert (run("upgrade")[0], version_of(path)) == (3, 3)
     with closing(sqlite3.connect(path)) as connection:
-        before = list(connection.iterdump())
+        before = rows_of(connection)
         assert f"from version 3 to version {VERSION}" in run("upgrade")[2]
-        assert list(connection.iterdump()) == before
+        assert rows_of(connection) == before
+
+
+def rows_of(connection):
+    return [row for row in connection.iterdump() if "'openings'" not in row]
 
 
 def test_an_upgrade_creates_no_file(run, path):

@@ -7,15 +7,17 @@ from copy import deepcopy
 from datetime import datetime, timedelta
 
 
-def as_told_today(stored):
+def as_told_today(stored, *, is_migrated=False):
+    """`is_migrated`: the file was migrated before the story began."""
     story = deepcopy(stored)
     keep_dead_letters(story)
     give_own_reasons(story)
-    if "the view differed in" in story:
+    if "the view differed in" in story and not is_migrated:
         # A read-only view migrates nothing, so it shows what the release has stored.
+        differed = story["the view differed in"]
         for part, known in story["opened"].items():
-            changed = [name for name in known if known[name] != stored["opened"][part][name]]
-            story["the view differed in"][part] += changed
+            changed = {name for name in known if known[name] != stored["opened"][part][name]}
+            differed[part] = [name for name in known if name in {*changed, *differed[part]}]
     return story
 
 

@@ -130,7 +130,7 @@ def test_a_new_process_is_refused_while_an_old_one_owns_the_file(old_package, tm
     path = tmp_path / "jobs.db"
     with old_process(old_package, path) as (old, first_line):
         assert first_line == "open"
-        with pytest.raises(StorageLockedError, match=r"protocol 9, .* this one .* protocol"):
+        with pytest.raises(StorageLockedError, match=r"protocol 9, .* this one .*\(protocol"):
             QueueManager(SqliteStorage(path, lock_timeout=0.2), share=True)
         assert "waiting for the owner" in caplog.text
         add(old, "the old owner still works")

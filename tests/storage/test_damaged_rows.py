@@ -44,7 +44,7 @@ SETTINGS: list[Any] = [
     {"dlq": [True, 0, 3, None, 5]},
     {"dlq": [True, 1000, "3", None, 5]},
     {"dlq": [True, 1000, 3, "7", 5]},
-    {"dlq": [True, 1000, 3, None, None]},
+    {"dlq": [True, 1000, 3, None, "5"]},
     {"dlq": [True, 1000, 3, None, -1]},
 ]
 GROUPS: list[tuple[str, Any]] = [

@@ -105,7 +105,7 @@ CHANGES: dict[str, Step] = {
     "change_delay": lambda w: w.q.change_delay(w.waiting, 60),
     "retry_all": lambda w: w.q.retry_all(),
     "promote_all": lambda w: w.q.promote_all(),
-    "retry_uncancelled": lambda w: w.q.retry_all(skip_cancelled=True),
+    "retry_dead_letters, without cancelled jobs": lambda w: w.q.retry_all(skip_cancelled=True),
     "remove_jobs": lambda w: w.engine.remove_jobs("q", [w.waiting.id], [w.waiting.state]),
     "cancel_jobs": lambda w: w.engine.cancel_jobs("q", [w.waiting.id], [w.waiting.state], "why"),
     "retry_jobs": lambda w: w.m.get_job(w.dead).flow().retry(include_cancelled=True),

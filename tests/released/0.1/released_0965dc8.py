@@ -91,7 +91,7 @@ PLAIN = {
     "batch": bq.BatchOptions(5, max_wait=1),
     "recycle": bq.Recycle(jobs=5),
     "stalls": bq.StallConfig(interval=5.0),
-    "dead letters": bq.DlqConfig(auto_retry=True),
+    "dead letters": bq.DlqConfig(auto_retry=True, max_age=604800.0, max_entries=10000),
     "attempt": bq.Attempt(1, START, START, "timeout", "too long", 1.5),
     "step": bq.TimelineEntry("active", START),
     "back-off": bq.Backoff.fixed(5),
