@@ -8,11 +8,11 @@ import threading
 import time
 from collections import deque
 from types import SimpleNamespace
-from unittest.mock import Mock
+from unittest.mock import Mock, patch
 
 import pytest
 
-from bunqueue_py.engines.memory.ops.persistence import journaling
+from bunqueue_py.engines.memory.ops import locking
 from bunqueue_py.engines.memory.ops.queries import query
 from bunqueue_py.engines.memory.ops.workflows import dependents
 from bunqueue_py.engines.memory.registries.dependencies import Dependencies
@@ -78,12 +78,13 @@ def unfinished_jobs_of_a_call():
 
 def shards_that_the_journal_lacks():
     behind = set(range(SIZE))
-    shards = SimpleNamespace(shards=[None] * (SIZE + 1), holding=lambda *_: True)
-    arguments = SimpleNamespace(shards=shards), SimpleNamespace(behind=behind)
-    return (
-        lambda: journaling.try_to_journal(*arguments),
-        lambda: behind.remove(SIZE) if SIZE in behind else behind.add(SIZE),
-    )
+    state = SimpleNamespace(shards=SimpleNamespace(shards=[None] * (SIZE + 1)))
+
+    def read():
+        with patch.object(locking, "hold_all", lambda *_: True):
+            locking.try_to_journal(state, SimpleNamespace(behind=behind))
+
+    return read, lambda: behind.remove(SIZE) if SIZE in behind else behind.add(SIZE)
 
 
 def dependents_of_a_job():
