@@ -14,6 +14,9 @@ from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.errors import BunqueueError, JobNotFoundError, ValidationError
 from bunqueue_py.job import Job
 from bunqueue_py.model.failure import one_line
+from bunqueue_py.model.search import JobFilter
+from bunqueue_py.model.selection import Load, Order, Scope, Window
+from bunqueue_py.model.state_words import ALL_STATES
 
 MAX_INPUT = 64 * 1024 * 1024
 
@@ -41,7 +44,9 @@ def look_up(manager: BaseManager, text: str) -> Job:
     job = None
     job_id = text.strip().lower()
     if re.fullmatch("[0-9a-f]{8,12}", job_id):
-        matches = manager._engine.ids_ending_with(job_id, 10)  # noqa: SLF001
+        window = Window(Order.NEWEST, Load.IDS, limit=10)
+        wanted = JobFilter(id_suffix=job_id)
+        matches = manager._engine.select(Scope(None, ALL_STATES), wanted, window).ids  # noqa: SLF001
         if len(matches) > 1:
             raise JobNotFoundError(
                 f"several ids end in {job_id}; give one of them: {some_of(matches)}", job_id=text

@@ -641,13 +641,6 @@ def has_begun(record: JobRecord) -> bool:
     return record.state >= ACTIVE or (extras is not None and extras.step_state is not None)
 
 
-def survives_drain(record: JobRecord) -> bool:
-    """Whether `drain` and `clean` must leave this unfinished job alone. A failure call is kept,
-    because the application would otherwise never learn of a failure that has already happened."""
-    extras = record.extras
-    return has_begun(record) or (extras is not None and extras.failed_job is not None)
-
-
 def forgiven_attempts(extras: JobExtras | ExtrasRow | None) -> int:
     """The failed attempts that do not count, because a step was stored after them."""
     return 0 if extras is None or extras.step_state is None else extras.step_state.forgiven

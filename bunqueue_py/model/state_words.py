@@ -13,6 +13,12 @@ ALL_STATES = (
     JobState.COMPLETED,
     JobState.FAILED,
 )
+READY = (JobState.WAITING, JobState.PRIORITIZED)
+PENDING_STATES = (*READY, JobState.DELAYED)
+WAITING_STATES = (*PENDING_STATES, JobState.WAITING_CHILDREN)
+UNFINISHED = (*WAITING_STATES, JobState.ACTIVE)
+FINISHED = (JobState.COMPLETED, JobState.FAILED)
+NOT_ACTIVE = (*WAITING_STATES, *FINISHED)
 
 STATES_BY_WORD: dict[str, tuple[StateName, ...]] = {
     "waiting": ("waiting", "prioritized"),

@@ -8,7 +8,6 @@ from collections import Counter
 from collections.abc import Callable, Collection, Sequence
 from typing import NamedTuple
 
-from bunqueue_py.client.arguments import MAX_PAGE
 from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.client.readonly import ReadonlyManager
 from bunqueue_py.engines.operations import Queries
@@ -18,6 +17,7 @@ from bunqueue_py.model.bulk import Unfinished
 from bunqueue_py.model.dependency_status import edges_of
 from bunqueue_py.model.failure import CANCELLED_REASONS, DEPENDENCY_REASONS, one_line
 from bunqueue_py.model.search import ALL_JOBS
+from bunqueue_py.model.selection import Load, Order, Scope, Window
 from bunqueue_py.types import JobCounts, JobState
 
 MAX_NAMED = 10
@@ -53,14 +53,13 @@ def jobs_to_name(manager: BaseManager, ids: list[str]) -> list[Job]:
 def unfinished_in(engine: Queries, queues: Collection[str]) -> Unfinished:
     """Returns what `cancel_all` needs in order to cancel dependents first and running jobs last:
     the dependencies of each `waiting-children` job in `queues`, and the ids of the running jobs."""
-    dependencies = {
-        job.id: (*job.depends_on, *job.children_ids)
-        for queue in sorted(queues)
-        for job in engine.iter_jobs(queue, [JobState.WAITING_CHILDREN])
-    }
+    dependencies: dict[str, list[str]] = {}
     running: set[str] = set()
-    for queue in queues:
-        running.update(engine.select_ids(queue, [JobState.ACTIVE], ALL_JOBS, None, MAX_PAGE))
+    window = Window(Order.OLDEST, Load.IDS)
+    for queue in sorted(queues):
+        blocked = engine.select(Scope(queue, [JobState.WAITING_CHILDREN]), ALL_JOBS, window)
+        dependencies |= {job_id: each.dependencies for job_id, each in blocked.linked.items()}
+        running.update(engine.select(Scope(queue, [JobState.ACTIVE]), ALL_JOBS, window).ids)
     return Unfinished(dependencies, running)
 
 

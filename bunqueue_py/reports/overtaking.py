@@ -9,6 +9,7 @@ from bunqueue_py.engines.operations import Operations, Queries
 from bunqueue_py.engines.rules.explain import SLOTS_TAKEN
 from bunqueue_py.job import Job
 from bunqueue_py.model.search import ALL_JOBS
+from bunqueue_py.model.selection import Load, Order, Scope, Window
 from bunqueue_py.types import JobState
 
 _SAMPLE = 20
@@ -40,10 +41,11 @@ def _overtaken_text(engine: Queries, job: Job) -> str:
         return ""
     if not any(job.queue in worker.queues for worker in engine.worker_infos()):
         return ""
+    newest = Window(Order.NEWEST, Load.NO_DATA, limit=_SAMPLE)
     ahead = Counter(
         f"{other.name!r} has {other.priority}"
         for state in (JobState.ACTIVE, JobState.PRIORITIZED)
-        for other in engine.find_jobs(job.queue, [state], ALL_JOBS, 0, _SAMPLE, _SAMPLE)[0]
+        for other in engine.select(Scope(job.queue, [state]), ALL_JOBS, newest).jobs
         if other.priority > job.priority
         and other.created_at > job.entered_at
         # Priorities matter only within a group, since groups are served round-robin.

@@ -12,7 +12,7 @@ from bunqueue_py.client.readonly import ReadonlyManager
 from bunqueue_py.job import Job
 from bunqueue_py.model.failure import one_line
 from bunqueue_py.model.figures import HealthReport, QueueOverview
-from bunqueue_py.model.search import ALL_JOBS
+from bunqueue_py.reports.delayed_jobs import find_later
 from bunqueue_py.reports.hung_jobs import HungJob, hung_jobs, other_problems
 from bunqueue_py.storage.sqlite.ownership import read_owner
 from bunqueue_py.web.redaction import Hider, RedactedJob
@@ -126,15 +126,13 @@ def _retrying(
 ) -> Iterator[Alert]:
     if not any(queue.counts.delayed for queue in queues):
         return
-    jobs, _, looked_at, total = manager._engine.find_delayed(  # noqa: SLF001
-        None, True, ALL_JOBS, 0, MAX_RETRYING, MAX_RETRYING
-    )
+    found = find_later(manager, None, retrying=True, limit=MAX_RETRYING, look_at=MAX_RETRYING)
     by_task: dict[tuple[str, str], list[Job]] = defaultdict(list)
-    for job in jobs:
+    for job in found.jobs:
         by_task[job.queue, job.name].append(job)
     # The current minute has only begun, so the previous one counts too.
     per_minute = {queue.name: max(queue.completed_by_minute[-2:]) for queue in queues}
-    at_least = "at least " if looked_at < total else ""
+    at_least = "at least " if found.looked_at < found.total else ""
     for (queue, name), its_jobs in sorted(by_task.items(), key=lambda item: -len(item[1])):
         many = max(MANY_RETRYING, USUAL_SHARE * per_minute.get(queue, 0))
         if len(its_jobs) >= many or any(j.attempts_made >= REPEATED_FAILURES for j in its_jobs):
@@ -145,10 +143,10 @@ def _retrying(
                 "See the jobs",
                 link(page="jobs", state="retrying", queue=queue, name=name),
             )
-    if len(jobs) == MAX_RETRYING and looked_at < total:
+    if found.looked_at < found.total:
         yield Alert(
-            f"{total:,} jobs are retrying",
-            f". Only the {looked_at:,} that are due first were counted by task.",
+            f"More than {MAX_RETRYING:,} jobs are retrying",
+            ". Only those that are due first were counted by task.",
             "See the jobs",
             link(page="jobs", state="retrying"),
         )

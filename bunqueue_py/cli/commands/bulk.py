@@ -5,7 +5,6 @@ from __future__ import annotations
 
 from argparse import Namespace
 from collections.abc import Sequence
-from itertools import groupby
 
 from bunqueue_py._util.display import counted
 from bunqueue_py._util.durations import datetime_to_ms, to_ms
@@ -15,8 +14,11 @@ from bunqueue_py.cli.output import say
 from bunqueue_py.cli.progress import showing_progress
 from bunqueue_py.cli.values import STATES, UNFINISHED
 from bunqueue_py.client.base_manager import BaseManager
+from bunqueue_py.engines.values import Refusals
 from bunqueue_py.model.bulk import batches, cancel_all
+from bunqueue_py.model.failure import cancellation
 from bunqueue_py.model.search import SearchTerms, job_filter
+from bunqueue_py.model.selection import Load, Order, Scope, Window, unless_named
 from bunqueue_py.reports.flow_status import unfinished_in
 from bunqueue_py.types import JobState
 
@@ -42,7 +44,9 @@ def select(args: Namespace, terms: SearchTerms) -> dict[str, str]:
     with find_location(args).open_for_reading() as manager:
         until_ms = datetime_to_ms(manager.now, "now") - age_ms if age_ms else None
         for queue in selected_queues(args, manager):
-            ids = manager._engine.select_ids(queue, _states(args), wanted, until_ms, MAX_MATCHES)  # noqa: SLF001
+            scope = Scope(queue, _states(args), until_ms, unless_named(wanted))
+            window = Window(Order.NEWEST, Load.IDS, limit=MAX_MATCHES)
+            ids = manager._engine.select(scope, wanted, window).ids  # noqa: SLF001
             selected |= dict.fromkeys(ids, queue)
             if ids or args.all is not None:
                 say(f"found {counted(len(ids), kind)} in {queue}")
@@ -63,11 +67,9 @@ def remove(args: Namespace, ids: Sequence[str]) -> tuple[int, int]:
         showing_progress("removed", len(ids), lambda: done),
     ):
         for batch in batches(ids):
-            removed = manager._engine.remove_jobs(args.all, batch, states)  # noqa: SLF001
-            done += removed
-            if removed < len(batch):
-                kept = manager._engine.get_many(batch)  # noqa: SLF001
-                missing += len(batch) - removed - len(kept)
+            refused = manager._engine.remove_jobs(batch, Scope(args.all, states))  # noqa: SLF001
+            done += len(batch) - len(refused)
+            missing += sum(each.state is JobState.UNKNOWN for each in refused.values())
     return done, missing
 
 
@@ -76,14 +78,11 @@ def cancel(args: Namespace, queue_by_id: dict[str, str], reason: str) -> int:
     states = _states(args)
     done = 0
 
-    def cancel_batch(batch: Sequence[str]) -> int:
+    def cancel_batch(batch: Sequence[str]) -> Refusals:
         nonlocal done
-        cancelled = sum(
-            manager._engine.cancel_jobs(queue, list(ids), states, reason)  # noqa: SLF001
-            for queue, ids in groupby(batch, queue_by_id.__getitem__)
-        )
-        done += cancelled
-        return cancelled
+        refused = manager._engine.cancel_jobs(batch, Scope(None, states), cancellation(reason))  # noqa: SLF001
+        done += len(batch) - len(refused)
+        return refused
 
     with find_location(args).open_for_writing() as manager:
         unfinished = unfinished_in(manager._engine, set(queue_by_id.values()))  # noqa: SLF001

@@ -23,7 +23,7 @@ from bunqueue_py.cli.output import (
     say,
 )
 from bunqueue_py.client.base_manager import BaseManager
-from bunqueue_py.client.iteration import load_in_pages
+from bunqueue_py.client.listing import load_in_pages
 from bunqueue_py.errors import BunqueueError, ValidationError
 from bunqueue_py.model.failure import one_line
 from bunqueue_py.model.rows import record_without_data

@@ -7,17 +7,17 @@ from weakref import WeakKeyDictionary
 from bunqueue_py._util.loggers import get_logger
 from bunqueue_py.engines.interface import Engine
 from bunqueue_py.model.failure import CANCELLED_REASONS
-from bunqueue_py.model.settings import DeadLetterFilter
+from bunqueue_py.model.search import JobFilter
 
 _log = get_logger("bunqueue_py")
 
 _warned_queues: WeakKeyDictionary[Engine, set[str]] = WeakKeyDictionary()
 
 
-def warn_of_cancelled_jobs(engine: Engine, queue: str, wanted: DeadLetterFilter) -> None:
+def warn_of_cancelled_jobs(engine: Engine, queue: str, wanted: JobFilter) -> None:
     """Logs a warning, once for each queue, if the dead letters that match `wanted` include
     cancelled or discarded jobs. A caller who selects by reason or cause gets no warning."""
-    if wanted.reason or wanted.search.cause or queue in _warned_queues.get(engine, ()):
+    if wanted.reason or wanted.cause or queue in _warned_queues.get(engine, ()):
         return
     # First check whether the queue has any cancelled or discarded dead letters. That is much
     # cheaper than applying the filter.

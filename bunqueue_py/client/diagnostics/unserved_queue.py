@@ -6,6 +6,8 @@ from contextlib import suppress
 
 from bunqueue_py.client.diagnostics.missing_worker import WARN_AFTER_MS, MissingWorker
 from bunqueue_py.errors import BunqueueError
+from bunqueue_py.model.search import ALL_JOBS
+from bunqueue_py.model.selection import Load, Order, Scope, Window
 from bunqueue_py.types import JobState
 
 FIRST_LOOK_MS = 1_000
@@ -44,7 +46,8 @@ class UnservedQueue:
         queue = self._queue
         if any(queue in w.queues for w in engine.worker_infos()) or engine.counts(queue).active:
             return
-        oldest = engine.get_jobs(queue, _READY, 0, 1, newest_first=False, with_data=False)
+        window = Window(Order.OLDEST, Load.NO_DATA, limit=1)
+        oldest = list(engine.select(Scope(queue, _READY), ALL_JOBS, window).jobs)
         ended = [engine.minute_counts(queue, which)[-1:] for which in (0, 1)]
         look = (oldest[0].id, oldest[0].attempts_made, ended) if oldest else None
         # Keep this snapshot of the queue, so that the next call can see whether jobs have moved. If

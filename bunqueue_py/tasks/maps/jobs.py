@@ -9,7 +9,7 @@ from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING, Any
 
 from bunqueue_py._util.loggers import get_logger
-from bunqueue_py.errors import BacklogFullError, BunqueueError, JobNotFoundError, ValidationError
+from bunqueue_py.errors import BacklogFullError, BunqueueError, ValidationError
 from bunqueue_py.job import Job
 from bunqueue_py.model.events import RawEvent
 from bunqueue_py.model.mailbox import DirectMailbox
@@ -190,8 +190,6 @@ class MapJobs:
             self._unsubscribe()
         # A closed manager or an outage must not hide the error that has ended the map.
         with suppress(BunqueueError):
-            for job in self.added.values():
-                with suppress(JobNotFoundError):
-                    # A duplicate belongs to whoever added it first.
-                    if not job.duplicate:
-                        self._manager.backend.remove_unstarted(job.id)
+            # A duplicate belongs to whoever added it first.
+            if ids := [job.id for job in self.added.values() if not job.duplicate]:
+                self._manager.backend.remove_unstarted(ids)

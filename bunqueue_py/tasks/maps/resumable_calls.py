@@ -35,6 +35,7 @@ from bunqueue_py.errors import (
 )
 from bunqueue_py.job import Job
 from bunqueue_py.model.row_spec import RowSpec
+from bunqueue_py.model.selection import Scope
 from bunqueue_py.storage.checkpoint import Checkpoint
 from bunqueue_py.tasks.maps.digests import Digests, source_digest
 from bunqueue_py.tasks.maps.jobs import MapJobs, name_row
@@ -320,7 +321,9 @@ class ResumableCalls:
             del self._unfinished[number]
         self._idle_s = 0
         with suppress(BunqueueError):  # The retention limits delete the jobs that stay.
-            self._manager.backend.remove_jobs(self._task.queue, job_ids, [JobState.COMPLETED])
+            self._manager.backend.remove_jobs(
+                job_ids, Scope(self._task.queue, [JobState.COMPLETED])
+            )
 
     def _load_next(self, file: Checkpoint) -> None:
         if not self.ready:

@@ -18,7 +18,8 @@ from bunqueue_py.engines.interface import Engine
 from bunqueue_py.engines.memory.engine import MemoryEngine
 from bunqueue_py.errors import BunqueueError
 from bunqueue_py.job import current_job
-from bunqueue_py.types import JobState
+from bunqueue_py.model.selection import Scope
+from bunqueue_py.model.state_words import NOT_ACTIVE
 from bunqueue_py.workers.control import WorkerControl
 
 if TYPE_CHECKING:
@@ -52,7 +53,7 @@ def remove_leftovers(manager: QueueManager, queue: str) -> None:
         if (calls := reference()) is not None:
             removed_ids[calls].update(job_ids)
     # Spare a job that another thread has pulled since the search.
-    owner.remove_jobs(queue, job_ids, [each for each in JobState if each is not JobState.ACTIVE])
+    owner.remove_jobs(job_ids, Scope(queue, NOT_ACTIVE))
 
 
 def _is_served(queue: str, owner: Engine, engines: list[Engine]) -> bool:

@@ -21,7 +21,7 @@ from bunqueue_py.engines.postgres.rows import (
     options_or_unreadable,
     record_of,
 )
-from bunqueue_py.engines.rules.errors import cancel_text, job_without_run_error
+from bunqueue_py.engines.rules.errors import job_without_run_error
 from bunqueue_py.engines.rules.prefetch import PREFETCH_BYTES
 from bunqueue_py.engines.rules.retries import retry_wait_ms
 from bunqueue_py.engines.rules.stats import time_distributions
@@ -366,10 +366,6 @@ def update_progress(
     if has_event := engine.db.change("update_progress", job_id, token, percent, message):
         engine.runs.progressed(token)
     return not has_event
-
-
-def cancel(engine: PostgresEngine, job_id: str, queue: str | None, why: str | None) -> bool:
-    return bool(engine.db.change("cancel", job_id, queue, cancel_text(why)))
 
 
 def announce_closing(engine: PostgresEngine, job_id: str, token: str | None) -> None:

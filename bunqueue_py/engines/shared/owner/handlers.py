@@ -17,6 +17,7 @@ from weakref import WeakValueDictionary
 from bunqueue_py._util.concurrency.locks import LEAF, make_lock
 from bunqueue_py.engines.interface import ClaimSpec, EventSubscription
 from bunqueue_py.engines.memory.engine import MemoryEngine
+from bunqueue_py.engines.memory.operations import MemoryOperations
 from bunqueue_py.engines.memory.ops import ack, locking, pull, push, start, workers
 from bunqueue_py.engines.memory.ops.control import queue_changes
 from bunqueue_py.engines.memory.ops.queries import query, wait
@@ -634,7 +635,7 @@ class PeerReaders:
         """The next jobs of `iter_jobs`. A page with fewer than `PAGE` jobs is the last."""
         if number not in self._iterators:
             locking.check_open(self._state)
-            self._iterators[number] = query.iter_jobs(self._state, queue, states)
+            self._iterators[number] = MemoryOperations(self._state).iter_jobs(queue, states)
         jobs = list(islice(self._iterators[number], PAGE))
         if len(jobs) < PAGE:
             del self._iterators[number]

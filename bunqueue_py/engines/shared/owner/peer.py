@@ -18,7 +18,7 @@ from bunqueue_py.config import ManagerConfig
 from bunqueue_py.engines.memory.engine import MemoryEngine
 from bunqueue_py.engines.memory.operations import MemoryOperations
 from bunqueue_py.engines.memory.ops import locking, stall_detection
-from bunqueue_py.engines.operations import RESULT_IF_ENDED, Operations, OutboxOperations
+from bunqueue_py.engines.operations import REPLAY, RESULT_IF_ENDED, Operations, OutboxOperations
 from bunqueue_py.engines.runtime.webhooks import Webhooks
 from bunqueue_py.engines.shared.add_request import ADD, pack_added, unpack_options
 from bunqueue_py.engines.shared.codec import Codec, Encoded
@@ -51,7 +51,7 @@ from bunqueue_py.errors import (
 
 _log = get_logger("bunqueue_py.share")
 
-OPERATIONS = Operations.__abstractmethods__ | OutboxOperations.__abstractmethods__
+OPERATIONS = Operations.__abstractmethods__ | OutboxOperations.__abstractmethods__ | REPLAY.keys()
 ENGINE_CALLS = "health", "next_due", "backup", "verify", "new_worker_name"
 """The methods of `Engine` that only the owner can answer."""
 _CLAIM = PeerRuns.claim.__name__

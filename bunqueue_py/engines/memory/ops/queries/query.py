@@ -1,36 +1,15 @@
-"""Reads jobs, counts and states, also page by page while jobs change."""
+"""Reads single jobs, counts and states."""
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
-from itertools import islice
+from collections.abc import Iterable, Sequence
+from functools import partial
 from typing import Any
 
-from bunqueue_py.engines.memory.ops.locking import changing, check_open, check_usable, look_up
+from bunqueue_py.engines.memory.ops.locking import check_open, look_up, read
 from bunqueue_py.engines.memory.ops.persistence import archive
-from bunqueue_py.engines.memory.ops.persistence.payloads import (
-    page_with_payloads,
-    with_payload,
-    with_payloads,
-)
+from bunqueue_py.engines.memory.ops.persistence.payloads import with_payload, with_payloads
 from bunqueue_py.engines.memory.ops.queues import get_or_create_queue
-from bunqueue_py.engines.memory.shard.pages import (
-    ACTIVE,
-    BLOCKED,
-    DEAD,
-    DELAYED,
-    DONE,
-    END,
-    GROUP_HEAPS,
-    GROUP_LANES,
-    HEAP,
-    LANE,
-    WALL_CLOCK,
-    Cursor,
-    first_page,
-    next_page,
-)
-from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.records import JobRecord
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.runtime.context import decode
@@ -38,6 +17,7 @@ from bunqueue_py.errors import ResultExpiredError
 from bunqueue_py.job import Job
 from bunqueue_py.model.job_record import COMPLETED, REMOVED, links_of
 from bunqueue_py.model.rows import RESULT_SIZE
+from bunqueue_py.model.selection import Load
 from bunqueue_py.types import JobCounts, JobState
 
 
@@ -87,13 +67,9 @@ def _find_job(state: State, job_id: str) -> Job | None:
                 return None
             # Another thread has just loaded the job from the file into memory, so look again.
             continue
-        queue = record.queue
-        with queue.lock:
-            check_usable(state, queue.shard)
-            if state.index.get(job_id) is record:
-                return snapshot_now(state, queue, record)
-        if not archive.file_keeps_completed(state):
-            return None
+        job = read(state, record.queue.shard, partial(_snapshot, state, record))
+        if job is not None or not archive.file_keeps_completed(state):
+            return job
 
 
 def get_by_custom_id(state: State, queue_name: str, custom_id: str) -> Job | None:
@@ -103,23 +79,28 @@ def get_by_custom_id(state: State, queue_name: str, custom_id: str) -> Job | Non
     queue = state.queues.get(queue_name)
     if queue is None:
         return None
-    with queue.lock:
-        check_usable(state, queue.shard)
+
+    def look(now: int) -> Job | None:
         record = queue.custom_ids.get(custom_id)
-        if record is None:
-            return None
-        job = snapshot_now(state, queue, record)
-    return with_payload(state, job)
+        return None if record is None else _snapshot(state, record, now)
+
+    return with_payload(state, read(state, queue.shard, look))
 
 
-def snapshot_now(state: State, queue: QueueState, record: JobRecord) -> Job:
-    """A snapshot with the job's present state. The shard's lock is held."""
-    job_state = queue.state_of(record, state.now(), state.wall())
-    return state.snapshot(record, job_state).detach()
+def _snapshot(state: State, record: JobRecord, now: int) -> Job | None:
+    """A snapshot with the job's present state; `None` if it has left memory. The lock is held."""
+    if state.index.get(record.id) is not record:
+        return None
+    return state.snapshot(record, record.queue.state_of(record, now, state.wall())).detach()
 
 
-def ids_ending_with(state: State, suffix: str, limit: int) -> list[str]:
-    return [job_id for job_id in list(state.index) if job_id.endswith(suffix)][:limit]
+def snapshots(state: State, records: Iterable[JobRecord], load: Load) -> list[Job]:
+    """Snapshots of the jobs that are still in memory. Reads no data from the file."""
+    return [
+        job.detach(with_data=load.includes(len(record.data)))
+        for record in records
+        if (job := read(state, record.queue.shard, partial(_snapshot, state, record))) is not None
+    ]
 
 
 def get_state(state: State, job_id: str) -> JobState:
@@ -147,9 +128,12 @@ def get_result(state: State, job_id: str) -> Any:
     except ResultExpiredError:
         if record is None:
             raise
-        with record.queue.lock:
-            if record.state == COMPLETED and state.results.get(job_id) is None:
-                raise
+
+        def is_evicted(now: int) -> bool:
+            return record.state == COMPLETED and state.results.get(job_id) is None
+
+        if read(state, record.queue.shard, is_evicted):
+            raise
     # another thread has retried or removed the job meanwhile
     return get_result(state, job_id)
 
@@ -167,52 +151,18 @@ def decode_result(state: State, job_id: str) -> Any:
     return decode(state.loads, data, f"the result of job {job_id}")
 
 
-def get_jobs(
-    state: State,
-    queue_name: str,
-    states: Sequence[JobState],
-    offset: int,
-    limit: int,
-    *,
-    newest_first: bool,
-    with_data: bool,
-) -> list[Job]:
-    queue = state.queues.get(queue_name)
-    if queue is None:
-        return []
-
-    def read_page() -> list[Job]:
-        with queue.lock:
-            check_usable(state, queue.shard)
-            now = state.now()
-            wall = state.wall()
-            records = queue.listing(states, now, wall, newest_first=newest_first)
-            return [
-                state.snapshot(record, queue.state_of(record, now, wall)).detach(
-                    with_data=with_data
-                )
-                for record in islice(records, offset, offset + limit)
-            ]
-
-    return page_with_payloads(state, read_page) if with_data else read_page()
-
-
 def counts(state: State, queue_name: str) -> JobCounts:
     queue = state.queues.get(queue_name)
     if queue is None:
         return JobCounts()
-    with queue.lock:
-        check_usable(state, queue.shard)
-        return queue.counts(state.now(), state.wall())
+    return read(state, queue.shard, lambda now: queue.counts(now, state.wall()))
 
 
 def counts_per_priority(state: State, queue_name: str) -> dict[int, int]:
     queue = state.queues.get(queue_name)
     if queue is None:
         return {}
-    with queue.lock:
-        check_usable(state, queue.shard)
-        return queue.counts_per_priority()
+    return read(state, queue.shard, lambda now: queue.counts_per_priority())
 
 
 def total_counts(state: State) -> JobCounts:
@@ -234,66 +184,3 @@ def queue_names(state: State) -> list[str]:
 
 def make_queue(state: State, name: str) -> None:
     get_or_create_queue(state, name)
-
-
-# -- page by page ----------------------------------------------------------------------------------
-
-
-PAGE = 500
-_SECTIONS = {
-    JobState.COMPLETED: {DONE},
-    JobState.FAILED: {DEAD},
-    JobState.WAITING_CHILDREN: {BLOCKED},
-    JobState.ACTIVE: {ACTIVE},
-    JobState.DELAYED: {DELAYED, WALL_CLOCK},
-    # A delayed job that is due counts as waiting or prioritized. These two states still need not
-    # search `DELAYED` and `WALL_CLOCK`, since `_first_cursor` first moves all due jobs out of them.
-    JobState.WAITING: {LANE, HEAP, GROUP_LANES, GROUP_HEAPS},
-    JobState.PRIORITIZED: {HEAP, GROUP_HEAPS},
-}
-
-
-def iter_jobs(state: State, queue_name: str, states: Sequence[JobState]) -> Iterator[Job]:
-    """Yields the queue's jobs in those states, page by page. Holds no lock between pages, and needs
-    memory for one page only."""
-    check_open(state)
-    queue = state.queues.get(queue_name)
-    if queue is None:
-        return
-    sections = {section for each in states for section in _SECTIONS[each]}
-    at = _first_cursor(state, queue)
-    while at.section != END:
-        if at.section not in sections:
-            at = at._replace(section=at.section + 1)
-            continue
-        page, at = _read_page(state, queue, at, states)
-        yield from with_payloads(state, page)
-
-
-def _first_cursor(state: State, queue: QueueState) -> Cursor:
-    """Makes all due delayed jobs ready, and returns the cursor for the first page of a listing.
-    Releases the lock after each batch of due jobs."""
-    while True:
-        with queue.lock, changing(state, queue.shard):
-            now = state.now()
-            moved = queue.promote_due(now, state.wall(), state.wall_lead_ms)
-            if moved:
-                queue.wake(moved, now)
-            cursor = first_page(queue)
-        if not moved:
-            return cursor
-
-
-def _read_page(
-    state: State, queue: QueueState, at: Cursor, states: Sequence[JobState]
-) -> tuple[list[Job], Cursor]:
-    with queue.lock, changing(state, queue.shard):
-        now = state.now()
-        wall = state.wall()
-        records, after = next_page(queue, at, PAGE)
-        with_states = [(record, queue.state_of(record, now, wall)) for record in records]
-        return list(
-            state.snapshot(record, job_state).detach()
-            for record, job_state in with_states
-            if job_state in states
-        ), after

@@ -1,34 +1,31 @@
-"""Operations for the command line and the dashboard: an overview of all queues, searches, recent
-flows. They hold a lock only to collect records, and examine the records afterwards."""
+"""Reads for the command line, the dashboard and maps: an overview of all queues, recent flows, and
+leftover jobs."""
 
 from __future__ import annotations
 
+import re
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
-from itertools import islice, product
+from collections.abc import Callable
+from itertools import islice
 
 from bunqueue_py.engines.memory.ops.control.queue_changes import limits_view
 from bunqueue_py.engines.memory.ops.counters import totals_of
-from bunqueue_py.engines.memory.ops.locking import check_open, check_usable
-from bunqueue_py.engines.memory.ops.persistence.payloads import matching
+from bunqueue_py.engines.memory.ops.locking import check_open, read
 from bunqueue_py.engines.memory.ops.queries import wait_reasons
-from bunqueue_py.engines.memory.ops.queries.query import snapshot_now
-from bunqueue_py.engines.memory.shard.copies import copy_newest
+from bunqueue_py.engines.memory.ops.queries.query import snapshots
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
-from bunqueue_py.engines.memory.shard.ready_queue import merged
 from bunqueue_py.engines.memory.shard.records import JobRecord
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.rules.explain import queue_obstacles
+from bunqueue_py.engines.rules.lost_jobs import was_lost
 from bunqueue_py.engines.runtime.worker_registry import WorkerEntry
 from bunqueue_py.engines.values import Found
-from bunqueue_py.job import Job
 from bunqueue_py.model.figures import QueueOverview, queue_overview
-from bunqueue_py.model.job_record import links_of
+from bunqueue_py.model.job_record import COMPLETED, PENDING, has_begun, links_of
 from bunqueue_py.model.links import UNLINKED, status_of, walk_up
 from bunqueue_py.model.minute_counts import last_hour
-from bunqueue_py.model.rows import INLINE_BYTES
-from bunqueue_py.model.search import ALL_JOBS, JobFilter, flow_roots
-from bunqueue_py.types import JobState
+from bunqueue_py.model.search import flow_roots
+from bunqueue_py.model.selection import Load
 
 
 def overview(state: State) -> list[QueueOverview]:
@@ -54,30 +51,32 @@ def _ready_since(queue: QueueState, now: int, wall: int) -> list[int]:
 
 def _overview_of(state: State, queue: QueueState, workers: list[WorkerEntry]) -> QueueOverview:
     loads = wait_reasons.living(state, workers)
-    with queue.lock:
-        check_usable(state, queue.shard)
-        now = state.now()
+
+    def look(now: int) -> Callable[[], QueueOverview]:
         wall = state.wall()
-        counts = queue.counts(now, wall)
         facts = wait_reasons.queue_facts(state, queue, loads)
-        paused_ms = queue.paused_ms
-        limits = None if queue.limits is None else limits_view(queue, now).status()
         hours = {} if queue.counters is None else queue.counters.recent_hours(totals_of(queue), now)
-        paused_groups = [] if queue.groups is None else list(queue.groups.paused)
         times_ms = _ready_since(queue, now, wall)
-    return queue_overview(
-        queue.name,
-        counts,
-        now - min(times_ms) if times_ms else None,
-        facts.paused,
-        paused_ms,
-        sum(entry.status.concurrency for entry in workers),
-        last_hour(hours, now),
-        obstacles=queue_obstacles(facts, wait_reasons.held_groups(state, queue)),
-        paused_groups=paused_groups,
-        limits=limits,
-        overdue=sum(load.overdue for load in loads),
-    )
+        paused_groups = [] if queue.groups is None else list(queue.groups.paused)
+        limits = None if queue.limits is None else limits_view(queue, now).status()
+        counts = queue.counts(now, wall)
+        paused_ms = queue.paused_ms
+        # The rest is computed after the lock is released.
+        return lambda: queue_overview(
+            queue.name,
+            counts,
+            now - min(times_ms) if times_ms else None,
+            facts.paused,
+            paused_ms,
+            sum(entry.status.concurrency for entry in workers),
+            last_hour(hours, now),
+            obstacles=queue_obstacles(facts, wait_reasons.held_groups(state, queue)),
+            paused_groups=paused_groups,
+            limits=limits,
+            overdue=sum(load.overdue for load in loads),
+        )
+
+    return read(state, queue.shard, look)()
 
 
 def chosen_queues(state: State, name: str | None) -> list[QueueState]:
@@ -86,35 +85,6 @@ def chosen_queues(state: State, name: str | None) -> list[QueueState]:
         return list(state.queues.copy().values())
     queue = state.queues.get(name)
     return [] if queue is None else [queue]
-
-
-def find_jobs(
-    state: State,
-    queue_name: str | None,
-    states: Sequence[JobState],
-    wanted: JobFilter,
-    offset: int,
-    limit: int,
-    look_at: int,
-) -> Found:
-    check_open(state)
-    needed = min(look_at, offset + limit) if wanted == ALL_JOBS else look_at
-    total = 0
-    streams = []
-    for queue, each in product(chosen_queues(state, queue_name), states):
-        with queue.lock:
-            check_usable(state, queue.shard)
-            now = state.now()
-            wall = state.wall()
-            if count := queue.count_listed(each, now, wall):
-                total += count
-                streams += copy_newest(queue, each, now, wall, needed)
-    records = islice(merged(streams, newest_first=True), needed)
-    looked_at = min(total, look_at)
-    # A job that changed its state meanwhile may be in two streams, so remove duplicates.
-    matches = list(dict.fromkeys(matching(state, records, wanted)))
-    jobs = [j for j in snapshots(state, matches[offset : offset + limit]) if j._state in states]
-    return jobs, looked_at if wanted == ALL_JOBS else len(matches), looked_at, total
 
 
 def recent_flows(state: State, limit: int, look_at: int) -> Found:
@@ -127,7 +97,12 @@ def recent_flows(state: State, limit: int, look_at: int) -> Found:
         except RuntimeError:  # another thread has added or deleted a job
             continue
     roots = flow_roots(records)
-    return snapshots(state, roots[:limit]), len(roots), len(records), max(total, len(records))
+    return (
+        snapshots(state, roots[:limit], Load.SHORT_DATA),
+        len(roots),
+        len(records),
+        max(total, len(records)),
+    )
 
 
 def dependents_above(state: State, job_id: str) -> dict[str, list[str]]:
@@ -140,14 +115,23 @@ def dependents_above(state: State, job_id: str) -> dict[str, list[str]]:
     return walk_up(job_id, lambda other: (i for i in waiting_for(other) if is_linked(i, other)))
 
 
-def snapshots(state: State, records: Iterable[JobRecord]) -> list[Job]:
-    """Snapshots of the jobs that still exist. Long data is left out."""
-    jobs = []
-    for record in records:
-        queue = record.queue
-        with queue.lock:
-            check_usable(state, queue.shard)
-            if state.index.get(record.id) is record:
-                job = snapshot_now(state, queue, record)
-                jobs.append(job.detach(with_data=len(record.data) <= INLINE_BYTES))
-    return jobs
+def leftover_ids(state: State, queue_name: str, custom_id: re.Pattern[str]) -> list[str]:
+    """Returns the ids of jobs from earlier `Task.map` calls that should be removed before a worker
+    starts. The pattern `custom_id` matches the custom ids of `map` jobs."""
+    queue = state.queues.get(queue_name)
+    if queue is None:
+        return []
+    by_custom_id = read(state, queue.shard, lambda now: queue.custom_ids.copy())
+    records = (by_custom_id[each] for each in filter(custom_id.fullmatch, by_custom_id))
+    return [record.id for record in records if _is_leftover(record)]
+
+
+def _is_leftover(record: JobRecord) -> bool:
+    # A resumed `Task.map` replaces leftover jobs, and reuses the others. A job that crashed or was
+    # retried is reused while it is unfinished, to keep its crash count or honour the retry. Once
+    # completed, it is a leftover: any later run of the program may have produced its result, so the
+    # result cannot be trusted.
+    extras = record.extras
+    if was_lost(extras) or (extras is not None and extras.last_retry_ms is not None):
+        return record.state == COMPLETED
+    return record.state == PENDING and not has_begun(record)

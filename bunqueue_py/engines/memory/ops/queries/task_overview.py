@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from itertools import islice
 from operator import attrgetter
 
-from bunqueue_py.engines.memory.ops.locking import check_open, check_usable
+from bunqueue_py.engines.memory.ops.locking import check_open, read
 from bunqueue_py.engines.memory.ops.queries.search import chosen_queues
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.records import JobRecord
@@ -32,16 +32,18 @@ def _count_state(
     state: State, queue: QueueState, job_state: JobState, tally: task_tally.TaskTally
 ) -> None:
     records: list[JobRecord] = []
-    with queue.lock:
-        check_usable(state, queue.shard)
-        now = state.now()
+
+    def copy(now: int) -> int:
         wall = state.wall()
         for source in _sources(queue, job_state, now, wall):
-            records += islice(source, task_tally.MAX_JOBS)
+            records.extend(islice(source, task_tally.MAX_JOBS))
         tally.partial |= len(records) < queue.count_listed(job_state, now, wall)
+        return now - wall
+
+    wall_shift_ms = read(state, queue.shard, copy)
     is_ready = job_state in (JobState.WAITING, JobState.PRIORITIZED)
     for record in records:
-        entered_ms = _ready_since(record, now - wall) if is_ready else record.entered_ms
+        entered_ms = _ready_since(record, wall_shift_ms) if is_ready else record.entered_ms
         tally.add_record(job_state, record, entered_ms)
 
 

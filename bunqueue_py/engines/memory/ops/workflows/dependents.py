@@ -4,7 +4,7 @@ applied by `dependencies.apply_effects` after the lock is released."""
 from __future__ import annotations
 
 from binascii import b2a_base64
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from typing import Any
 
 from bunqueue_py.engines.memory.ops.notify import emit
@@ -15,7 +15,7 @@ from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.records import JobRecord
 from bunqueue_py.engines.memory.shard.shard import Shard
 from bunqueue_py.engines.memory.state import State
-from bunqueue_py.model.job_record import BLOCKED, COMPLETED, FAILED, links_of
+from bunqueue_py.model.job_record import BLOCKED, COMPLETED, FAILED
 from bunqueue_py.model.links import (
     EDGES_A_ROW,
     EDGES_KIND,
@@ -25,7 +25,6 @@ from bunqueue_py.model.links import (
     TOMBSTONE_KIND,
     UNMET,
     Links,
-    dependencies_first,
     status_of,
 )
 from bunqueue_py.storage.base import longest_in_json
@@ -146,18 +145,6 @@ def note_effect(state: State, shard: Shard, effect: Effect, now: int | None = No
         shard.after.append(dependencies.apply_effects)  # type: ignore[arg-type]
     if due < state.alarm.due_ms:
         state.alarm.set(due)
-
-
-def in_retry_order(records: Iterable[JobRecord]) -> list[JobRecord]:
-    """Sorts dependencies before their dependents, because a job cannot be retried while its
-    dependency is still failed. Needs no lock."""
-    by_id = {record.id: record for record in records}
-    # `list()` copies each job's dependency ids atomically, so no lock is needed.
-    edges = {
-        job_id: [] if (links := links_of(record)) is None else list(links.edges)
-        for job_id, record in by_id.items()
-    }
-    return [by_id[job_id] for job_id in dependencies_first(edges)]
 
 
 def release_edges(state: State, queue: QueueState, record: JobRecord, links: Links) -> None:

@@ -13,94 +13,107 @@ begin
   return j;
 end $$;
 
-create or replace function _require_dead(j job) returns void language sql as $$
-  select _raise_about(j.id, 'JobStateError', 'job %s is not among the dead letters') where j.state <> 'failed'
+-- The SQL form of `Scope`. A job whose time of entry is in the future has entered before the clock was set back.
+create or replace function _is_in_scope(j job, scope jsonb) returns boolean language sql stable as $$
+  select j.queue = coalesce(scope->>'queue', j.queue)
+    and scope->'states' ? _seen_state(j.state, j.priority, j.run_at_ms)::text
+    and (j.entered_ms > (scope->>'until_ms')::bigint and j.entered_ms <= _now()) is not true
+    and not (scope->'skips' ? 'steps' and j.state <= 'active' and j.extras ? 'steps')
+    and not (scope->'skips' ? 'failure_call' and j.state <= 'active' and j.extras ? 'failed_job')
+    and not (scope->'skips' ? 'attempted' and j.attempts_made > 0)
+    and not (scope->'skips' ? 'cancelled' and j.state = 'failed' and j.extras#>>'{failure,0}' in ('cancelled', 'discarded'))
 $$;
 
-create or replace function remove_unstarted(job_id text) returns void language plpgsql as $$
+-- Locks the listed jobs. Returns the ids of those in the scope, in the list's order, and a `Refusal` for each other id.
+create or replace function _lock_in_scope(listed_ids jsonb, scope jsonb, out ids text[], out refused jsonb)
+language plpgsql as $$
 declare
-  j job := _find(job_id);
+  listed text[] := _texts(listed_ids);
 begin
-  if not _has_begun(j) and j.attempts_made = 0 then
-    perform remove_job(job_id, null);
-  end if;
+  with locked as materialized (
+    select id::text, _is_in_scope(job, scope) is_wanted,
+      case when queue = coalesce(scope->>'queue', queue) then _seen_state(state, priority, run_at_ms)::text end seen
+    from job where id = any(listed) order by job.id for update),
+  merged as (
+    select id, min(place) place, bool_or(is_wanted) is_wanted, min(seen) seen from (
+      select id collate "C", place, false is_wanted, null seen from unnest(listed) with ordinality l (id, place)
+      union all
+      select id, null, is_wanted, seen from locked) both_kinds
+    group by id)
+  select
+    coalesce(array_agg(id order by place) filter (where is_wanted), '{}'),
+    coalesce(jsonb_object_agg(id, jsonb_build_array(coalesce(seen, 'unknown'))) filter (where not is_wanted), '{}')
+  into ids, refused from merged;
 end $$;
 
-create or replace function remove_job(job_id text, queue_name text, only_dead boolean default false)
-returns void language plpgsql as $$
+-- Deletes jobs that are locked and not active, with an event for each.
+create or replace function _remove(ids text[]) returns void language plpgsql as $$
 declare
-  j job := _find(job_id, queue_name);
+  part record;
 begin
-  if only_dead then
-    perform _require_dead(j);
-  elsif j.state = 'active' then
-    perform _raise_about(job_id, 'JobStateError', 'job %s is active and cannot be removed; wait until it has finished');
-  elsif j.state < 'active' then
-    perform _note('left', j.queue);
-  end if;
-  perform _delete(array[job_id], true), _emit(j.queue, 'removed', job_id);
+  for part in
+    select queue, array_agg(id::text) ids, bool_or(state < 'active') were_pending from job where id = any(ids) group by queue
+  loop
+    if part.were_pending then
+      perform _note('left', part.queue);
+    end if;
+    perform _delete(part.ids, true);
+    if _is_heard(part.queue, 'removed') then
+      perform _emit_each(part.queue, 'removed', part.ids);
+    end if;
+  end loop;
 end $$;
 
--- Deletes the listed jobs that are still in one of the states, and returns their ids. An unfinished
--- job that has begun its steps, or is a failure call, is deleted only if the states include 'active'.
-create or replace function delete_jobs(listed_ids jsonb, states jsonb, remember boolean)
-returns text[] language plpgsql as $$
+create or replace function remove_jobs(listed_ids jsonb, scope jsonb, quietly boolean) returns jsonb language plpgsql as $$
+declare
+  chosen record := _lock_in_scope(listed_ids, scope);
+begin
+  if quietly then
+    perform _delete(chosen.ids, true);
+  else
+    perform _remove(chosen.ids);
+  end if;
+  return chosen.refused;
+end $$;
+
+-- Deletes the listed jobs in any state, keeps no outcomes, and returns how many there were.
+create or replace function delete_jobs(listed_ids jsonb) returns int language plpgsql as $$
 declare
   ids text[] := _texts(listed_ids);
 begin
-  ids := array(
-    select id from (
-      select id, entered_ms, arrival from job where id = any(ids) and states ? state::text
-        and (state > 'active' or states ? 'active' or not extras ?| array['steps', 'failed_job'])
-      order by id for update
-    ) locked order by entered_ms, arrival);
-  perform _delete(ids, remember);
-  return ids;
-end $$;
-
--- Locks the listed jobs, and returns the ids of those that are in the queue and in one of the states.
--- If `queue_name` is null, they may be in any queue.
-create or replace function _lock_selected(queue_name text, listed_ids jsonb, states jsonb)
-returns text[] language plpgsql as $$
-declare
-  ids text[] := _texts(listed_ids);
-begin
-  return array(
-    with locked as materialized (
-      select id, queue, state, priority, run_at_ms from job where id = any(ids) order by id for update)
-    select id from locked
-    where queue = coalesce(queue_name, queue) and states ? _seen_state(state, priority, run_at_ms)::text
-    order by array_position(ids, id::text));
-end $$;
-
-create or replace function remove_jobs(queue_name text, listed_ids jsonb, states jsonb)
-returns int language plpgsql as $$
-declare
-  ids text[] := _lock_selected(queue_name, listed_ids, states);
-begin
-  if cardinality(ids) > 0 and not states <@ '["completed", "failed"]' then
-    perform _note('left', queue_name);
-  end if;
-  perform _delete(ids, true);
-  if _is_heard(queue_name, 'removed') then
-    perform _emit_each(queue_name, 'removed', ids);
-  end if;
+  ids := array(select id from job where id = any(ids) order by id for update);
+  perform _delete(ids, false);
   return cardinality(ids);
 end $$;
 
-create or replace function cancel_jobs(queue_name text, listed_ids jsonb, states jsonb, error text)
-returns int language plpgsql as $$
+create or replace function cancel_jobs(listed_ids jsonb, scope jsonb, reason text, error text)
+returns jsonb language plpgsql as $$
 declare
-  done int := 0;
+  chosen record := _lock_in_scope(listed_ids, scope);
+  refused jsonb := chosen.refused;
   job_id text;
+  j job;
 begin
-  foreach job_id in array _lock_selected(queue_name, listed_ids, states) loop
-    -- The failure of an earlier job may have deleted this one.
-    continue when not exists (select from job where id = job_id);
-    done := done + cancel(job_id, queue_name, error)::int;
+  foreach job_id in array chosen.ids loop
+    select * into j from job where id = job_id;
+    -- The failure of an earlier job may have ended or deleted this one.
+    if not found or j.state > 'active' then
+      refused[job_id] := jsonb_build_array(coalesce(j.state::text, 'unknown'));
+      continue;
+    elsif j.state = 'active' then
+      j := _begin(j);
+    end if;
+    if reason = 'cancelled' then
+      perform _emit(j.queue, 'cancelled', j.id, jsonb_build_object('error', error));
+    end if;
+    if j.state = 'active' then
+      perform _fail_run(j, _failure(reason, error), 0);
+    else
+      perform _fail_for_good(j, _failure(reason, error));
+    end if;
   end loop;
   perform _drop_idle_losses();
-  return done;
+  return refused;
 end $$;
 
 create or replace function announce_deletions(queue_name text, event_type text, jobs bigint, were_pending boolean)
@@ -189,38 +202,12 @@ begin
   perform _settle_waiting(j, failure);
 end $$;
 
-create or replace function retry_job(job_id text, queue_name text, only_dead boolean default false, fresh boolean default false)
-returns void language plpgsql as $$
+create or replace function retry_jobs(listed_ids jsonb, scope jsonb, fresh boolean, reopens boolean, delays jsonb)
+returns jsonb language plpgsql as $$
 declare
-  j job := _find(job_id, queue_name);
-  rival text := _key_rival(j);
-  obstacle text := _retry_obstacle(j);
-begin
-  if only_dead then
-    perform _require_dead(j);
-  end if;
-  if j.state <= 'active' then
-    perform _raise_about(job_id, 'JobStateError', 'job %s is %s; only a failed or completed job can be retried',
-      _seen_state(j.state, j.priority, j.run_at_ms)::text);
-  elsif rival is not null then
-    perform _raise(_error('DuplicateJobError', format(
-      'job %s cannot run again: its deduplication key %L belongs to job %s now. Wait until that has ended, '
-      'remove it, or release the key', job_id, j.terms->>0, rival
-    ), jsonb_build_object('job_id', job_id, 'key', j.terms->0, 'owner', rival)));
-  elsif obstacle is not null then
-    perform _raise_about(job_id, 'JobStateError', 'job %s cannot be retried, because %s', obstacle);
-  end if;
-  perform _revive(j, fresh => fresh);
-end $$;
-
--- Retries the listed jobs that are still in the state `wanted`. Each retry uses the next of `delays`,
--- and the function stops when none is left. Returns how many jobs were retried. With `reopens`, a job
--- waits again for its retried dependencies.
-create or replace function retry_jobs(
-  listed_ids jsonb, wanted job_state, delays jsonb, reopens boolean, announce_skips boolean
-) returns int language plpgsql as $$
-declare
-  ids text[] := _texts(listed_ids);
+  listed text[] := _texts(listed_ids);
+  chosen record;
+  refused jsonb;
   done int := 0;
   job_id text;
   obstacle text;
@@ -229,26 +216,32 @@ begin
   if reopens then
     -- Lock the dependencies before their dependents, as a call that ends a dependency does.
     perform from job where state::text <> 'failed' and id = any(array(
-      select other from listed_edge where job = any(ids) and status in ('ignored', 'unlinked')
-      except select unnest(ids))) order by id for key share;
+      select other from listed_edge where job = any(listed) and status in ('ignored', 'unlinked')
+      except select unnest(listed))) order by id for key share;
   end if;
-  perform from job where id = any(ids) order by id for update;
-  foreach job_id in array ids loop
-    exit when delays->done is null;
+  chosen := _lock_in_scope(listed_ids, scope);
+  refused := chosen.refused;
+  foreach job_id in array chosen.ids loop
     select * into j from job where id = job_id;
-    continue when j.state is distinct from wanted;
+    if not found then
+      refused[job_id] := '["unknown"]';
+      continue;
+    end if;
     obstacle := _retry_obstacle(j);
     if obstacle is null then
       if reopens and j.has_edges then
         perform _reopen_edges(j.id);
       end if;
-      perform _revive(j, (delays->done)::bigint);
+      perform _revive(j, coalesce((delays->done)::bigint, 0), fresh => fresh);
       done := done + 1;
-    elsif announce_skips then
-      perform _emit(j.queue, 'dlq_skipped', j.id, jsonb_build_object('reason', obstacle));
+    else
+      refused[job_id] := jsonb_build_array(j.state, obstacle, j.terms->0, _key_rival(j));
+      if reopens then
+        perform _emit(j.queue, 'dlq_skipped', j.id, jsonb_build_object('reason', obstacle));
+      end if;
     end if;
   end loop;
-  return done;
+  return refused;
 end $$;
 
 -- Schedules a pending job to run `delay` from now. If the job waits in a step (a sleep, or for a
@@ -269,39 +262,30 @@ begin
   return true;
 end $$;
 
-create or replace function promote(job_id text, queue_name text) returns boolean language plpgsql as $$
+create or replace function promote_jobs(listed_ids jsonb, scope jsonb) returns jsonb language plpgsql as $$
 declare
-  j job := _find_waiting(job_id, queue_name, 'delayed', 'promoted: only a job that is delayed can be');
-  awaited_name text := j.extras#>>'{steps,1,1}';
+  chosen record := _lock_in_scope(listed_ids, scope);
+  refused jsonb := chosen.refused;
+  job_id text;
+  awaited_name text;
+  j job;
 begin
-  if j.extras#>>'{steps,1,0}' = 'signal' and j.run_at_ms > _now()
-      and (_find_step(job_id, 'signal', awaited_name)).status = 'open' then
-    perform _raise_about(job_id, 'JobStateError', 'job %s waits for the signal %L, and cannot be promoted: '
-      'signal() lets it continue, cancel() ends it', awaited_name);
-  end if;
-  return _reschedule(j, 0);
+  foreach job_id in array chosen.ids loop
+    select * into j from job where id = job_id;
+    if j.extras#>>'{steps,1,0}' = 'signal' then
+      awaited_name := j.extras#>>'{steps,1,1}';
+      if (_find_step(job_id, 'signal', awaited_name)).status = 'open' then
+        refused[job_id] := jsonb_build_array(j.state, null, null, null, awaited_name);
+        continue;
+      end if;
+    end if;
+    perform _reschedule(j, 0);
+  end loop;
+  return refused;
 end $$;
-
--- Promotes the `most` soonest jobs that are due after `after_ms` and have a `seq` of at most `last_seq`.
--- Returns their number, and the `after_ms` for the next call.
-create or replace function promote_jobs(queue_name text, after_ms bigint, last_seq bigint, most int)
-returns bigint[] language sql as $$
-  select array[count(_reschedule(j, 0)), min((j).run_at_ms) - 1] from (
-    select job j from job
-    where queue = queue_name and state = 'delayed' and run_at_ms > greatest(after_ms, _now())
-      and seq <= last_seq and not extras ? 'steps'
-    order by run_at_ms, seq limit most for no key update) soonest
-$$;
 
 create or replace function change_delay(job_id text, queue_name text, delay bigint) returns boolean language sql as $$
   select _reschedule(_find_waiting(job_id, queue_name, 'delayed', 'put off: only a job that waits can be'), delay)
-$$;
-
-create or replace function discard(job_id text, queue_name text) returns boolean language sql as $$
-  select _fail_for_good(
-    _find_waiting(job_id, queue_name, 'waiting-children', 'discarded: only a job that waits can be'),
-    _failure('discarded', 'discarded while it was pending'));
-  select true
 $$;
 
 create or replace function change_priority(job_id text, queue_name text, level int, lifo boolean)

@@ -1,0 +1,249 @@
+"""The calls that remove, retry, cancel and promote jobs, written once on the engines' operations.
+
+A call for one job turns the engine's refusal into an error. A bulk call first collects and orders
+the ids of all its jobs, and then changes them page by page. So it ends even if the queue is being
+filled, and other calls run between its pages. The engine skips a job that has changed meanwhile.
+
+Like an operation, each call runs in the owner of a shared file, as one request.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from itertools import islice
+
+from bunqueue_py.engines.operations import Operations, conditional, once, resent
+from bunqueue_py.engines.rules import errors
+from bunqueue_py.engines.values import Page, Refusal, Refusals
+from bunqueue_py.errors import JobNotFoundError
+from bunqueue_py.job import not_found_error
+from bunqueue_py.model import bulk
+from bunqueue_py.model.failure import DISCARDED, cancellation
+from bunqueue_py.model.search import ALL_JOBS, JobFilter
+from bunqueue_py.model.selection import NO_LIMIT, Load, Order, Scope, Trait, Window
+from bunqueue_py.model.state_words import (
+    FINISHED,
+    NOT_ACTIVE,
+    PENDING_STATES,
+    READY,
+    UNFINISHED,
+    WAITING_STATES,
+)
+from bunqueue_py.types import JobState
+
+_DEAD = (JobState.FAILED,)
+_DELAYED = (JobState.DELAYED,)
+_KEPT_BY_DRAIN: tuple[Trait, ...] = ("steps", "failure_call")
+
+
+class JobCalls(Operations):
+    """An engine's operations, with the calls that are built on them."""
+
+    # -- one job -------------------------------------------------------------------------------
+    # Each of these calls raises `JobNotFoundError`, also for a job of another queue.
+
+    @conditional
+    def remove_job(self, job_id: str, queue: str | None, /, *, only_dead: bool = False) -> None:
+        """Deletes a job. Raises `JobStateError` if it is active, or with `only_dead` if it is not a
+        dead letter."""
+        refused = self.remove_jobs([job_id], Scope(queue, _DEAD if only_dead else NOT_ACTIVE))
+        if self._refusal_of(job_id, refused):
+            raise errors.not_dead_error(job_id) if only_dead else errors.active_error(job_id)
+
+    @conditional
+    def retry_job(
+        self, job_id: str, queue: str | None, /, *, fresh: bool = False, only_dead: bool = False
+    ) -> None:
+        """Runs a finished job again, or with `only_dead` a dead letter. Raises `DuplicateJobError`
+        if an unfinished job has its deduplication key, and else `JobStateError` if it is
+        refused."""
+        scope = Scope(queue, _DEAD if only_dead else FINISHED)
+        if refusal := self._refusal_of(job_id, self.retry_jobs([job_id], scope, fresh=fresh)):
+            if only_dead and refusal.state is not JobState.FAILED:
+                raise errors.not_dead_error(job_id)
+            raise errors.retry_error(job_id, refusal)
+
+    @conditional
+    def cancel_job(self, job_id: str, queue: str | None, why: str | None, /) -> bool:
+        """Cancels a job. Returns False if it has finished."""
+        refused = self.cancel_jobs([job_id], Scope(queue, UNFINISHED), cancellation(why))
+        return self._refusal_of(job_id, refused) is None
+
+    @conditional
+    def discard_job(self, job_id: str, queue: str | None, /) -> bool:
+        """Permanently fails a job that waits, with the reason `discarded`. The job may have run
+        before. Raises `JobStateError` for an active or finished job."""
+        refused = self.cancel_jobs([job_id], Scope(queue, WAITING_STATES), DISCARDED)
+        if refusal := self._refusal_of(job_id, refused):
+            what = "discarded: only a job that waits can be"
+            raise errors.state_error(job_id, refusal.state, what)
+        return True
+
+    @conditional
+    def promote_job(self, job_id: str, queue: str | None, /) -> bool:
+        """Makes a delayed job ready. Returns False if it is ready. Raises `JobStateError` in any
+        other state, or if the job awaits a signal."""
+        refusal = self._refusal_of(job_id, self.promote_jobs([job_id], Scope(queue, _DELAYED)))
+        if refusal is None or refusal.state in READY:
+            return refusal is None
+        if refusal.signal is not None:
+            raise errors.awaits_signal_error(job_id, refusal.signal)
+        raise errors.state_error(
+            job_id, refusal.state, "promoted: only a job that is delayed can be"
+        )
+
+    def _refusal_of(self, job_id: str, refused: Refusals) -> Refusal | None:
+        refusal = refused.get(job_id)
+        if refusal is not None and refusal.state is JobState.UNKNOWN:
+            raise self._not_found_error(job_id)
+        return refusal
+
+    def _not_found_error(self, job_id: str) -> JobNotFoundError:
+        return not_found_error(job_id)
+
+    # -- many jobs -----------------------------------------------------------------------------
+
+    @resent
+    def remove_unstarted(self, job_ids: Sequence[str], /) -> None:
+        """Deletes those of the jobs that wait, and have stored no step and used no attempt."""
+        scope = Scope(None, WAITING_STATES, skips=("steps", "attempted"))
+        _in_pages(job_ids, lambda page: self.remove_jobs(page, scope))
+
+    @once
+    def drain(self, queue: str, /, *, delayed: bool) -> int:
+        """Deletes the ready jobs, and with `delayed` also the delayed jobs. Returns how many."""
+        scope = Scope(queue, PENDING_STATES if delayed else READY)
+        found = self._select_ids(scope, ALL_JOBS, Order.OLDEST)
+        ids = bulk.in_removal_order(found.ids, found.linked)
+        return len(self._remove_all(ids, scope._replace(skips=_KEPT_BY_DRAIN), "drained"))
+
+    @once
+    def clean(self, queue: str, age_ms: int, state: JobState, limit: int, /) -> list[str]:
+        """Deletes up to `limit` jobs that entered that state at least `age_ms` ago, oldest first.
+        Returns their ids."""
+        until_ms = self.now_ms() - age_ms
+        scope = Scope(queue, [state], until_ms, _KEPT_BY_DRAIN)
+        # The archived jobs have finished before all others.
+        archived = self._clean_archive(queue, until_ms, limit) if state == "completed" else []
+        limit -= len(archived)
+        ids = self._first_ids(scope, Order.OLDEST, limit, until_ms)
+        return self._remove_all(ids, scope, "cleaned", limit, archived)
+
+    def _clean_archive(self, queue: str, until_ms: int, limit: int, /) -> list[str]:
+        """Deletes up to `limit` completed jobs that `select` does not list, and returns their
+        ids."""
+        return []
+
+    @once
+    def purge_dead_letters(self, queue: str, wanted: JobFilter, /) -> int:
+        """Deletes the matching dead letters, and returns how many."""
+        began_ms = self.now_ms()
+        ids = self._select_ids(Scope(queue, _DEAD), wanted, Order.OLDEST).ids
+        return len(self._remove_all(ids, Scope(queue, _DEAD, began_ms), "cleaned"))
+
+    def _remove_all(
+        self,
+        ids: Iterable[str],
+        scope: Scope,
+        event: str,
+        limit: int = NO_LIMIT,
+        earlier: Sequence[str] = (),
+    ) -> list[str]:
+        """Deletes the jobs, and emits one event for them and the `earlier` ones together."""
+        removed = [
+            *earlier,
+            *_in_pages(ids, lambda page: self.remove_jobs(page, scope, quietly=True), limit),
+        ]
+        if removed:
+            assert scope.queue is not None
+            were_unfinished = scope.states[0] not in FINISHED
+            self.announce_removal(scope.queue, event, len(removed), were_unfinished)
+        return removed
+
+    @once
+    def promote_all(self, queue: str, limit: int | None, /) -> int:
+        """Makes up to `limit` delayed jobs ready, soonest first, and returns how many. A job that
+        is delayed again during the call keeps its delay."""
+        most = NO_LIMIT if limit is None else limit
+        began_ms = self.now_ms()
+        scope = Scope(queue, _DELAYED, skips=("steps",))
+        ids = self._first_ids(scope, Order.SOONEST, most, began_ms)
+        unchanged = scope._replace(until_ms=began_ms)
+        return len(_in_pages(ids, lambda page: self.promote_jobs(page, unchanged), most))
+
+    @once
+    def retry_completed(self, queue: str, limit: int | None, /) -> int:
+        """Runs up to `limit` completed jobs again, oldest first, and returns how many."""
+        most = NO_LIMIT if limit is None else limit
+        began_ms = self.now_ms()
+        scope = Scope(queue, [JobState.COMPLETED])
+        ids = self._first_ids(scope, Order.OLDEST, most, began_ms)
+        unchanged = scope._replace(until_ms=began_ms)
+        return len(_in_pages(ids, lambda page: self.retry_jobs(page, unchanged), most))
+
+    @once
+    def retry_dead_letters(
+        self,
+        queue: str | None,
+        wanted: JobFilter,
+        /,
+        *,
+        skip_cancelled: bool,
+        spread_ms: int = 0,
+        limit: int | None = None,
+    ) -> int:
+        """Retries up to `limit` matching dead letters, and returns how many. Dependencies come
+        first, and otherwise the oldest. The jobs of each queue become ready at even intervals over
+        `spread_ms`. The queue `None` means all queues."""
+        began_ms = self.now_ms()
+        scope = Scope(queue, _DEAD, skips=("cancelled",) if skip_cancelled else ())
+        found = {
+            name: self._select_ids(scope._replace(queue=name), wanted, Order.OLDEST)
+            for name in (self.queue_names() if queue is None else [queue])
+        }
+        linked = {job_id: each for page in found.values() for job_id, each in page.linked.items()}
+        batches = bulk.retry_batches_by_queue(
+            {name: each.ids for name, each in found.items()}, linked
+        )
+        done = Counter[str]()
+        for name, batch in batches:
+
+            def retry(page: Sequence[str], name: str = name) -> Refusals:
+                places = range(done[name], done[name] + len(page)) if spread_ms else ()
+                delays_ms = [spread_ms * place // len(found[name].ids) for place in places]
+                refused = self.retry_jobs(
+                    page, scope._replace(until_ms=began_ms), reopens=True, delays_ms=delays_ms
+                )
+                done[name] += len(page) - len(refused)
+                return refused
+
+            _in_pages(batch, retry, NO_LIMIT if limit is None else limit - done.total())
+        return done.total()
+
+    def _select_ids(
+        self, scope: Scope, wanted: JobFilter, order: Order, limit: int = NO_LIMIT
+    ) -> Page:
+        return self.select(scope, wanted, Window(order, Load.IDS, limit=limit))
+
+    def _first_ids(self, scope: Scope, order: Order, limit: int, until_ms: int) -> Iterator[str]:
+        """Yields the ids of the first `limit` jobs. If the caller needs more, because some of them
+        were skipped, goes on with the other jobs that had entered their state by `until_ms`."""
+        ids = self._select_ids(scope, ALL_JOBS, order, limit).ids
+        yield from ids
+        if len(ids) == limit:
+            others = self._select_ids(scope._replace(until_ms=until_ms), ALL_JOBS, order).ids
+            tried = set(ids)
+            yield from (job_id for job_id in others if job_id not in tried)
+
+
+def _in_pages(
+    job_ids: Iterable[str], change: Callable[[Sequence[str]], Refusals], limit: int = NO_LIMIT
+) -> list[str]:
+    """Changes jobs until `limit` of them are changed, and returns the ids of those."""
+    remaining = iter(job_ids)
+    changed: list[str] = []
+    while page := list(islice(remaining, min(bulk.BATCH, limit - len(changed)))):
+        refused = change(page)
+        changed += [job_id for job_id in page if job_id not in refused] if refused else page
+    return changed

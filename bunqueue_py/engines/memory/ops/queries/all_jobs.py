@@ -1,0 +1,78 @@
+"""Reads all jobs of a queue in pages while they change, and needs memory for one page only."""
+
+from __future__ import annotations
+
+from bunqueue_py.engines.memory.ops.locking import DEFER, NO_WAIT, transact
+from bunqueue_py.engines.memory.ops.persistence.payloads import with_payloads
+from bunqueue_py.engines.memory.shard import pages
+from bunqueue_py.engines.memory.shard.pages import (
+    ACTIVE,
+    BLOCKED,
+    DEAD,
+    DELAYED,
+    DONE,
+    END,
+    GROUP_HEAPS,
+    GROUP_LANES,
+    HEAP,
+    LANE,
+    WALL_CLOCK,
+)
+from bunqueue_py.engines.memory.shard.queue_state import QueueState
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.engines.values import Page
+from bunqueue_py.job import Job
+from bunqueue_py.model.selection import Cursor, Scope
+from bunqueue_py.types import JobState
+
+PAGE = 500
+_SECTIONS = {
+    JobState.COMPLETED: {DONE},
+    JobState.FAILED: {DEAD},
+    JobState.WAITING_CHILDREN: {BLOCKED},
+    JobState.ACTIVE: {ACTIVE},
+    JobState.DELAYED: {DELAYED, WALL_CLOCK},
+    # A delayed job that is due counts as waiting or prioritized. These two states still need not
+    # search `DELAYED` and `WALL_CLOCK`, since `_first_position` first moves all due jobs out of
+    # them.
+    JobState.WAITING: {LANE, HEAP, GROUP_LANES, GROUP_HEAPS},
+    JobState.PRIORITIZED: {HEAP, GROUP_HEAPS},
+}
+
+
+def read_page(state: State, scope: Scope, cursor: Cursor | None) -> Page:
+    """`select` for `Order.ANY`."""
+    queue = state.queues.get(scope.queue or "")
+    if queue is None:
+        return Page()
+    sections = {section for each in scope.states for section in _SECTIONS[each]}
+    at = _first_position(state, queue) if cursor is None else pages.Cursor(*cursor)
+    while at.section not in sections:
+        if at.section == END:
+            return Page()
+        at = at._replace(section=at.section + 1)
+
+    def look(now: int) -> tuple[list[Job], pages.Cursor]:
+        wall = state.wall()
+        records, after = pages.next_page(queue, at, PAGE)
+        with_states = ((record, queue.state_of(record, now, wall)) for record in records)
+        jobs = [state.snapshot(r, each).detach() for r, each in with_states if each in scope.states]
+        return jobs, after
+
+    # The search rotates a lane for a moment, which must be repaired if it is interrupted.
+    jobs, after = transact(state, queue.shard, look, DEFER)
+    return Page(with_payloads(state, jobs), cursor=tuple(after))
+
+
+def _first_position(state: State, queue: QueueState) -> pages.Cursor:
+    """Makes all due jobs ready, a batch at a time, and returns where a listing begins."""
+
+    def promote_batch(now: int) -> pages.Cursor | None:
+        if moved := queue.promote_due(now, state.wall(), state.wall_lead_ms):
+            queue.wake(moved, now)
+            return None
+        return pages.first_page(queue)
+
+    while (position := transact(state, queue.shard, promote_batch, NO_WAIT)) is None:
+        pass
+    return position

@@ -1,0 +1,269 @@
+"""`select` and the other reads of many jobs. A search holds the lock only to copy lists of records,
+because running Python code for each of a million jobs would make adds wait."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from functools import partial
+from heapq import merge
+from itertools import chain, islice, takewhile
+from operator import attrgetter, itemgetter
+
+from bunqueue_py.engines.memory.ops.locking import read
+from bunqueue_py.engines.memory.ops.persistence.payloads import matching, page_with_payloads
+from bunqueue_py.engines.memory.ops.queries import all_jobs
+from bunqueue_py.engines.memory.ops.queries.query import snapshots
+from bunqueue_py.engines.memory.ops.queries.search import chosen_queues
+from bunqueue_py.engines.memory.shard.copies import LARGE, copy_finished, copy_newest, copy_soonest
+from bunqueue_py.engines.memory.shard.queue_state import QueueState
+from bunqueue_py.engines.memory.shard.ready_queue import Stamped, merged
+from bunqueue_py.engines.memory.shard.records import JobRecord
+from bunqueue_py.engines.memory.state import State
+from bunqueue_py.engines.values import DeadLetterStats, Page, dead_letter_stats_of
+from bunqueue_py.job import Job
+from bunqueue_py.model.job_record import FAILED, PENDING
+from bunqueue_py.model.search import ALL_JOBS, CauseCount, JobFilter, count_causes
+from bunqueue_py.model.selection import (
+    NO_LIMIT,
+    Cursor,
+    Load,
+    Order,
+    Scope,
+    Window,
+    linked_among,
+    take,
+)
+from bunqueue_py.model.state_words import FINISHED
+from bunqueue_py.types import JobState
+
+_Keep = Callable[[JobRecord], bool] | None
+_Copy = Callable[[QueueState, JobState, int, int], Iterable[Iterator[Stamped]]]
+_position = itemgetter(0, 1)
+
+
+def count(state: State, queue_name: str | None, states: Sequence[JobState]) -> int:
+    def count_in(queue: QueueState, now: int) -> int:
+        return sum(queue.count_listed(each, now, state.wall()) for each in states)
+
+    queues = chosen_queues(state, queue_name)
+    return sum(read(state, queue.shard, partial(count_in, queue)) for queue in queues)
+
+
+def select(state: State, scope: Scope, wanted: JobFilter, window: Window) -> Page:
+    if window.order is Order.ANY:
+        return all_jobs.read_page(state, scope, window.cursor)
+    if window.is_plain_page(scope, wanted):
+        return Page(_with_load(state, window, partial(_plain_page, state, scope, window)))
+    has_other_terms = wanted != wanted.labels()
+    records, matches, is_cut_short, last = take(
+        window,
+        _candidates(state, scope, wanted, window),
+        (lambda some: matching(state, some, wanted)) if has_other_terms else iter,
+    )
+    cursor = None if last is None else (_time_of(state, last, window.order), last.id)
+    if window.load is Load.IDS:
+        ids = list(map(attrgetter("id"), records))
+        return Page((), ids, linked_among(records), matches, is_cut_short, cursor)
+
+    def read_jobs() -> list[Job]:
+        jobs = snapshots(state, records, window.load)
+        return [job for job in jobs if job._state in scope.states]
+
+    return Page(_with_load(state, window, read_jobs), (), {}, matches, is_cut_short, cursor)
+
+
+def _with_load(state: State, window: Window, read_jobs: Callable[[], list[Job]]) -> list[Job]:
+    return page_with_payloads(state, read_jobs) if window.load is Load.DATA else read_jobs()
+
+
+def _plain_page(state: State, scope: Scope, window: Window) -> list[Job]:
+    def look(queue: QueueState, now: int) -> list[Job]:
+        wall = state.wall()
+        records = queue.listing(scope.states, now, wall, newest_first=window.order is Order.NEWEST)
+        return [
+            state.snapshot(record, queue.state_of(record, now, wall)).detach(
+                with_data=window.load.includes(len(record.data))
+            )
+            for record in islice(records, window.offset, window.end)
+        ]
+
+    queues = chosen_queues(state, scope.queue)
+    return [job for queue in queues for job in read(state, queue.shard, partial(look, queue))]
+
+
+def _time_of(state: State, record: JobRecord, order: Order) -> int:
+    """The time by which the record is sorted, on the engine's clock."""
+    now = state.now()
+    extras = record.extras
+    is_by_wall_clock = extras is not None and extras.by_wall_clock
+    due_ms = record.run_at_ms + (now - state.wall() if is_by_wall_clock else 0)
+    if order is Order.SOONEST:
+        return due_ms
+    return (
+        max(record.entered_ms, due_ms)
+        if record.state == PENDING and due_ms <= now
+        else record.entered_ms
+    )
+
+
+# -- the candidates --------------------------------------------------------------------------------
+
+
+def _candidates(
+    state: State, scope: Scope, wanted: JobFilter, window: Window
+) -> Iterable[JobRecord]:
+    """The jobs in the scope that have the filter's labels, in order. Each comes once."""
+    labels = wanted.labels()
+    needed = window.needed(wanted)
+    keep: _Keep = None
+    if scope.skips:
+        keep = lambda record: not scope.is_skipped(record)  # noqa: E731
+    is_from_start = window.cursor is None and (
+        scope.until_ms is None or window.order is Order.OLDEST
+    )
+    if labels == ALL_JOBS and is_from_start and needed <= LARGE + 1:
+        # Most calls need only the first jobs, and must not pay for a copy of the whole backlog.
+        first = list(islice(_first(state, scope, window.order, needed), needed))
+        kept = list(dict.fromkeys(filter(keep, first)))
+        if len(first) < needed or len(kept) == needed:
+            return kept
+    if labels != ALL_JOBS:
+        keep = labels.has_labels if keep is None else partial(_passes_both, labels.has_labels, keep)
+    return _all(state, scope, window, keep)
+
+
+def _passes_both(
+    one: Callable[[JobRecord], bool], other: Callable[[JobRecord], bool], record: JobRecord
+) -> bool:
+    return one(record) and other(record)
+
+
+def _copies(state: State, scope: Scope, copy: _Copy) -> list[Iterator[Stamped]]:
+    """Calls `copy` for each queue and state, each time under the queue's lock."""
+
+    def look(queue: QueueState, job_state: JobState, now: int) -> list[Iterator[Stamped]]:
+        wall = state.wall()
+        return list(
+            copy(queue, job_state, now, wall) if queue.count_listed(job_state, now, wall) else ()
+        )
+
+    return [
+        stream
+        for queue in chosen_queues(state, scope.queue)
+        for each in scope.states
+        for stream in read(state, queue.shard, partial(look, queue, each))
+    ]
+
+
+def _first(state: State, scope: Scope, order: Order, needed: int) -> Iterator[JobRecord]:
+    """Yields at least the first `needed` jobs in the scope's queue and states."""
+    until_ms = NO_LIMIT if scope.until_ms is None else scope.until_ms
+
+    def copy_oldest(
+        queue: QueueState, each: JobState, now: int, wall: int
+    ) -> Iterator[Iterator[Stamped]]:
+        # Read the times under the lock. Later, a job that has moved on would end its stream.
+        for stream in queue.streams(each, now, wall, newest_first=False):
+            yield iter(list(takewhile(lambda entry: entry[0] <= until_ms, islice(stream, needed))))
+
+    copies: dict[Order, _Copy] = {
+        Order.OLDEST: copy_oldest,
+        Order.NEWEST: partial(copy_newest, needed=needed),
+        Order.SOONEST: partial(copy_soonest, needed=needed),
+    }
+    return merged(_copies(state, scope, copies[order]), newest_first=order is Order.NEWEST)
+
+
+def _all(state: State, scope: Scope, window: Window, keep: _Keep) -> Iterable[JobRecord]:
+    """Iterates over a copy of all jobs in the scope for which `keep` holds."""
+    order = window.order
+    until_ms = scope.until_ms
+    queues = chosen_queues(state, scope.queue)
+    if (
+        order is Order.OLDEST
+        and len(queues) == len(scope.states) == 1
+        and scope.states[0] in FINISHED
+    ):
+        # These jobs are kept in one list, which is in order already.
+        finished = read(
+            state, queues[0].shard, lambda now: copy_finished(queues[0], scope.states[0])
+        )
+        return _entered_by(until_ms, filter(keep, finished))
+    if order is Order.SOONEST:
+        streams = _copies(state, scope, partial(copy_soonest, needed=NO_LIMIT, keep=keep))
+        entries = _after(merge(*streams, key=_position), window.cursor, 1)
+        return _entered_by(until_ms, map(itemgetter(2), entries))
+    streams = _copies(state, scope, partial(copy_newest, needed=NO_LIMIT))
+    if keep is not None:
+        streams = [(entry for entry in stream if keep(entry[2])) for stream in streams]
+    # `merge` breaks ties by a stream's position, so this order is the reverse of the oldest first.
+    entries = _after(merge(*reversed(streams), key=_position, reverse=True), window.cursor, -1)
+    if until_ms is not None:
+        entries = (entry for entry in entries if entry[0] <= until_ms)
+    records = _distinct(map(itemgetter(2), entries))
+    return records if order is Order.NEWEST else reversed(list(records))
+
+
+def _entered_by(until_ms: int | None, records: Iterable[JobRecord]) -> Iterable[JobRecord]:
+    return records if until_ms is None else (r for r in records if r.entered_ms <= until_ms)
+
+
+def _after(entries: Iterable[Stamped], cursor: Cursor | None, sign: int) -> Iterable[Stamped]:
+    """The entries after the cursor. `sign` is 1 if their times rise, and -1 if they fall."""
+    if cursor is None:
+        return entries
+    at_ms, job_id = cursor
+
+    def later() -> Iterator[Stamped]:
+        ties: list[Stamped] = []
+        for entry in entries:
+            if (entry[0] - at_ms) * sign > 0:
+                yield from ties
+                ties.clear()
+                yield entry
+            elif entry[2].id == job_id:
+                ties.clear()
+            elif entry[0] == at_ms:
+                ties.append(entry)
+        yield from ties
+
+    return later()
+
+
+def _distinct(records: Iterable[JobRecord]) -> Iterator[JobRecord]:
+    """Leaves out duplicates. A job can appear twice if its state changed between two copies.
+
+    The ids that were seen are spread over many dicts, because one dict of a million ids would hold
+    the GIL for too long while it grows or is freed.
+    """
+    # Unlike a set, a dict of strings costs the garbage collector no time.
+    seen: list[dict[str, None]] = [{} for _ in range(64)]
+    for record in records:
+        job_id = record.id
+        part = seen[hash(job_id) & 63]
+        if job_id not in part:
+            part[job_id] = None
+            yield record
+    for part in seen:
+        part.clear()
+
+
+# -- dead letters ----------------------------------------------------------------------------------
+
+
+def _dead_letters(state: State, queue_name: str | None) -> Iterator[JobRecord]:
+    return chain.from_iterable(
+        read(state, queue.shard, partial(lambda dead, now: dead.copy(), queue.dead))
+        for queue in chosen_queues(state, queue_name)
+    )
+
+
+def dead_letter_stats(state: State, queue_name: str) -> DeadLetterStats:
+    return dead_letter_stats_of(_dead_letters(state, queue_name))
+
+
+def dead_letter_causes(state: State, queue_name: str | None, wanted: JobFilter) -> list[CauseCount]:
+    records = _dead_letters(state, queue_name)
+    if wanted != ALL_JOBS:
+        records = matching(state, records, wanted)
+    return count_causes(record for record in records if record.state == FAILED)
