@@ -19,6 +19,7 @@ from bunqueue_py import (
     StorageLockedError,
 )
 from bunqueue_py.engines.postgres.schema import CURRENT
+from bunqueue_py.storage.postgres import read_only_copy
 from bunqueue_py.storage.sqlite import ownership
 from tests.engines.postgres import tools
 from tests.support.waiting import TIMEOUT, until
@@ -289,6 +290,16 @@ def test_readers_do_not_migrate_a_schema_and_keep_their_rights(
             with QueueManager(url) as manager:
                 manager.signal(job_id, "go")
             assert [step.name for step in reader.job_steps(job_id)] == ["go"]
+
+
+def test_reading_commands_show_the_worker_of_a_release_that_reports_less(package_of, url, run):
+    with old_process(package_of("0.5"), url, WORKER_PROGRAM) as (worker, _):
+        assert ask(worker) == "running"
+        with QueueManager(read_only_copy(PostgresStorage(url))) as reader:
+            until(reader.workers.list, "the worker has reported")
+        with old_process(package_of("0.5"), url, POSTGRES_PROGRAM) as (_, waiting_id):
+            for command in (["status"], ["health"], ["workers"], ["job", waiting_id]):
+                assert run("--at", url, *command)[0] == 0
 
 
 def test_a_reading_command_asks_for_the_upgrade_of_the_first_schema(package_of, url, run):

@@ -7,7 +7,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from bunqueue_py.engines.postgres.ops import query
-from bunqueue_py.engines.postgres.replies import QueueRow, WorkerRow
+from bunqueue_py.engines.postgres.replies import QueueRow, WorkerRow, worker_row
 from bunqueue_py.engines.postgres.rows import record_of
 from bunqueue_py.engines.rules import explain
 from bunqueue_py.engines.rules.errors import not_visible_error
@@ -85,7 +85,7 @@ def _workers_of(engine: PostgresEngine, queue: str) -> list[explain.WorkerLoad]:
     if not engine.runs_threads:  # Without threads there is no regular pulse.
         engine.session.report_workers()
     rows = engine.db.value(_LIVING_WORKERS, queue, context.periods.worker_stale_after)
-    loads = {row["id"]: _reported_load(row) for row in rows}
+    loads = {row["id"]: _reported_load(worker_row(row)) for row in rows}
     for entry in context.workers.of_queue(queue):
         if load := loads.get(entry.id):
             status = entry.status
