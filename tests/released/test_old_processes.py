@@ -6,7 +6,8 @@ import os
 import signal
 import subprocess
 import sys
-from concurrent.futures import ThreadPoolExecutor
+import threading
+from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import contextmanager
 
 import pytest
@@ -18,9 +19,12 @@ from bunqueue_py import (
     StorageError,
     StorageLockedError,
 )
+from bunqueue_py.clock import SystemClock
 from bunqueue_py.engines.postgres.schema import CURRENT
+from bunqueue_py.engines.shared import sharing
 from bunqueue_py.storage.postgres import read_only_copy
 from bunqueue_py.storage.sqlite import ownership
+from bunqueue_py.storage.sqlite import storage as storage_module
 from tests.engines.postgres import tools
 from tests.support.waiting import TIMEOUT, until
 
@@ -104,6 +108,16 @@ url, run, role = tools.url, tools.run, tools.role
 @pytest.fixture(scope="module")
 def old_package(package_of):
     return package_of(RELEASE)
+
+
+class SkippingClock(SystemClock):
+    """A clock on which the waits of an opening can be made to pass at once."""
+
+    skipped_ms = 0
+
+    def effort(self):
+        elapsed_ms, *rest = super().effort()
+        return elapsed_ms + self.skipped_ms, *rest
 
 
 @contextmanager
@@ -228,6 +242,42 @@ def test_a_stale_count_of_peers_only_delays_the_migration(old_package, path, cap
         with QueueManager(path, share=True) as manager:
             assert [job.data for job in manager.get_jobs("q")] == ["kept"]
     assert caplog.text.count("may still be running") == 1
+
+
+def test_the_wait_for_old_processes_counts_as_neither_a_timeout_nor_a_slow_load(
+    old_package, path, caplog, monkeypatch
+):
+    with old_process(old_package, path) as (owner, _), old_process(old_package, path) as (peer, _):
+        add(peer, "kept")
+        peer.send_signal(signal.SIGSTOP)
+        owner.kill()
+    clock = SkippingClock()
+    is_loading, may_load = threading.Event(), threading.Event()
+    migrate = storage_module.migrate
+
+    def migrate_later(*args):
+        is_loading.set()
+        may_load.wait(TIMEOUT)
+        return migrate(*args)
+
+    def open_and_count():
+        storage = SqliteStorage(path, lock_timeout=10 * TIMEOUT)
+        with QueueManager(storage, share=True, clock=clock) as manager:
+            return manager.counts().waiting
+
+    monkeypatch.setattr(ownership, "OLDER_PEERS_MS", 20 * TIMEOUT * 1000)
+    monkeypatch.setattr(sharing, "SLOW_LOAD_MS", 10 * TIMEOUT * 1000)
+    monkeypatch.setattr(storage_module, "migrate", migrate_later)
+    with ThreadPoolExecutor(2) as pool:
+        openings = [pool.submit(open_and_count) for _ in range(2)]
+        until(lambda: caplog.text.count("may still be running") == 2, "both managers wait")
+        clock.skipped_ms = ownership.OLDER_PEERS_MS
+        assert is_loading.wait(TIMEOUT)
+        # The other manager finds an owner that does not listen yet, and must keep trying.
+        wait(openings, timeout=0.5)
+        may_load.set()
+        assert [opening.result(TIMEOUT) for opening in openings] == [1, 1]
+    assert "to load" not in caplog.text
 
 
 def ask(process, line=""):

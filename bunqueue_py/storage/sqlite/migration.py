@@ -9,7 +9,7 @@ from bunqueue_py._util.loggers import get_logger
 from bunqueue_py._util.reprs import shown
 from bunqueue_py.clock import Clock
 from bunqueue_py.errors import StorageError
-from bunqueue_py.storage.sqlite import database
+from bunqueue_py.storage.sqlite import database, ownership
 from bunqueue_py.storage.sqlite.connection import (
     SQLITE_ERRORS,
     Connection,
@@ -20,7 +20,7 @@ from bunqueue_py.storage.sqlite.connection import (
 )
 from bunqueue_py.storage.sqlite.journal import apply_unsaved_changes
 from bunqueue_py.storage.sqlite.migration_steps import STEPS
-from bunqueue_py.storage.sqlite.ownership import Ownership
+from bunqueue_py.storage.sqlite.ownership import Ownership, is_locked, read_owner
 from bunqueue_py.storage.sqlite.paths import usable_path
 from bunqueue_py.storage.sqlite.unflushed import UnflushedPaths
 
@@ -35,6 +35,13 @@ def is_outdated(path: str) -> bool:
             with closing(connect_immutable(path)) as connection:
                 return 0 < read_header(connection).version < database.VERSION
     return False
+
+
+def wait_before_opening_ms(path: str) -> int:
+    """How long an opening that begins now will leave the file to processes of an older release."""
+    lock_path = f"{path}.lock"
+    waits = read_owner(lock_path).peers and not is_locked(lock_path) and is_outdated(path)
+    return ownership.OLDER_PEERS_MS if waits else 0
 
 
 def backup_path(path: str, version: int) -> str:
@@ -87,9 +94,9 @@ def upgrade(paths: UnflushedPaths, clock: Clock) -> int:
     database.check_header(header, path)
     if header.version == database.VERSION:
         return header.version
-    ownership = Ownership.take_offline(usable_path(path), clock, is_outdated=is_outdated)
+    owned = Ownership.take_offline(usable_path(path), clock, is_outdated=is_outdated)
     try:
         with closing(database.open_database(path, create=False).connection) as connection:
             return migrate(connection, paths)
     finally:
-        ownership.release()
+        owned.release()
