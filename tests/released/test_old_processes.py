@@ -322,6 +322,14 @@ def test_the_migration_waits_until_the_lock_of_a_killed_process_has_expired(
         assert manager.pull("q", timeout=TIMEOUT).id == job_id
 
 
+def test_the_refusal_says_how_long_the_lock_of_a_killed_process_lasts(old_package, url):
+    program = PULLING_PROGRAM.replace("lock_duration=3", "lock_duration=3600")
+    with old_process(old_package, url, program) as (_, job_id):
+        pass
+    with pytest.raises(StorageError, match=rf"{job_id} for another 3\d{{3}} s.*locks have expired"):
+        QueueManager(PostgresStorage(url, timeout=1))
+
+
 def test_readers_do_not_migrate_a_schema_and_keep_their_rights(
     old_package, url, run, sql, schema, role
 ):

@@ -99,9 +99,12 @@ where granted and datname = current_database() and pid <> pg_backend_pid()
 # for the migration, and then start a job. The query must work on every version of the schema.
 _OLDER_WORK = """
 select description from (
-  select format('a process of an older release holds the lock of job %s', id)
+  select format(
+    'a process of an older release holds the lock of job %s for another %s s',
+    id, ceil((expires_ms - _now()) / 1000.0))
   from queue q, lateral (
-    select id from job where queue = q.name and state = 'active' and arrival > 0
+    select id, coalesce(beat_ms + lease_ms, due_ms) expires_ms
+    from job where queue = q.name and state = 'active' and arrival > 0
       and coalesce(beat_ms + lease_ms, due_ms) > _now() limit 1) running
   union all
   select format('the worker %s of an older release is running', w.id)
@@ -319,7 +322,8 @@ class Upgrade:
             self._db.run("rollback to try")
             if elapsed.monotonic() >= deadline:
                 if older_work is not None:
-                    raise self._gave_up(older_work, "when all older processes have stopped")
+                    when = "when all older processes have stopped, and their locks have expired"
+                    raise self._gave_up(older_work, when)
                 raise self._gave_up(self._describe_holder())
             threading.Event().wait(PAUSE_S)
 
