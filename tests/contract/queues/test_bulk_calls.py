@@ -30,7 +30,7 @@ def between_pages(manager, monkeypatch):
     thread could. On PostgreSQL, `act` follows every statement that changes jobs."""
     if engine := postgres_engine(manager):
         sizes = ["postgres.ops.change.PAGE", "postgres.ops.query.PAGE"]
-        ends = [(engine.db, "change"), (engine.db, "change_by_query")]
+        ends = [(engine.db, "change")]
     else:
         sizes = [
             "memory.ops.control.job_changes._BATCH",

@@ -342,9 +342,10 @@ def test_a_retried_dead_letter_holds_its_custom_id_again(
 
 @pytest.mark.not_on("file shared postgres", reason="it needs tens of thousands of calls")
 @pytest.mark.slow
-def test_beyond_ten_thousand_dead_letters_the_oldest_is_deleted(
+def test_beyond_a_large_max_entries_the_oldest_is_deleted(
     manager: QueueManager, queue: Queue
 ) -> None:
+    queue.dlq.configure(max_entries=BOUND)
     queue.add_bulk([(str(n), None) for n in range(BOUND + 5)])
     jobs = manager.pull_batch("q", BOUND + 5)
     for job in jobs[:BOUND]:

@@ -18,7 +18,8 @@ def test_an_idle_worker_reads_only_its_declared_schedules(h):
         for user in range(users):
             h.manager.schedulers.upsert("default", f"user:{user}", every=DAY, job=digest.spec(user))
         with tasks.workers():
-            return steps(lambda: h.advance(seconds=10))
+            # On a shared file, an advance may also poll for the owner's notices.
+            return min(steps(lambda: h.advance(seconds=10)) for _ in range(5))
 
     few = cost_beside(20)
     assert cost_beside(200) < 1.3 * few

@@ -134,14 +134,16 @@ def test_steps_commit_while_their_transactions_hold_the_whole_pool(server, poole
         assert manager.counts("mail").waiting == THREADS + 1
 
 
-def test_processes_that_wait_for_an_upgrade_leave_the_pool_to_the_workers(server, pooler):
+def test_processes_that_wait_for_an_upgrade_leave_the_pool_to_the_workers(
+    server, pooler, later_release
+):
     waiting = "select count(*) from pg_locks where locktype = 'advisory' and not granted"
     with (
         QueueManager(pooler, background=False) as running,
         ThreadPoolExecutor(4) as pool,
         psycopg.connect(server.address) as report,
+        later_release("alter table bunqueue_schema add column if not exists note text;"),
     ):
-        server.sql("update bunqueue.bunqueue_schema set revision = 0")
         report.execute("select from bunqueue.bunqueue_schema")
         server.log.write_text("")
         openings = [pool.submit(lambda: QueueManager(pooler).close()) for _ in range(4)]
