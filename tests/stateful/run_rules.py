@@ -364,7 +364,7 @@ class CancelRules(Base):
     def _cancel(self, job_id: str) -> None:
         self.both(
             "cancel",
-            lambda: self.manager.backend.cancel(job_id, None, "enough"),
+            lambda: self.manager.backend.cancel_job(job_id, None, "enough"),
             lambda: self.model.cancel(job_id),
         )
 

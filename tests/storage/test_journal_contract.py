@@ -17,8 +17,11 @@ from bunqueue_py import (
     Queue,
     QueueManager,
 )
-from bunqueue_py.engines.operations import Operations, OutboxOperations, Queries
+from bunqueue_py.engines.operations import REPLAY, Operations, OutboxOperations, Queries
 from bunqueue_py.engines.runtime.webhooks import Webhooks
+from bunqueue_py.model.failure import DISCARDED
+from bunqueue_py.model.selection import Scope
+from bunqueue_py.model.state_words import READY
 from tests.support.journal import never_committing, rows_after_kill
 from tests.support.webhook_server import HookServer
 
@@ -28,7 +31,7 @@ NOTHING_TO_STORE = {
     *("key_owner", "limits_of", "group_of", "group_names", "get_stall_settings", "id_in_queue"),
     *("get_dlq_settings", "manager_stats", "read_metrics", "worker_infos", "webhooks.list"),
     *("wait_for_result", "wait_for_result_async", "wait_until_empty", "flush", "hung_runs"),
-    *("schedules_with_prefix", "has_due_scheduler"),
+    *("schedules_with_prefix", "has_due_scheduler", "now_ms", "announce_removal"),
     # These operations change only state that ends with the process.
     *("renew", "renew_batch", "announce_closing", "set_worker_group_concurrency"),
     *("watch_outbox", "webhooks.test"),
@@ -89,27 +92,30 @@ CHANGES: dict[str, Step] = {
     "release_owner": lambda w: w.m.release_owner("me"),
     "update_progress": lambda w: w.m.update_progress(w.active, 50),
     "add_log": lambda w: w.m.add_log(w.active, "line"),
-    "cancel": lambda w: w.m.cancel(w.active),
+    "cancel_job": lambda w: w.m.cancel(w.active),
     "save_step": lambda w: w.engine.save_step(
         w.active.id, w.active.token, "run", "step", "done", b"1"
     ),
     "suspend": lambda w: w.engine.suspend(w.active.id, w.active.token, "sleep", "nap", 60_000),
     "signal": lambda w: w.q.signal(w.waiting, "go"),
     "remove_job": lambda w: w.q.remove(w.waiting),
-    "remove_unstarted": lambda w: w.engine.remove_unstarted(w.waiting.id),
+    "remove_unstarted": lambda w: w.engine.remove_unstarted([w.waiting.id]),
     "retry_job": lambda w: w.q.retry(w.done),
-    "promote": lambda w: w.q.promote(w.delayed),
-    "discard": lambda w: w.q.discard(w.waiting),
+    "promote_job": lambda w: w.q.promote(w.delayed),
+    "discard_job": lambda w: w.q.discard(w.waiting),
     "update_data": lambda w: w.q.update_data(w.waiting, "new"),
     "change_priority": lambda w: w.q.change_priority(w.waiting, 5),
     "change_delay": lambda w: w.q.change_delay(w.waiting, 60),
-    "retry_all": lambda w: w.q.retry_all(),
+    "retry_completed": lambda w: w.q.retry_all("completed"),
     "promote_all": lambda w: w.q.promote_all(),
     "retry_dead_letters, without cancelled jobs": lambda w: w.q.retry_all(skip_cancelled=True),
-    "remove_jobs": lambda w: w.engine.remove_jobs("q", [w.waiting.id], [w.waiting.state]),
-    "cancel_jobs": lambda w: w.engine.cancel_jobs("q", [w.waiting.id], [w.waiting.state], "why"),
+    "remove_jobs": lambda w: w.engine.remove_jobs([w.waiting.id], Scope("q", READY)),
+    "cancel_jobs": lambda w: w.engine.cancel_jobs([w.waiting.id], Scope("q", READY), DISCARDED),
+    "promote_jobs": lambda w: w.engine.promote_jobs([w.delayed.id], Scope("q", ["delayed"])),
     "retry_jobs": lambda w: w.m.get_job(w.dead).flow().retry(include_cancelled=True),
-    "retry_jobs, reopening": lambda w: w.engine.retry_jobs([w.m.get_job(w.dead).id], reopens=True),
+    "retry_jobs, reopening": lambda w: w.engine.retry_jobs(
+        [w.dead.id], Scope("q", ["failed"]), reopens=True
+    ),
     "drain": lambda w: w.q.drain(),
     "obliterate": lambda w: w.q.obliterate(force=True),
     "clean": lambda w: w.q.clean(0, state="completed"),
@@ -124,9 +130,9 @@ CHANGES: dict[str, Step] = {
     "cool_down": lambda w: w.q.limits.cool_down(60),
     "configure_stalls": lambda w: w.q.stalls.configure(max_stalls=7),
     "configure_dead_letters": lambda w: w.q.dlq.configure(max_entries=7),
-    "retry_dead_letter": lambda w: w.q.dlq.retry(w.dead),
+    "retry_job, dead": lambda w: w.q.dlq.retry(w.dead),
     "retry_dead_letters": lambda w: w.q.dlq.retry_all(),
-    "remove_dead_letter": lambda w: w.q.dlq.remove(w.dead),
+    "remove_job, dead": lambda w: w.q.dlq.remove(w.dead),
     "purge_dead_letters": lambda w: w.q.dlq.purge(),
     "upsert_schedule": lambda w: w.q.schedulers.upsert("daily", every=86_400),
     "remove_schedule": lambda w: w.q.schedulers.remove("hourly"),
@@ -144,7 +150,9 @@ PREPARATIONS: dict[str, Step] = {"webhooks.enable": CHANGES["webhooks.disable"]}
 
 
 def test_every_operation_is_tested_here_or_stores_nothing() -> None:
-    operations = Operations.__abstractmethods__ | OutboxOperations.__abstractmethods__
+    operations = (
+        Operations.__abstractmethods__ | OutboxOperations.__abstractmethods__ | REPLAY.keys()
+    )
     operations -= Queries.__abstractmethods__
     operations |= {f"webhooks.{name}" for name in vars(Webhooks) if not name.startswith("_")}
     assert {name.partition(",")[0] for name in CHANGES} == operations - NOTHING_TO_STORE

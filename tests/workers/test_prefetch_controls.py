@@ -6,6 +6,8 @@ from contextlib import ExitStack, contextmanager
 import pytest
 
 from bunqueue_py import BatchOptions, JobSpec, JobStateError, LockError, Queue, QueueManager, Worker
+from bunqueue_py.model.failure import cancellation
+from bunqueue_py.model.selection import Scope
 from bunqueue_py.testing import Harness
 from tests.support.checks import check
 from tests.support.clocks import StandingClock
@@ -144,7 +146,9 @@ def test_drain_removes_prefetched_jobs_only_after_a_pause(h):
 def test_cancelling_the_active_jobs_includes_the_prefetched_ones(h):
     def control(queue, jobs):
         ids = [job.id for job in jobs[1:]]
-        assert h.manager.backend.cancel_jobs("q", ids, ["active"], "stop") == JOBS - 1
+        assert (
+            h.manager.backend.cancel_jobs(ids, Scope("q", ["active"]), cancellation("stop")) == {}
+        )
 
     assert run_with_control(h, control)[1] == [0]
 

@@ -113,7 +113,7 @@ def test_a_dependency_that_cannot_complete_is_handled_when_the_dependent_is_adde
             job.discard()
         elif ending == "cancelled":
             assert manager.pull(queue) == job
-            manager.backend.cancel(job.id, None, None)
+            manager.backend.cancel_job(job.id, None, None)
         else:
             kill(queue)
     if ending in ("unknown", "removed"):
@@ -241,7 +241,7 @@ def stall(manager: Any, queue: Queue, clock: VirtualClock, job: Job) -> None:
 
 def cancel(manager: Any, queue: Queue, clock: VirtualClock, job: Job) -> None:
     assert manager.pull(queue) == job
-    manager.backend.cancel(job.id, None, "no longer wanted")
+    manager.backend.cancel_job(job.id, None, "no longer wanted")
 
 
 def replace(manager: Any, queue: Queue, clock: VirtualClock, job: Job) -> None:

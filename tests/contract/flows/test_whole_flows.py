@@ -324,5 +324,5 @@ def test_running_jobs_are_cancelled_last_so_that_their_workers_start_no_others(h
     engine = manager._engine
     with patch.object(engine, "cancel_jobs", wraps=engine.cancel_jobs) as cancel:
         assert last.flow().cancel() == 7
-    order = [job_id for call in cancel.call_args_list for job_id in call.args[1]]
+    order = [job_id for call in cancel.call_args_list for job_id in call.args[0]]
     assert (order[0], set(order[-3:])) == (last.id, running)

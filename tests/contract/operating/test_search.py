@@ -3,6 +3,7 @@ schedulers. Queries are tested in memory, through a read-only view, after a rest
 connected process."""
 
 from datetime import timedelta
+from functools import partial
 
 import pytest
 
@@ -150,7 +151,7 @@ def test_jobs_and_dead_letters_are_found_by_name_error_cause_and_text(world):
 def test_a_search_is_bounded_and_reports_how_many_jobs_it_scanned(world):
     world.queue.add_bulk([("odd" if n % 2 else "even", n) for n in range(20)])
     queue = Queue("q", world.read())
-    found = queue.find(name="odd", look_at=10, offset=1, limit=2)
+    found = queue.find(text="odd", look_at=10, offset=1, limit=2)
     assert [job.data for job in found.jobs] == [17, 15]
     assert (found.matches, found.looked_at, found.total) == (5, 10, 20)
     found = queue.find(limit=2)
@@ -169,9 +170,64 @@ def test_a_search_without_a_queue_covers_all_queues_newest_first(world):
     assert [job.data for job in found.jobs] == ["later", 5, 4, "due", 3, 2, 1, 0]
     assert manager.find_jobs(None, "delayed").jobs == [later]
     assert manager.find_jobs(None, "waiting", offset=2, limit=1).jobs == [due]
-    found = manager.find_jobs(None, "waiting", name="odd", look_at=5, offset=1)
+    found = manager.find_jobs(None, "waiting", text="odd", look_at=5, offset=1)
     assert [job.data for job in found.jobs] == ["due", 3]
     assert (found.matches, found.looked_at, found.total) == (3, 5, 7)
+
+
+@pytest.mark.parametrize("terms", [{"name": "rare"}, {"tag": "rare"}, {"group": "rare"}])
+def test_a_label_is_looked_for_beyond_the_bound(world, terms):
+    oldest = world.queue.add("rare", tags=["rare"], group="rare")
+    world.queue.add_bulk([("common", "rare")] * 20)
+    found = Queue("q", world.read()).find(look_at=5, **terms)
+    assert (found.jobs, found.looked_at, found.total, found.cursor) == ([oldest], 21, 21, None)
+
+
+def all_pages(find, **options):
+    found = find(**options)
+    jobs = list(found.jobs)
+    while found.cursor is not None:
+        found = find(cursor=found.cursor, **options)
+        jobs += found.jobs
+        assert len(jobs) < 1000, "the search does not end"
+    return jobs
+
+
+@pytest.mark.parametrize("terms", [{}, {"text": "odd"}, {"name": "odd"}], ids=str)
+@pytest.mark.parametrize(("look_at", "limit"), [(1, 100), (4, 100), (100, 3), (7, 2)])
+def test_a_cursor_leads_through_every_match_once(world, terms, look_at, limit):
+    manager = world.manager
+    for n in range(24):  # Several jobs share each millisecond, in every queue and state.
+        delay = (0, 0, 1, 3600)[n % 4]
+        job = manager.push("abc"[n % 3], n, name="odd" if n % 2 else "even", delay=delay)
+        if n % 5 == 0:
+            job.discard()
+        if n % 8 == 7:
+            world.advance(2)
+    find = partial(world.read().find_jobs, None, **terms)
+    expected = find().jobs
+    assert len(expected) == (12 if terms else 24)
+    assert all_pages(find, look_at=look_at, limit=limit) == expected
+
+
+def test_a_search_misses_no_job_although_newer_ones_come_and_go(world):
+    jobs = world.queue.add_bulk([("job", n) for n in range(10)])
+    world.advance(1)
+    newer = world.queue.add_bulk([("job", n) for n in range(10, 14)])
+    first = Queue("q", world.read()).find(look_at=6)
+    assert [job.data for job in first.jobs] == [13, 12, 11, 10, 9, 8]
+    manager = world.manager
+    for job in (*newer, jobs[8]):
+        manager.remove(job.id)
+    manager.push("q", "newest")
+    rest = Queue("q", world.read()).find(cursor=first.cursor)
+    assert {job.data for job in rest.jobs} - {9} == set(range(8))
+
+
+@pytest.mark.parametrize("cursor", ["", "soon", "1.", "1.\0", "9" * 30 + ".a", 5])
+def test_a_cursor_that_no_search_has_returned_is_refused(queue, cursor):
+    with pytest.raises(ValidationError, match="cursor must be"):
+        queue.find(cursor=cursor)
 
 
 def test_dead_letters_are_counted_by_name_and_cause(world):

@@ -47,12 +47,12 @@ def test_a_job_must_have_all_terms_exactly(queue, terms, expected):
 
 @pytest.mark.parametrize("text", [{}, {"text": "report"}])
 @pytest.mark.parametrize("term", ["name", "tag", "group"])
-def test_a_search_pages_through_the_matches_among_the_newest_jobs(queue, term, text):
+def test_a_search_pages_through_the_matches_among_the_newest_jobs_with_the_label(queue, term, text):
     for n, label in enumerate(["even", "odd"] * 10):
         queue.add(label, ["report", n], tags=[label], group=label)
-    found = queue.find(**{term: "odd"}, **text, look_at=10, offset=1, limit=2)
+    found = queue.find(**{term: "odd"}, **text, look_at=6, offset=1, limit=2)
     assert [job.data[1] for job in found.jobs] == [17, 15]
-    assert (found.matches, found.looked_at, found.total) == (5, 10, 20)
+    assert (found.matches, found.looked_at, found.total) == (6, 6, 20)
 
 
 @pytest.mark.parametrize("terms", [{"tag": "ada"}, {"group": "eu"}])

@@ -7,7 +7,7 @@ from datetime import timedelta
 import pytest
 
 from bunqueue_py import JobSpec, QueueManager, Repeat
-from bunqueue_py.engines.memory.ops.control import dead_letters, job_changes, queue_changes
+from bunqueue_py.engines.memory.ops.control import by_id, queue_changes
 from tests.support.checks import break_off, check, peak_bytes, watch_lock
 from tests.support.internals import postgres_engine
 
@@ -29,17 +29,9 @@ def between_pages(manager, monkeypatch):
     """`with between_pages(act):` makes pages small, and calls `act` after each of them, as another
     thread could. On PostgreSQL, `act` follows every statement that changes jobs."""
     if engine := postgres_engine(manager):
-        sizes = ["postgres.ops.change.PAGE", "postgres.ops.query.PAGE"]
         ends = [(engine.db, "change")]
     else:
-        sizes = [
-            "memory.ops.control.job_changes._BATCH",
-            "memory.ops.control.queue_changes._CLEAN_BATCH",
-            "memory.ops.control.queue_changes._DRAIN_BATCH",
-            "memory.ops.control.dead_letters._DEAD_LETTERS_AT_ONCE",
-        ]
-        ends = [(module, "after_change") for module in (job_changes, queue_changes, dead_letters)]
-        ends.append((job_changes, "wait_for_writer"))
+        ends = [(by_id, "transact"), (queue_changes, "transact")]
 
     @contextmanager
     def between_pages(act):
@@ -61,8 +53,7 @@ def between_pages(manager, monkeypatch):
             return call
 
         with monkeypatch.context() as patch:
-            for size in sizes:
-                patch.setattr(f"bunqueue_py.engines.{size}", PAGE)
+            patch.setattr("bunqueue_py.model.bulk.BATCH", PAGE)
             for owner, name in ends:
                 patch.setattr(owner, name, followed_by_act(getattr(owner, name)))
             yield
@@ -175,12 +166,49 @@ def test_a_promoted_job_that_fails_keeps_its_back_off(
     assert queue.counts().delayed == JOBS
 
 
+def test_a_job_that_is_delayed_again_before_its_page_keeps_its_delay(
+    manager, queue, clock, between_pages
+):
+    last = add(manager, queue, "delayed", JOBS)[-1]
+
+    def put_off():
+        clock.advance(seconds=1)
+        queue.promote(last)
+        queue.change_delay(last, DAY)
+
+    with between_pages(put_off):
+        assert queue.promote_all() == JOBS - 1
+    assert manager.get_state(last) == "delayed"
+
+
+@pytest.mark.parametrize("call", ["purge", "retry_all"])
+def test_a_dead_letter_that_fails_anew_before_its_page_is_spared(
+    manager, queue, clock, between_pages, call
+):
+    last = add(manager, queue, "failed", JOBS)[-1]
+
+    def retry_and_cancel():
+        clock.advance(seconds=1)
+        queue.retry(last)
+        manager.cancel(last)
+
+    with between_pages(retry_and_cancel):
+        assert getattr(queue.dlq, call)() == JOBS - 1
+    assert manager.get_job(last).failed_reason == "cancelled"
+
+
+def test_clean_reaches_its_limit_although_jobs_start_meanwhile(manager, queue, between_pages):
+    add(manager, queue, "waiting", 2 * JOBS)
+    with between_pages(lambda: manager.pull(queue)):
+        assert len(queue.clean(0, state="waiting", limit=JOBS)) == JOBS
+
+
 def test_overlapping_promotions_each_reach_their_limit(manager, queue, between_pages):
     add(manager, queue, "delayed", JOBS)
     others = []
     with between_pages(lambda: others.append(queue.promote_all(2))):
         assert queue.promote_all(2 * PAGE) == 2 * PAGE
-    assert (others, queue.counts().waiting) == ([2, 2], 2 * PAGE + 4)
+    assert (others, queue.counts().waiting) == ([2, 2, 2], 2 * PAGE + 6)
 
 
 @pytest.mark.not_on("postgres", reason="it has no shards")

@@ -7,7 +7,6 @@ from collections import Counter
 from collections.abc import Callable
 from datetime import datetime, timedelta, timezone
 from functools import partial
-from importlib import import_module
 from itertools import islice
 from types import FrameType
 from typing import Any
@@ -38,13 +37,11 @@ SMALL_PAGE = 50
 @pytest.fixture
 def small_pages(engine: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """Lets a test cross as many page boundaries with a tenth of the jobs."""
-    monkeypatch.setattr("bunqueue_py.engines.memory.ops.queries.query.PAGE", SMALL_PAGE)
+    monkeypatch.setattr("bunqueue_py.engines.memory.ops.queries.all_jobs.PAGE", SMALL_PAGE)
     monkeypatch.setattr("bunqueue_py.engines.shared.owner.handlers.PAGE", SMALL_PAGE // 5)
     monkeypatch.setattr("bunqueue_py.engines.shared.connected.waits.PAGE", SMALL_PAGE // 5)
     if engine == "postgres":
-        # Other modules import this constant, so they must be loaded before it changes.
-        import_module("bunqueue_py.engines.postgres.engine")
-        monkeypatch.setattr("bunqueue_py.engines.postgres.ops.query.PAGE", SMALL_PAGE)
+        monkeypatch.setattr("bunqueue_py.engines.postgres.ops.selection.PAGE", SMALL_PAGE)
 
 
 @pytest.fixture
@@ -489,7 +486,7 @@ def test_a_page_of_iter_jobs_does_not_copy_the_queue(
     manager: QueueManager, monkeypatch: pytest.MonkeyPatch, kind: str
 ) -> None:
     # The jobs of a full page take more memory than a copy of the queue, and would hide the copy.
-    monkeypatch.setattr("bunqueue_py.engines.memory.ops.queries.query.PAGE", 2)
+    monkeypatch.setattr("bunqueue_py.engines.memory.ops.queries.all_jobs.PAGE", 2)
 
     def peak_of_first_pages(n: int) -> int:
         queue = Queue(f"q{n}", manager)

@@ -93,7 +93,6 @@ def test_jobs_of_a_paused_queue_are_cleaned_by_their_state(queue: Queue) -> None
     assert queue.clean(0, state="waiting") == ids
 
 
-@pytest.mark.differs_on("postgres", "Events", reason="`empty` comes last")
 def test_clean_deletes_thousands_of_jobs_in_several_steps_with_one_event(
     manager: QueueManager, queue: Queue
 ) -> None:
@@ -106,8 +105,8 @@ def test_clean_deletes_thousands_of_jobs_in_several_steps_with_one_event(
     manager.run_pending()
     assert [(event.type, event.count) for event in received] == [
         ("cleaned", 1500),
-        ("empty", None),
         ("cleaned", 100),
+        ("empty", None),
     ]
 
 

@@ -28,7 +28,7 @@ from bunqueue_py import (
     Queue,
     QueueManager,
 )
-from bunqueue_py.engines.memory.ops.queries import query as walk
+from bunqueue_py.engines.memory.ops.queries import all_jobs as walk
 from bunqueue_py.testing import SeededIds, VirtualClock
 from tests.support.checks import check
 

@@ -5,13 +5,12 @@ from __future__ import annotations
 import pytest
 
 from bunqueue_py import JobSpec, JobState
-from bunqueue_py.model.search import ALL_JOBS
 from tests.support.checks import peak_bytes, steps, watch_lock
 
 READY = [JobState.WAITING, JobState.PRIORITIZED]
 WATCHES = {
     "overview": lambda manager, queue: manager.backend.overview(),
-    "search": lambda manager, queue: manager.backend.find_jobs(None, READY, ALL_JOBS, 0, 20, 100),
+    "search": lambda manager, queue: manager.find_jobs(None, READY, limit=20, look_at=100),
     "get_jobs": lambda manager, queue: queue.get_jobs("waiting", limit=20),
     "health": lambda manager, queue: manager.health(),
     "scrape": lambda manager, queue: manager.metrics.render_prometheus(),

@@ -5,7 +5,7 @@ from contextlib import contextmanager
 import pytest
 
 from bunqueue_py import JobSpec, ManagerConfig, PostgresStorage, Queue, QueueManager, Worker
-from bunqueue_py.model.search import ALL_JOBS
+from bunqueue_py.reports.delayed_jobs import find_later
 from bunqueue_py.testing import VirtualClock
 from tests.support.waiting import until
 
@@ -171,7 +171,7 @@ READS_OF_ALL_QUEUES = {
     "overview": lambda manager: manager.overview(),
     "task_overview": lambda manager: manager.task_overview(),
     "search": lambda manager: manager.find_jobs(None, tag="rare"),
-    "delayed": lambda manager: manager.backend.find_delayed(None, False, ALL_JOBS, 0, MANY, MANY),
+    "delayed": lambda manager: find_later(manager, None, limit=MANY, look_at=MANY),
 }
 
 

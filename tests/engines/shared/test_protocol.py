@@ -26,7 +26,7 @@ def send(calls: OwnerCalls, claim: Claim) -> None:
     Request(Operations.flush, "soon")  # error
     calls.repeatable(Request(PeerRuns.claim, claim, []))[0].job  # error
     calls.resent(Request(Operations.ack_batch, [])).applied  # error
-    calls.once(Request(Operations.drain, "q", delayed=True)).upper()  # error
+    calls.once(Request(Operations.obliterate, "q", force=True)).upper()  # error
     calls.best_effort(Request(Operations.queue_names)).sort()  # error
     RunRevoked("holder", "job", "token", "timeout")  # error
 
