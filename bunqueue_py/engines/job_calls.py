@@ -123,7 +123,7 @@ class JobCalls(Operations):
         """Deletes up to `limit` jobs that entered that state at least `age_ms` ago, oldest first.
         Returns their ids."""
         until_ms = self.now_ms() - age_ms
-        scope = Scope(queue, [state], until_ms, _KEPT_BY_DRAIN)
+        scope = Scope(queue, [state], until_ms, () if state in FINISHED else _KEPT_BY_DRAIN)
         # The archived jobs have finished before all others.
         archived = self._clean_archive(queue, until_ms, limit) if state == "completed" else []
         limit -= len(archived)

@@ -15,6 +15,7 @@ from bunqueue_py.job import Job
 from bunqueue_py.model.job_record import JobRecord
 from bunqueue_py.model.rows import DATA, INLINE_BYTES
 from bunqueue_py.model.search import (
+    ALL_JOBS,
     SEARCHED_BYTES,
     CauseCount,
     JobFilter,
@@ -48,10 +49,15 @@ def select(engine: PostgresEngine, scope: Scope, wanted: JobFilter, window: Wind
         page = window.order is Order.NEWEST, window.offset, window.limit, _DATA_BYTES[window.load]
         rows = engine.db.rows("list_jobs", scope.queue, scope.states, *page)
         return Page([_as_loaded(job, window.load) for job in jobs_from(engine.context, rows)])
-    candidates, times_ms, linked_ids = _candidates(engine, scope, wanted, window)
-    ids, matches, is_cut_short, last = take(
-        window, candidates, partial(_matching_ids, engine, scope, wanted)
-    )
+    matching = partial(_matching_ids, engine, scope, wanted)
+    needed = window.needed(wanted)
+    # A short page of matches is usually among the first jobs, so try those before reading all ids.
+    sizes = [PAGE, needed] if needed >= NO_LIMIT > window.limit else [needed]
+    for size in sizes:
+        candidates, times_ms, linked_ids = _candidates(engine, scope, wanted, window, size)
+        ids, matches, is_cut_short, last = take(window, candidates, matching)
+        if len(ids) == window.limit or len(candidates) < size:
+            break
     cursor = None if last is None else (times_ms[candidates.index(last)], last)
     if window.load is Load.IDS:
         linked = _loaded(engine, filter(set(linked_ids).__contains__, ids), scope, None)
@@ -105,19 +111,19 @@ _HAS_LABELS = """($4::text is null or name = $4)
 
 
 def _candidates(
-    engine: PostgresEngine, scope: Scope, wanted: JobFilter, window: Window
+    engine: PostgresEngine, scope: Scope, wanted: JobFilter, window: Window, needed: int
 ) -> tuple[list[str], list[int], list[str]]:
-    """Returns the ids of the jobs in the scope that have the filter's labels, in order. Also
-    returns the time by which each is sorted if the window has a bound, and the ids of those with
-    links."""
+    """Returns the ids of the first `needed` jobs in the scope that have the filter's labels, in
+    order. Also returns the time by which each is sorted if the window has a bound, and the ids of
+    those with links."""
     if cannot_match(wanted):
         return [], [], []
-    needed = window.needed(wanted)
     labels = wanted.name, wanted.tag, wanted.group, wanted.id_suffix, wanted.retrying
     values: list[Any] = [scope.queue, scope.states, needed, *labels]
     query = _query(scope, window, values)
     # One statement reads all ids, so that they are from one moment. It gets time for each of them.
-    size = count(engine, scope.queue, scope.states) if needed >= NO_LIMIT else 0
+    is_whole = needed >= NO_LIMIT and wanted.labels() == ALL_JOBS
+    size = count(engine, scope.queue, scope.states) if is_whole else 0
     ids, times_ms, linked_ids = engine.db.value(query, *values, by_index=True, size=size)
     return ids or [], times_ms or [], linked_ids or []
 
@@ -217,5 +223,5 @@ def dead_letter_causes(
     engine: PostgresEngine, queue: str | None, wanted: JobFilter
 ) -> list[CauseCount]:
     scope = Scope(queue, [JobState.FAILED])
-    ids, _, _ = _candidates(engine, scope, wanted, Window(Order.OLDEST, Load.IDS))
+    ids, _, _ = _candidates(engine, scope, wanted, Window(Order.OLDEST, Load.IDS), NO_LIMIT)
     return count_causes(_matching(engine, scope, wanted, ids))

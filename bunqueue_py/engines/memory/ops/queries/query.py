@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from functools import partial
+from itertools import groupby, islice
+from operator import attrgetter
 from typing import Any
 
 from bunqueue_py.engines.memory.ops.locking import check_open, look_up, read
@@ -19,6 +21,8 @@ from bunqueue_py.model.job_record import COMPLETED, REMOVED, links_of
 from bunqueue_py.model.rows import RESULT_SIZE
 from bunqueue_py.model.selection import Load
 from bunqueue_py.types import JobCounts, JobState
+
+_JOBS_PER_LOCK = 100
 
 
 def get_many(state: State, job_ids: Sequence[str]) -> list[Job]:
@@ -96,11 +100,19 @@ def _snapshot(state: State, record: JobRecord, now: int) -> Job | None:
 
 def snapshots(state: State, records: Iterable[JobRecord], load: Load) -> list[Job]:
     """Snapshots of the jobs that are still in memory. Reads no data from the file."""
-    return [
-        job.detach(with_data=load.includes(len(record.data)))
-        for record in records
-        if (job := read(state, record.queue.shard, partial(_snapshot, state, record))) is not None
-    ]
+
+    def look(some: list[JobRecord], now: int) -> list[Job]:
+        return [
+            job if load.includes(len(record.data)) else job.detach(with_data=False)
+            for record in some
+            if (job := _snapshot(state, record, now)) is not None
+        ]
+
+    jobs = []
+    for queue, run in groupby(records, attrgetter("queue")):
+        while some := list(islice(run, _JOBS_PER_LOCK)):
+            jobs += read(state, queue.shard, partial(look, some))
+    return jobs
 
 
 def get_state(state: State, job_id: str) -> JobState:

@@ -33,11 +33,12 @@ from bunqueue_py.model.selection import (
     linked_among,
     take,
 )
-from bunqueue_py.model.state_words import FINISHED
 from bunqueue_py.types import JobState
 
 _Keep = Callable[[JobRecord], bool] | None
 _Copy = Callable[[QueueState, JobState, int, int], Iterable[Iterator[Stamped]]]
+_IN_ONE_LIST = ((JobState.COMPLETED,), (JobState.FAILED,))
+"""The states whose jobs are kept in one list, oldest first."""
 _position = itemgetter(0, 1)
 
 
@@ -113,29 +114,36 @@ def _candidates(
     state: State, scope: Scope, wanted: JobFilter, window: Window
 ) -> Iterable[JobRecord]:
     """The jobs in the scope that have the filter's labels, in order. Each comes once."""
-    labels = wanted.labels()
     needed = window.needed(wanted)
-    keep: _Keep = None
+    has_labels = wanted.labels() != ALL_JOBS
+    keep: _Keep = wanted.has_labels if has_labels else None
     if scope.skips:
-        keep = lambda record: not scope.is_skipped(record)  # noqa: E731
-    is_from_start = window.cursor is None and (
-        scope.until_ms is None or window.order is Order.OLDEST
-    )
-    if labels == ALL_JOBS and is_from_start and needed <= LARGE + 1:
+        keep = partial(_is_kept, scope, keep)
+    is_oldest_first = window.order is Order.OLDEST
+    if is_oldest_first and scope.queue is not None and tuple(scope.states) in _IN_ONE_LIST:
+        return filter(keep, _finished(state, scope, needed if keep is None else NO_LIMIT))
+    is_from_start = window.cursor is None and (is_oldest_first or scope.until_ms is None)
+    if is_from_start and not has_labels and needed <= LARGE + 1:
         # Most calls need only the first jobs, and must not pay for a copy of the whole backlog.
         first = list(islice(_first(state, scope, window.order, needed), needed))
         kept = list(dict.fromkeys(filter(keep, first)))
         if len(first) < needed or len(kept) == needed:
             return kept
-    if labels != ALL_JOBS:
-        keep = labels.has_labels if keep is None else partial(_passes_both, labels.has_labels, keep)
     return _all(state, scope, window, keep)
 
 
-def _passes_both(
-    one: Callable[[JobRecord], bool], other: Callable[[JobRecord], bool], record: JobRecord
-) -> bool:
-    return one(record) and other(record)
+def _is_kept(scope: Scope, has_labels: _Keep, record: JobRecord) -> bool:
+    return (has_labels is None or has_labels(record)) and not scope.is_skipped(record)
+
+
+def _finished(state: State, scope: Scope, needed: int) -> Iterator[JobRecord]:
+    """The oldest jobs of each queue in the scope's one state, which is completed or failed."""
+
+    def copy(queue: QueueState, now: int) -> list[JobRecord]:
+        return copy_finished(queue, scope.states[0], scope.until_ms, needed)
+
+    queues = chosen_queues(state, scope.queue)
+    return chain.from_iterable(read(state, queue.shard, partial(copy, queue)) for queue in queues)
 
 
 def _copies(state: State, scope: Scope, copy: _Copy) -> list[Iterator[Stamped]]:
@@ -178,21 +186,10 @@ def _all(state: State, scope: Scope, window: Window, keep: _Keep) -> Iterable[Jo
     """Iterates over a copy of all jobs in the scope for which `keep` holds."""
     order = window.order
     until_ms = scope.until_ms
-    queues = chosen_queues(state, scope.queue)
-    if (
-        order is Order.OLDEST
-        and len(queues) == len(scope.states) == 1
-        and scope.states[0] in FINISHED
-    ):
-        # These jobs are kept in one list, which is in order already.
-        finished = read(
-            state, queues[0].shard, lambda now: copy_finished(queues[0], scope.states[0])
-        )
-        return _entered_by(until_ms, filter(keep, finished))
     if order is Order.SOONEST:
         streams = _copies(state, scope, partial(copy_soonest, needed=NO_LIMIT, keep=keep))
         entries = _after(merge(*streams, key=_position), window.cursor, 1)
-        return _entered_by(until_ms, map(itemgetter(2), entries))
+        return (r for _, _, r in entries if until_ms is None or r.entered_ms <= until_ms)
     streams = _copies(state, scope, partial(copy_newest, needed=NO_LIMIT))
     if keep is not None:
         streams = [(entry for entry in stream if keep(entry[2])) for stream in streams]
@@ -202,10 +199,6 @@ def _all(state: State, scope: Scope, window: Window, keep: _Keep) -> Iterable[Jo
         entries = (entry for entry in entries if entry[0] <= until_ms)
     records = _distinct(map(itemgetter(2), entries))
     return records if order is Order.NEWEST else reversed(list(records))
-
-
-def _entered_by(until_ms: int | None, records: Iterable[JobRecord]) -> Iterable[JobRecord]:
-    return records if until_ms is None else (r for r in records if r.entered_ms <= until_ms)
 
 
 def _after(entries: Iterable[Stamped], cursor: Cursor | None, sign: int) -> Iterable[Stamped]:
@@ -251,19 +244,12 @@ def _distinct(records: Iterable[JobRecord]) -> Iterator[JobRecord]:
 # -- dead letters ----------------------------------------------------------------------------------
 
 
-def _dead_letters(state: State, queue_name: str | None) -> Iterator[JobRecord]:
-    return chain.from_iterable(
-        read(state, queue.shard, partial(lambda dead, now: dead.copy(), queue.dead))
-        for queue in chosen_queues(state, queue_name)
-    )
-
-
 def dead_letter_stats(state: State, queue_name: str) -> DeadLetterStats:
-    return dead_letter_stats_of(_dead_letters(state, queue_name))
+    return dead_letter_stats_of(_finished(state, Scope(queue_name, [JobState.FAILED]), NO_LIMIT))
 
 
 def dead_letter_causes(state: State, queue_name: str | None, wanted: JobFilter) -> list[CauseCount]:
-    records = _dead_letters(state, queue_name)
+    records = _finished(state, Scope(queue_name, [JobState.FAILED]), NO_LIMIT)
     if wanted != ALL_JOBS:
         records = matching(state, records, wanted)
     return count_causes(record for record in records if record.state == FAILED)
