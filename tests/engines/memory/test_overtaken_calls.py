@@ -1,8 +1,8 @@
 """Many calls choose their jobs first, and take the lock afterwards. These tests make another call
 in between, as a second thread could."""
 
-import sys
 from contextlib import contextmanager
+from traceback import extract_stack
 
 import pytest
 
@@ -27,16 +27,17 @@ def config():
 
 @pytest.fixture
 def before_lock(manager):
-    """`with before_lock(function, *calls):` makes the calls once, just before the function of that
-    name takes the shard's lock."""
+    """`with before_lock(function, *calls):` makes the calls once, just before the shard's lock is
+    first taken within the function of that name."""
     (shard,) = memory_engine(manager).state.shards.shards
     lock = shard.lock
     planned = {}
 
     class Lock:
         def __enter__(self):
-            for call in planned.pop(sys._getframe(1).f_code.co_name, ()):
-                call()
+            for function in planned.keys() & {frame.name for frame in extract_stack()}:
+                for call in planned.pop(function):
+                    call()
             lock.__enter__()
 
         def __exit__(self, *error):
@@ -45,13 +46,11 @@ def before_lock(manager):
     @contextmanager
     def before_lock(function, *calls):
         planned[function] = calls
-        for owner in (shard, *shard.queues.values()):
-            owner.lock = Lock()
+        shard.lock = Lock()
         try:
             yield
         finally:
-            for owner in (shard, *shard.queues.values()):
-                owner.lock = lock
+            shard.lock = lock
         assert not planned, f"{function} did not take the lock"
 
     return before_lock

@@ -217,14 +217,14 @@ def test_a_job_that_reads_as_completed_always_has_its_result(batch: bool) -> Non
         held = manager.pull("q")
         assert held is not None
         seen: list[tuple[JobState, Any]] = []
-        queue = memory_engine(manager).state.queues["q"]
-        lock = queue.lock
+        shard = memory_engine(manager).state.queues["q"].shard
+        lock = shard.lock
 
         def look() -> None:
-            queue.lock = lock
+            shard.lock = lock
             seen.append((manager.get_state(job.id), manager.get_result(job.id)))
 
-        queue.lock = Door(lock, look)  # type: ignore[assignment]
+        shard.lock = Door(lock, look)  # type: ignore[assignment]
         if batch:
             manager.ack_batch([Ack(held, "done")])
         else:

@@ -7,32 +7,27 @@ Functions that read the disk are called without a lock.
 from __future__ import annotations
 
 import json
-from collections.abc import Sequence
 from contextlib import suppress
 from enum import Enum, auto
 
-from bunqueue_py.engines.memory.ops.persistence.marks import mark_held_key
+from bunqueue_py.engines.memory.ops.locking import DEFER, transact
+from bunqueue_py.engines.memory.ops.persistence.eviction import file_keeps_completed
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
-from bunqueue_py.engines.memory.shard.ready_queue import seq_of, unqueued_key
+from bunqueue_py.engines.memory.shard.ready_queue import unqueued_key
 from bunqueue_py.engines.memory.shard.records import JobRecord
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.errors import JobNotFoundError, JobStateError
 from bunqueue_py.job import Job, not_found_error
-from bunqueue_py.model.deduplication import is_held
 from bunqueue_py.model.job_record import COMPLETED
 from bunqueue_py.model.rows import (
     DATA,
-    DEDUP,
-    EXTRAS,
     QUEUE,
     RESULT,
     RESULT_SIZE,
     SEQ,
     STATE,
     JobRow,
-    Marks,
     record_from,
-    row_of,
     with_data,
 )
 from bunqueue_py.model.steps import STEP_KIND, JobSteps, read_step
@@ -45,46 +40,6 @@ class NoRow(Enum):
 
     DELETED = auto()
     UNMARKED = auto()
-
-
-def file_keeps_completed(state: State) -> bool:
-    """Whether completed jobs stay in the database file after they are evicted from memory."""
-    return state.storage is not None and state.config.keep_completed is None
-
-
-def stays_in_file(state: State, record: JobRecord) -> bool:
-    """Whether the file keeps this completed job after the job is evicted from memory."""
-    return file_keeps_completed(state) and record.options.remove_on_complete is False
-
-
-def is_written(queue: QueueState, record: JobRecord, unwritten: Sequence[Marks]) -> bool:
-    """Whether all changes of the completed job are on disk, so that the job may be evicted from
-    memory. Does not read the disk.
-
-    `unwritten` has the changes that the writer has yet to commit. The caller must have held the
-    shard's lock since before it fetched them.
-    """
-    dirty = queue.shard.dirty
-    job_id = record.id
-    assert dirty is not None
-    if job_id in dirty.changed or job_id in dirty.jobs:
-        return False
-    return all(job_id not in part.jobs for part in unwritten)
-
-
-def leave_to_file(queue: QueueState, record: JobRecord) -> None:
-    """Prepares a completed job for its eviction from memory. The shard's lock is held.
-
-    If the job still holds a deduplication key, moves the key from the job's row in the file to a
-    separate row. The key can then be freed later without the job being in memory.
-    """
-    if not is_held(record.dedup_policy):
-        return
-    mark_held_key(queue, record)
-    dirty = queue.shard.dirty
-    assert dirty is not None
-    row = row_of(record, seq_of(record) or 0)
-    dirty.put_row((*row[:DEDUP], None, *row[EXTRAS:]))
 
 
 def read_archived_job(state: State, job_id: str) -> JobRow | None:
@@ -178,9 +133,8 @@ def archived_steps(state: State, job_id: str) -> JobSteps | None:
 
 
 def return_to_memory(state: State, queue: QueueState, record: JobRecord) -> None:
-    """Puts a completed job that was read from the file back into `state.index`. The caller has set
-    the shard's status to `CHANGING`, and must retry or remove the job before it releases the
-    shard's lock."""
+    """Puts a completed job that was read from the file back into `state.index`. The caller must
+    retry or remove the job in the same transaction."""
     queue.admitted += 1
     queue.admitted_shift -= 1  # The job must not count as added a second time.
     state.index[record.id] = record
@@ -205,7 +159,8 @@ def _archived_record(state: State, row: JobRow) -> JobRecord:
     name = row[QUEUE]
     queue = state.queues.get(name)
     if queue is None:
-        queue = state.shards.queue(state.queues, name, lambda made: None)
+        shard = state.shards.of(name)
+        queue = transact(state, shard, lambda _: shard.queue(state.queues, name), DEFER)
     record = record_from(row, queue)
     record.key = unqueued_key(row[SEQ])
     return record

@@ -15,10 +15,12 @@ from typing import Any
 
 from bunqueue_py.engines.memory.ops.admit import admit, check_admission
 from bunqueue_py.engines.memory.ops.locking import (
-    after_unlock,
-    changing,
+    DEFER,
+    NO_WAIT,
     check_open,
     check_storage_writable,
+    transact,
+    transact_all,
     wait_for_writer,
 )
 from bunqueue_py.engines.memory.ops.push import rename_dependencies
@@ -37,7 +39,6 @@ from bunqueue_py.engines.memory.registries.outboxes import (
     RECEIPT_KIND,
 )
 from bunqueue_py.engines.memory.shard.records import JobRecord
-from bunqueue_py.engines.memory.shard.shard import Shard
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.outbox import FORMAT
 from bunqueue_py.engines.rules.flows import FlowDraft
@@ -128,35 +129,32 @@ def take_row(state: State, database: str, row_id: str, body: str) -> int:
     )
     if state.storage is not None and state.storage.troubled:
         check_storage_writable(state, durable=False)
+    shards = {record.queue.shard for record, _ in jobs}
+    dirty = jobs[0][0].queue.shard.dirty
 
-    def add(held: Sequence[Shard]) -> None:
+    def add(now: int) -> None:
         job_id = row_id
         if row_id in state.index:
             pass  # An earlier call added the jobs, and Ctrl-C kept it from storing the receipt.
         elif is_flow:
-            add_drafts(state, _as_flow(jobs), None, None, held, done_on_file)
+            add_drafts(state, _as_flow(jobs), None, None, done_on_file, now)
         else:
-            job_id = _add_job(state, *jobs[0], done_on_file)
-        if held[0].dirty is not None:
-            held[0].dirty.mark_metadata(RECEIPT_KIND, row_id, [database, job_id])
+            job_id = _add_job(state, *jobs[0], done_on_file, now)
+        if dirty is not None:
+            dirty.mark_metadata(RECEIPT_KIND, row_id, [database, job_id])
         state.outboxes.add_receipt(row_id, database, job_id)
 
-    shards = {record.queue.shard for record, _ in jobs}
-    state.shards.holding(shards, add)
-    for shard in shards:
-        after_unlock(state, shard)
+    transact_all(state, shards, add, NO_WAIT)
     return len(jobs)
 
 
 def _add_job(
-    state: State, record: JobRecord, per_job: PerJobOptions, done_on_file: CompletedInputs
+    state: State, record: JobRecord, per_job: PerJobOptions, done_on_file: CompletedInputs, now: int
 ) -> str:
-    now = state.now()
-    with changing(state, record.queue.shard):
-        replace_deleted_queue(state, record)
-        queue = record.queue
-        check_admission(state, queue, record, per_job, now, done_on_file)
-        return admit(state, queue, record, per_job, now, done_on_file)[0].id
+    replace_deleted_queue(state, record)
+    queue = record.queue
+    check_admission(state, queue, record, per_job, now, done_on_file)
+    return admit(state, queue, record, per_job, now, done_on_file)[0].id
 
 
 def _as_flow(jobs: Sequence[tuple[JobRecord, PerJobOptions]]) -> FlowDraft:
@@ -188,7 +186,10 @@ def drop_receipts(state: State, database: str, row_ids: set[str]) -> None:
 
 def _store(state: State, kind: str, keys: Iterable[str], body: Any) -> None:
     shard = state.shards.shards[0]
-    with shard.lock, changing(state, shard):
+
+    def store(_: int) -> None:
         if shard.dirty is not None:
             for key in keys:
                 shard.dirty.mark_metadata(kind, key, body)
+
+    transact(state, shard, store, DEFER)

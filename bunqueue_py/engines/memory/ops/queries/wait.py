@@ -14,11 +14,12 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from bunqueue_py.engines.memory.ops.locking import (
-    check_usable,
+    hold,
     journal_changes,
     journal_or_commit,
     journal_without_waiting,
     look_up,
+    read,
 )
 from bunqueue_py.engines.memory.ops.persistence import archive
 from bunqueue_py.engines.memory.ops.queries import wait_reasons
@@ -115,10 +116,10 @@ def _journal_outcome(state: State, job_id: str, queue: QueueState | None) -> boo
     if queue is not None:
         # Taking the lock waits until the call that ends the job has recorded its change. Before
         # that, there may be nothing to write to the journal.
-        with queue.lock:
-            if queue.shard.status == CLOSED:
-                # Closing the manager saves all changes, including this outcome.
-                return True
+        shard = queue.shard
+        if hold(shard, lambda: shard.status) == CLOSED:
+            # Closing the manager saves all changes, including this outcome.
+            return True
     return journal_without_waiting(state)
 
 
@@ -167,15 +168,23 @@ def wait_until_empty(state: State, queue_name: str, timeout_ms: int | None) -> N
     deadline = None if timeout_ms is None else state.now() + timeout_ms
     waiter = Waiter()
     warned = timeout_ms == 0
+
+    def is_idle_or_watch(_: int) -> bool:
+        if queue.is_idle:
+            return True
+        waiter.rearm()
+        if waiter not in queue.empty_waiters:
+            queue.empty_waiters.append(waiter)
+        return False
+
+    def unwatch() -> None:
+        if waiter in queue.empty_waiters:
+            queue.empty_waiters.remove(waiter)
+
     try:
         while True:
-            with queue.lock:
-                check_usable(state, queue.shard)
-                if queue.is_idle:
-                    break
-                waiter.rearm()
-                if waiter not in queue.empty_waiters:
-                    queue.empty_waiters.append(waiter)
+            if read(state, queue.shard, is_idle_or_watch):
+                break
             _request_flush(state)
             if not warned:
                 warned = True
@@ -185,9 +194,7 @@ def wait_until_empty(state: State, queue_name: str, timeout_ms: int | None) -> N
                 raise wait_reasons.not_empty_error(state, queue)
             state.clock.wait(waiter.lock, None if deadline is None else deadline - now)
     finally:
-        with queue.lock:
-            if waiter in queue.empty_waiters:
-                queue.empty_waiters.remove(waiter)
+        hold(queue.shard, unwatch)
     journal_or_commit(state)
 
 
@@ -198,9 +205,8 @@ def _watch(state: State, job_id: str, watcher: Watcher) -> QueueState | None:
     if record is None:
         return None
     queue = record.queue
-    active = False
-    with queue.lock:
-        check_usable(state, queue.shard)
+
+    def watch(_: int) -> QueueState | None:
         if record.state == COMPLETED:
             data = state.results.get(job_id) if record.result_size >= 0 else None
             evicted = data is None and record.result_size >= 0
@@ -211,11 +217,13 @@ def _watch(state: State, job_id: str, watcher: Watcher) -> QueueState | None:
         elif state.index.get(job_id) is not record:
             return None
         else:
-            active = record.state == ACTIVE
             queue.shard.watched.setdefault(job_id, []).append(watcher)
-    if active:
+        return queue
+
+    watched = read(state, queue.shard, watch)
+    if record.state == ACTIVE:
         _request_flush(state)
-    return queue
+    return watched
 
 
 def _request_flush(state: State) -> None:
@@ -228,12 +236,15 @@ def _request_flush(state: State) -> None:
 
 
 def _unwatch(queue: QueueState, job_id: str, watcher: Watcher) -> None:
-    with queue.lock:
+
+    def remove() -> None:
         watchers = queue.shard.watched.get(job_id)
         if watchers and watcher in watchers:
             watchers.remove(watcher)
             if not watchers:
                 del queue.shard.watched[job_id]
+
+    hold(queue.shard, remove)
 
 
 def _sleep_until_resolved(

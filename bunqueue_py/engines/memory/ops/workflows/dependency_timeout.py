@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from bunqueue_py.engines.memory.ops.finish import fail_permanently
-from bunqueue_py.engines.memory.ops.locking import changing
+from bunqueue_py.engines.memory.ops.locking import NO_WAIT, transact
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.records import JobRecord
 from bunqueue_py.engines.memory.state import State
@@ -48,9 +48,9 @@ def _fail_overdue(
 ) -> list[int]:
     """Fails the blocked jobs among `records` that have waited for too long. Returns the deadlines
     of the jobs that go on waiting."""
-    deadlines = []
-    with queue.lock, changing(state, queue.shard):
-        now = state.now()
+
+    def fail(now: int) -> list[int]:
+        deadlines = []
         for record in records:
             if record.state != BLOCKED:
                 continue
@@ -64,7 +64,6 @@ def _fail_overdue(
                 fail_permanently(state, queue, record, dependency_timeout_failure(timeout_ms), now)
             else:
                 deadlines.append(deadline)
-            # This `continue` keeps the loop safe from Ctrl-C (see locking.md).
-            continue
-    queue.shard.call_after()
-    return deadlines
+        return deadlines
+
+    return transact(state, queue.shard, fail, NO_WAIT)

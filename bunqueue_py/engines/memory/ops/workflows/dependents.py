@@ -309,8 +309,7 @@ def unblock(
     record: JobRecord,
     now: int,
 ) -> None:
-    """Makes a blocked job ready, or delayed if it has a delay, once it has no unmet dependency. The
-    caller has set the shard's status to `CHANGING`."""
+    """Makes a blocked job ready, or delayed if it has a delay, once it has no unmet dependency."""
     del queue.blocked[record.id]
     record.unblock(now)
     # If no other job is ready, appending this job cannot break the order, so the job may go into

@@ -4,15 +4,14 @@ job, and sending a signal to a job."""
 from __future__ import annotations
 
 from bunqueue_py.engines.memory.ops.control.job_changes import make_ready
-from bunqueue_py.engines.memory.ops.job_locks import check_token, outcome_or_lock_error
+from bunqueue_py.engines.memory.ops.job_locks import change_run, check_token
 from bunqueue_py.engines.memory.ops.locking import (
-    after_change,
-    changing,
     check_open,
-    check_usable,
     flush,
     look_up,
-    next_commit,
+    read,
+    require_commit,
+    transact,
 )
 from bunqueue_py.engines.memory.ops.persistence import archive
 from bunqueue_py.engines.memory.ops.persistence.marks import mark
@@ -45,10 +44,12 @@ def _find(state: State, job_id: str, queue_name: str | None) -> JobRecord:
 
 def read_steps(state: State, job_id: str) -> list[StepRow]:
     record = _find(state, job_id, None)
-    with record.queue.lock:
-        check_usable(state, record.queue.shard)
+
+    def look(_: int) -> list[StepRow]:
         steps = record.extras and record.extras.steps
         return steps.all() if steps else []
+
+    return read(state, record.queue.shard, look)
 
 
 def save_step(
@@ -64,22 +65,21 @@ def save_step(
     if record is None:
         check_open(state)
         raise _lost_lock(job_id, name)
-    queue = record.queue
-    commit = 0
-    with queue.lock, changing(state, queue.shard):
+
+    def save(now: int) -> StepRow | None:
         if check_token(record, token, late_ack=False) is not None:
             raise _lost_lock(job_id, name)
-        now = state.now()
         stands = find_step(record, (kind, name))
         if stands is None or (stands.status == "open" and (kind == "loop" or stands.at_ms <= now)):
-            stands = None
             row = StepRow(kind, name, status, now, value)
             check_room(state, record, row)
             put_step(state, record, row, by_run=True)
-            commit = next_commit(state)
-    if stands is None:
-        after_change(state, queue.shard, commit, job_id)
-    else:
+            require_commit(record.queue.shard, job_id)
+            return None
+        return stands
+
+    stands = transact(state, record.queue.shard, save)
+    if stands is not None:
         # An earlier call has stored the step, but it may not be on disk yet. Wait until it is.
         flush(state, None)
     return stands
@@ -94,42 +94,30 @@ def _lost_lock(job_id: str, name: str) -> LockError:
 def suspend(
     state: State, job_id: str, token: str | None, kind: StepKind, name: str, delay_ms: int
 ) -> bool:
-    record = state.index.get(job_id)
-    if record is None:
-        check_open(state)
-        return False
-    queue = record.queue
-    with queue.lock, changing(state, queue.shard):
-        refused = check_token(record, token, late_ack=False)
-        if refused is None:
-            now = state.now()
-            row = find_step(record, (kind, name))
-            if row is None:
-                row = StepRow(kind, name, "open", now + delay_ms, None)
-                put_step(state, record, row, by_run=True)
-            left_ms = max(0, row.at_ms - now) if row.status == "open" else 0
-            requeue_run(state, queue, record, now, left_ms, started=True)
-            extras = record.ensure_own_extras()
-            extras.step_state = (extras.step_state or StepState())._replace(awaits=(kind, name))
-            mark(queue, record)
-            commit = next_commit(state)
-    if refused is not None:
-        outcome_or_lock_error(record, refused)
-        return False
-    after_change(state, queue.shard, commit, job_id)
-    return True
+    def requeue(record: JobRecord, now: int) -> None:
+        queue = record.queue
+        row = find_step(record, (kind, name))
+        if row is None:
+            row = StepRow(kind, name, "open", now + delay_ms, None)
+            put_step(state, record, row, by_run=True)
+        left_ms = max(0, row.at_ms - now) if row.status == "open" else 0
+        requeue_run(state, queue, record, now, left_ms, started=True)
+        extras = record.ensure_own_extras()
+        extras.step_state = (extras.step_state or StepState())._replace(awaits=(kind, name))
+        mark(queue, record)
+        require_commit(queue.shard, job_id)
+
+    return change_run(state, job_id, token, requeue).applied
 
 
 def signal(
     state: State, job_id: str, queue_name: str | None, name: str, value: bytes | None
 ) -> bool:
     record = _find(state, job_id, queue_name)
-    queue = record.queue
-    commit = 0
-    with queue.lock, changing(state, queue.shard):
+
+    def store(now: int) -> tuple[StepRow | None, bool]:
         if record.state == REMOVED:
             raise not_found_error(job_id)
-        now = state.now()
         row = find_step(record, ("signal", name))
         if is_new := record.state <= ACTIVE and (row is None or row.status == "open"):
             is_awaited = row is not None and row is awaited_step(record)
@@ -140,10 +128,11 @@ def signal(
             if is_awaited and record.run_at_ms > now:
                 _end_delay(state, record, now)
             put_step(state, record, row, by_run=False)
-            commit = next_commit(state)
-    if is_new:
-        after_change(state, queue.shard, commit, job_id)
-    else:
+            require_commit(record.queue.shard, job_id)
+        return row, is_new
+
+    row, is_new = transact(state, record.queue.shard, store)
+    if not is_new:
         # An earlier call may have stored the signal without it being on disk yet, so wait for the
         # disk.
         flush(state, None)
