@@ -326,7 +326,7 @@ def test_calls_for_waiting_jobs_are_refused_for_a_job_that_is_only_in_the_file(
 ) -> None:
     with opened(path, **ALL) as manager:
         job = archived(manager, 1)
-        with pytest.raises(JobStateError, match=r"kept in the file only.*retry"):
+        with pytest.raises(JobStateError, match=r"is completed.*retry"):
             change(manager, job.id)
         with pytest.raises(JobNotFoundError):
             change(manager, "no such job")

@@ -65,7 +65,7 @@ def dead_letter(manager, **options):
 # -- deleted jobs ----------------------------------------------------------------------------------
 
 CHANGES = {
-    "_retry_record": lambda job: job.retry(),
+    "retry_jobs": lambda job: job.retry(),
     "update_data": lambda job: job.update_data(1),
     "signal": lambda job: job.signal("go"),
 }
@@ -108,7 +108,7 @@ def test_a_child_that_has_just_started_is_not_removed_as_unprocessed(manager, be
 
 
 @pytest.mark.parametrize(
-    ("call", "function"), [("purge", "_purge_batch"), ("retry_all", "_retry_batch")]
+    ("call", "function"), [("purge", "remove_jobs"), ("retry_all", "retry_jobs")]
 )
 def test_a_bulk_call_skips_a_dead_letter_that_runs_again(
     manager, queue, before_lock, call, function
