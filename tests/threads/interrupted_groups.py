@@ -408,7 +408,7 @@ def a_chain_that_is_worked_off(world: World) -> Verb:
     world.push("third", depends_on=[second])
     idle = world.manager.backend.wait_handle()
     queue = memory_engine(world.manager).state.queues["q"]
-    with queue.lock:
+    with queue.shard.lock:
         queue.waiters.join(idle, first=False)  # type: ignore[arg-type]
 
     def verb() -> None:
@@ -418,7 +418,7 @@ def a_chain_that_is_worked_off(world: World) -> Verb:
             job = world.manager.pull("q", lock_duration=LEASE)
 
     def aftermath() -> None:
-        with queue.lock:
+        with queue.shard.lock:
             queue.waiters.leave(idle)  # type: ignore[arg-type]
 
     world.aftermath = aftermath

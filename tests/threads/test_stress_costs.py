@@ -70,7 +70,7 @@ def most_steps(n: int, act: Act, advance: float) -> int:
         clock.advance(seconds=advance)
         shard = memory_engine(manager).state.shards.shards[0]
         lock: Any = CountingLock(shard.lock)
-        shard.lock = memory_engine(manager).state.queues["q"].lock = lock
+        shard.lock = lock
         before = sys.gettrace()
         sys.settrace(lock.trace)
         try:

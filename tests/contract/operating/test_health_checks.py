@@ -185,7 +185,7 @@ def test_a_check_sees_an_event_that_is_being_sent_when_it_begins(
     held, touched = threading.Event(), threading.Event()
 
     def verb() -> None:
-        with queue.lock:
+        with queue.shard.lock:
             held.set()
             touched.wait(10)
             tell(queue, "id", clock.timeline_ms(), None)

@@ -1,6 +1,7 @@
 """Many calls choose their jobs first, and take the lock afterwards. These tests make another call
 in between, as a second thread could."""
 
+import sys
 from contextlib import contextmanager
 from traceback import extract_stack
 
@@ -28,14 +29,16 @@ def config():
 @pytest.fixture
 def before_lock(manager):
     """`with before_lock(function, *calls):` makes the calls once, just before the shard's lock is
-    first taken within the function of that name."""
+    first taken within, or for, the function of that name."""
     (shard,) = memory_engine(manager).state.shards.shards
     lock = shard.lock
     planned = {}
 
     class Lock:
         def __enter__(self):
-            for function in planned.keys() & {frame.name for frame in extract_stack()}:
+            change = getattr(sys._getframe(1).f_locals.get("change"), "func", None)
+            names = {getattr(change, "__name__", None), *(frame.name for frame in extract_stack())}
+            for function in planned.keys() & names:
                 for call in planned.pop(function):
                     call()
             lock.__enter__()
@@ -65,7 +68,7 @@ def dead_letter(manager, **options):
 # -- deleted jobs ----------------------------------------------------------------------------------
 
 CHANGES = {
-    "_retry_record": lambda job: job.retry(),
+    "_change_in_memory": lambda job: job.retry(),
     "update_data": lambda job: job.update_data(1),
     "signal": lambda job: job.signal("go"),
 }
@@ -107,14 +110,10 @@ def test_a_child_that_has_just_started_is_not_removed_as_unprocessed(manager, be
 # -- dead letters ----------------------------------------------------------------------------------
 
 
-@pytest.mark.parametrize(
-    ("call", "function"), [("purge", "_purge_batch"), ("retry_all", "_retry_batch")]
-)
-def test_a_bulk_call_skips_a_dead_letter_that_runs_again(
-    manager, queue, before_lock, call, function
-):
+@pytest.mark.parametrize("call", ["purge", "retry_all"])
+def test_a_bulk_call_skips_a_dead_letter_that_runs_again(manager, queue, before_lock, call):
     job = dead_letter(manager)
-    with before_lock(function, job.retry, lambda: manager.pull("q")):
+    with before_lock("_change_in_memory", job.retry, lambda: manager.pull("q")):
         assert getattr(queue.dlq, call)() == 0
     assert job.refresh().state == "active"
 
