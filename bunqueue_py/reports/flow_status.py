@@ -5,20 +5,16 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
 from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.client.readonly import ReadonlyManager
-from bunqueue_py.engines.operations import Queries
 from bunqueue_py.errors import JobStateError
 from bunqueue_py.job import Job
-from bunqueue_py.model.bulk import Unfinished
 from bunqueue_py.model.dependency_status import edges_of
 from bunqueue_py.model.failure import CANCELLED_REASONS, DEPENDENCY_REASONS, one_line
-from bunqueue_py.model.search import ALL_JOBS
-from bunqueue_py.model.selection import Load, Order, Scope, Window
-from bunqueue_py.types import JobCounts, JobState
+from bunqueue_py.types import JobCounts
 
 MAX_NAMED = 10
 """How many jobs the command and the dashboard show in a list of related jobs."""
@@ -48,19 +44,6 @@ def dependents_of(manager: BaseManager, job_id: str) -> Dependents:
 def jobs_to_name(manager: BaseManager, ids: list[str]) -> list[Job]:
     """Reads the first `MAX_NAMED` of these jobs, to show them in a list of related jobs."""
     return manager._engine.get_many(ids[:MAX_NAMED])
-
-
-def unfinished_in(engine: Queries, queues: Collection[str]) -> Unfinished:
-    """Returns what `cancel_all` needs in order to cancel dependents first and running jobs last:
-    the dependencies of each `waiting-children` job in `queues`, and the ids of the running jobs."""
-    dependencies: dict[str, list[str]] = {}
-    running: set[str] = set()
-    window = Window(Order.OLDEST, Load.IDS)
-    for queue in sorted(queues):
-        blocked = engine.select(Scope(queue, [JobState.WAITING_CHILDREN]), ALL_JOBS, window)
-        dependencies |= {job_id: each.dependencies for job_id, each in blocked.linked.items()}
-        running.update(engine.select(Scope(queue, [JobState.ACTIVE]), ALL_JOBS, window).ids)
-    return Unfinished(dependencies, running)
 
 
 def counts_of(manager: BaseManager, jobs: Sequence[Job]) -> JobCounts:

@@ -8,18 +8,22 @@ from typing import Any, NamedTuple
 
 from bunqueue_py._util.durations import ms_to_datetime
 from bunqueue_py.client.base_manager import BaseManager
-from bunqueue_py.client.queue import queue_without_creating
 from bunqueue_py.errors import JobStateError, ValidationError
+from bunqueue_py.job import not_found_error
 from bunqueue_py.model.checks import checked_name
-from bunqueue_py.model.failure import CANCELLED_REASONS
 from bunqueue_py.model.search import SearchTerms
+from bunqueue_py.reports.changes import Changes, changed_error
 from bunqueue_py.reports.flow_status import retry_flow
+from bunqueue_py.reports.seen_states import is_as_seen, seen_state
+from bunqueue_py.types import JobState
 from bunqueue_py.web.bulk import ON_MATCHING, ON_SELECTED
 from bunqueue_py.web.dead_letters import DeadLetters
 from bunqueue_py.web.job_list import JobList
 from bunqueue_py.web.redaction import Hider
 
 Query = Mapping[str, str]
+
+_RETRIED_STATE = {"retry": JobState.FAILED, "run-again": JobState.COMPLETED}
 
 
 def number_in(query: Query, name: str, maximum: int) -> int:
@@ -51,7 +55,7 @@ def skips_cancelled(query: Query) -> bool:
     return bool(number_in(query, "skip_cancelled", 1))
 
 
-def _retry_dead_letters(manager: BaseManager, query: Query, hider: Hider) -> int:
+def _retry_dead_letters(manager: BaseManager, query: Query, hider: Hider) -> Changes:
     return chosen_dead_letters(manager, query, hider).retry(
         query["queue"],
         spread=number_in(query, "spread", 7 * 86_400),
@@ -59,28 +63,54 @@ def _retry_dead_letters(manager: BaseManager, query: Query, hider: Hider) -> int
     )
 
 
-def _purge_dead_letters(manager: BaseManager, query: Query, hider: Hider) -> int:
+def _purge_dead_letters(manager: BaseManager, query: Query, hider: Hider) -> Changes:
     return chosen_dead_letters(manager, query, hider).purge(query["queue"])
 
 
-def _change_selected(manager: BaseManager, query: Query, hider: Hider) -> int:
-    action = ON_SELECTED[query["do"]]
-    return action.run(manager, manager._engine.get_many(query["ids"].split()), action.states)  # noqa: SLF001
+def _change_one(manager: BaseManager, query: Query, hider: Hider) -> Changes:
+    """Runs the action of a button for one job. Raises an error that says why, if it is skipped."""
+    job = manager.get_job(query["id"])
+    if job is None:
+        raise not_found_error(query["id"])
+    do = query["do"]
+    if not is_as_seen(job, query.get("seen")):
+        raise changed_error(job.id)
+    changes = Changes(manager.backend)
+    if do not in _RETRIED_STATE:
+        ON_SELECTED[f"{do}-selected"].run(changes, [job])
+    elif job.state is _RETRIED_STATE[do]:
+        changes.retry_one(job)
+    else:
+        raise changed_error(job.id)
+    return changes
 
 
-def _change_matching(manager: BaseManager, query: Query, hider: Hider) -> int:
-    """Applies a bulk action to the jobs that match the query, and returns how many it changed.
+def _change_selected(manager: BaseManager, query: Query, hider: Hider) -> Changes:
+    """In the query, `seen` has the state of each job in `ids`."""
+    ids = query["ids"].split()
+    seen = dict(zip(ids, query.get("seen", "").split(), strict=False))
+    jobs = manager.backend.get_many(list(dict.fromkeys(ids)))
+    changes = Changes(manager.backend)
+    changes.skipped["gone"] = len(set(ids)) - len(jobs)
+    ON_SELECTED[query["do"]].run(changes, (j for j in jobs if is_as_seen(j, seen.get(j.id))))
+    changes.expect(len(set(ids)))
+    return changes
 
-    In the query, `until` is the time of the confirmation page, and `last` is the highest id that
-    the page counted. The time alone would include a job that was added later in the same
-    millisecond."""
+
+def _change_matching(manager: BaseManager, query: Query, hider: Hider) -> Changes:
+    """Applies a bulk action to the jobs that the confirmation page has counted.
+
+    In the query, `until` is the time of that page, `first` and `last` are the lowest and highest
+    ids of its jobs, and `seen` has their states. The time alone would include a job that was added
+    or changed later in the same millisecond."""
     action = ON_MATCHING[query["do"]]
-    job_list = JobList(manager, query, hider)
     until = ms_to_datetime(number_in(query, "until", 1 << 44))
-    jobs = [job for job in action.matching_jobs(job_list, until) if job.id <= query["last"]]
-    if skips_cancelled(query):
-        jobs = [job for job in jobs if job.failed_reason not in CANCELLED_REASONS]
-    return action.run(manager, jobs, action.states_in(job_list))
+    id_range = query.get("first", ""), query["last"]
+    jobs = action.matching_jobs(JobList(manager, query, hider), until, id_range)
+    seen = query.get("seen", "").split()
+    changes = Changes(manager.backend)
+    action.run(changes, (job for job in jobs if seen_state(job) in seen))
+    return changes
 
 
 def signal_of(query: Query) -> tuple[str, Any]:
@@ -128,16 +158,11 @@ _BOUNDS = ("until", "last")
 ACTIONS = {
     "pause": Action(_QUEUE, lambda m, q, _: m.pause(q["queue"]), "Paused. Running jobs continue."),
     "resume": Action(_QUEUE, lambda m, q, _: m.resume(q["queue"]), "The queue is resumed."),
-    # `dlq.retry` accepts only a dead letter. Someone else may have retried the job since the page
-    # was rendered.
-    "retry": Action(
-        _BOTH,
-        lambda m, q, _: queue_without_creating(q["queue"], m).dlq.retry(q["id"]),
-        "The job will run again.",
-    ),
-    "run-again": Action(_ID, lambda m, q, _: m.retry(q["id"]), "The job will run again."),
-    "promote": Action(_ID, lambda m, q, _: m.promote(q["id"]), "The job is ready."),
-    "cancel": Action(_ID, lambda m, q, _: m.cancel(q["id"], "in the dashboard"), "Cancelled {}."),
+    "retry": Action(_ID, _change_one, "The job will run again."),
+    "run-again": Action(_ID, _change_one, "The job will run again."),
+    "promote": Action(_ID, _change_one, "Made {} ready."),
+    "cancel": Action(_ID, _change_one, "Cancelled {}."),
+    "remove": Action(_ID, _change_one, "Removed {}."),
     "retry-flow": Action(_ID, _retry_flow, "Retried {}."),
     "cancel-flow": Action(
         _ID,
@@ -145,7 +170,6 @@ ACTIONS = {
         "Cancelled {}.",
     ),
     "signal": Action(_ID, lambda m, q, _: _send_signal(m, q), "The signal was sent."),
-    "remove": Action(_ID, lambda m, q, _: m.remove(q["id"]), "Removed {}."),
     **{do: Action(("ids",), _change_selected, each.done) for do, each in ON_SELECTED.items()},
     **{do: Action(_BOUNDS, _change_matching, each.done) for do, each in ON_MATCHING.items()},
     "retry-all": Action(_QUEUE, _retry_dead_letters, "Retried {}."),
@@ -163,9 +187,16 @@ ACTIONS = {
 
 
 def act(manager: BaseManager, query: Query, hider: Hider, back: Query) -> dict[str, Any]:
-    """Runs the action. Returns the query of the next page: `back`, with the action's result."""
+    """Runs the action. Returns the query of the next page: `back`, with the action's result.
+    In the query, `confirmed` is the number of jobs on the confirmation page."""
     action = ACTIONS.get(query.get("do", ""))
     if action is None or any(name not in query for name in action.needs):
         raise ValidationError("the address does not name a valid action")
+    confirmed = number_in(query, "confirmed", 1 << 40)
     result = action.run(manager, query, hider)
-    return {**back, "done": query["do"], "count": int(result) if isinstance(result, int) else None}
+    page = {**back, "done": query["do"]}
+    if not isinstance(result, Changes):
+        return {**page, "count": int(result) if isinstance(result, int) else None}
+    result.expect(confirmed)
+    skipped = {f"skipped_{reason}": count for reason, count in result.skipped.items() if count}
+    return {**page, "count": result.done, **skipped}

@@ -20,7 +20,7 @@ def question_before(manager: BaseManager, action: Query) -> Query | None:
         return None
     if not hung_jobs(manager, action["id"]):
         return None
-    return {"page": "job", "id": action["id"], "ask": action["do"]}
+    return {"page": "job", "id": action["id"], "ask": action["do"], "seen": action.get("seen", "")}
 
 
 def hung_among(manager: BaseManager, job_ids: Container[str]) -> list[HungJob]:

@@ -21,6 +21,7 @@ from bunqueue_py._util.display import (
     visible_lines,
 )
 from bunqueue_py.model.state_words import STATES_BY_WORD
+from bunqueue_py.reports.seen_states import seen_failure
 from bunqueue_py.tasks.registry import PERIODIC_PREFIX
 from bunqueue_py.types import JobCounts, TimelineEntry
 
@@ -205,6 +206,7 @@ _templates.filters.update(
     relative=relative_time,
     bar_paths=bar_paths,
     state_name=state_name,
+    seen_failure=seen_failure,
     schedule_name=lambda schedule_id: schedule_id.removeprefix(PERIODIC_PREFIX),
 )
 _templates.globals.update(

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from argparse import Namespace
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from dataclasses import replace
 from datetime import datetime
-from typing import Any
+from functools import partial
 
 from bunqueue_py._util.display import time_span
 from bunqueue_py.cli.commands.jobs import job_fields, search_terms
@@ -23,7 +24,7 @@ from bunqueue_py.cli.output import (
 from bunqueue_py.cli.values import STATES
 from bunqueue_py.client.arguments import MAX_PAGE
 from bunqueue_py.errors import ValidationError
-from bunqueue_py.job import Job
+from bunqueue_py.job import Job, SearchResult
 from bunqueue_py.model.checks import checked_int
 from bunqueue_py.model.state_words import STATES_BY_WORD
 from bunqueue_py.reports.delayed_jobs import find_later
@@ -32,6 +33,9 @@ from bunqueue_py.reports.flow_status import FirstFailures
 _WORDS: dict[str, str] = {
     state: word for word, states in STATES_BY_WORD.items() for state in states
 }
+FIRST_PART = 10_000
+MAX_PART = 100_000
+"""The most jobs that one request searches, so that the owner of a file replies in time."""
 _SHORT_ID = 8
 """A terminal shows only this many last characters of an id. Commands accept that short form."""
 
@@ -40,17 +44,18 @@ def show_jobs(args: Namespace) -> int:
     if args.retrying and args.state is not None:
         raise ValidationError("give --retrying or --state, not both")
     is_by_due_time = args.retrying or args.state == "later"
-    options: dict[str, Any] = {
-        "limit": checked_int(args.limit, "--limit", 0, MAX_PAGE),
-        "look_at": checked_int(max(args.look_at, args.limit), "--look-at", 1, MAX_PAGE),
-        **search_terms(args),
-    }
+    limit = checked_int(args.limit, "--limit", 0, MAX_PAGE)
+    look_at = args.look_at
+    if look_at is not None:
+        look_at = checked_int(max(look_at, limit), "--look-at", 1, MAX_PAGE)
     with find_location(args).open_for_reading() as manager:
         now = manager.now
         if is_by_due_time:
-            search = find_later(manager, args.queue, retrying=args.retrying, **options)
+            find = partial(find_later, manager, args.queue, retrying=args.retrying)
         else:
-            search = manager.find_jobs(args.queue, STATES.get(args.state), **options)
+            find = partial(manager.find_jobs, args.queue, STATES.get(args.state))
+        find = partial(find, **search_terms(args))
+        search = _search_on(find, limit) if look_at is None else find(limit=limit, look_at=look_at)
         if not search.total and args.queue is not None:
             require_queues([args.queue], manager.queues())
         failures = FirstFailures(manager)
@@ -59,14 +64,35 @@ def show_jobs(args: Namespace) -> int:
         print_json([job_fields(job) for job in search.jobs])
     elif search.jobs:
         _print_jobs(args, rows)
+    is_cut_short = search.looked_at < search.total
     if not search.matches:
         say("no job was found")
-    elif args.limit < search.matches:
-        say(f"{len(search.jobs):,} of {search.matches:,} are shown; --limit shows more")
-    if search.looked_at < search.total:
+    elif limit < search.matches:
+        at_least = "at least " * (is_cut_short and look_at is None)
+        say(f"{len(search.jobs):,} of {at_least}{search.matches:,} are shown; --limit shows more")
+    elif is_cut_short and look_at is None:
+        say("more jobs may match; --limit shows more")
+    if is_cut_short and look_at is not None:
         part = f"{search.looked_at:,}" if is_by_due_time else f"the newest {search.looked_at:,}"
         say(f"searched {part} of {search.total:,}; --look-at searches more")
     return EXIT_OK if search.matches else EXIT_NEGATIVE
+
+
+def _search_on(find: Callable[..., SearchResult], limit: int) -> SearchResult:
+    """Searches part after part, until `limit` jobs are found or none is left. Each request has to
+    pass the jobs before its cursor, so the parts grow."""
+    jobs: dict[str, Job] = {}
+    matches = 0
+    look_at = FIRST_PART
+    cursor = None
+    while True:
+        part = find(limit=limit - len(jobs), look_at=look_at, cursor=cursor)
+        jobs |= {job.id: job for job in part.jobs}
+        matches += part.matches
+        cursor = part.cursor
+        if cursor is None or (matches and len(jobs) == limit):
+            return replace(part, jobs=list(jobs.values()), matches=matches)
+        look_at = min(2 * look_at, MAX_PART)
 
 
 def _print_jobs(args: Namespace, rows: Sequence[dict[str, str]]) -> None:

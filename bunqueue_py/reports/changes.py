@@ -1,0 +1,155 @@
+"""Changes the jobs that an operator has chosen, and reports which were skipped and why."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Iterable, Mapping, Sequence
+
+from bunqueue_py._util.display import counted
+from bunqueue_py.engines.operations import Operations
+from bunqueue_py.engines.rules.errors import retry_error
+from bunqueue_py.engines.values import Refusal, Refusals
+from bunqueue_py.errors import BunqueueError, JobStateError
+from bunqueue_py.job import Job, not_found_error
+from bunqueue_py.model.bulk import Unfinished, batches, cancel_all, retry_all
+from bunqueue_py.model.dependency_status import linked_ids
+from bunqueue_py.model.failure import cancellation
+from bunqueue_py.model.search import ALL_JOBS
+from bunqueue_py.model.selection import Load, Order, Scope, Window
+from bunqueue_py.model.state_words import UNFINISHED, WAITING_STATES
+from bunqueue_py.reports.seen_states import scope_of
+from bunqueue_py.types import JobState
+
+SKIP_REASONS = {
+    "changed": "whose state has changed meanwhile",
+    "gone": "that no longer existed",
+    "running": "that had started to run",
+    "blocked": "whose retry is blocked by a dependency or a duplicate",
+}
+"""Why an action skips jobs, in words that follow "3 jobs"."""
+
+
+def skipped_text(skipped: Mapping[str, int]) -> str:
+    """Describes the skipped jobs, or returns "" if there are none.
+
+    >>> skipped_text({"gone": 1, "changed": 2, "running": 0})
+    '2 jobs whose state has changed meanwhile, and 1 job that no longer existed'
+    """
+    return ", and ".join(
+        f"{counted(skipped[reason], 'job')} {words}"
+        for reason, words in SKIP_REASONS.items()
+        if skipped.get(reason, 0) > 0
+    )
+
+
+def changed_error(job_id: str) -> JobStateError:
+    text = f"job {job_id} was skipped, because its state has changed meanwhile"
+    return JobStateError(text, job_id=job_id)
+
+
+class Changes:
+    """Changes jobs that are still in the states in which they were read, and counts them.
+
+    - `done`: how many jobs were changed.
+    - `skipped`: how many were not, by the keys of `SKIP_REASONS`.
+    """
+
+    def __init__(self, engine: Operations) -> None:
+        self._engine = engine
+        self.done = 0
+        self.skipped = Counter[str]()
+
+    def expect(self, count: int) -> None:
+        """Notes that the operator has confirmed `count` jobs. Those that the action has not met had
+        changed before it began."""
+        self.skipped["changed"] += max(0, count - self.done - self.skipped.total())
+
+    def promote(self, jobs: Iterable[Job]) -> None:
+        ids = [job.id for job in sorted(jobs, key=lambda job: (job.run_at, job.id))]
+        for page in batches(ids):
+            self._count(page, self._engine.promote_jobs(page, Scope(None, [JobState.DELAYED])))
+
+    def retry(self, jobs: Sequence[Job]) -> None:
+        """Retries dead letters, which come oldest first."""
+        by_id = {job.id: job for job in jobs}
+
+        def retry(page: Sequence[str]) -> Refusals:
+            scope = scope_of([by_id[job_id] for job_id in page])
+            return self._count(page, self._engine.retry_jobs(page, scope, reopens=True))
+
+        retry_all(retry, by_id, {job.id: linked_ids(job) for job in jobs})
+
+    def retry_one(self, job: Job, *, fresh: bool = False) -> None:
+        """Retries a finished job. Raises an error that says why, if the job is skipped."""
+        refusal = self._engine.retry_jobs([job.id], scope_of([job]), fresh=fresh).get(job.id)
+        if refusal is not None:
+            raise _error_of(job.id, refusal)
+        self.done += 1
+
+    def cancel(self, queue_by_id: Mapping[str, str], reason: str) -> None:
+        """Cancels unfinished jobs, which come oldest first."""
+        scope = Scope(None, UNFINISHED)
+        cancel_all(
+            lambda page: self._count(
+                page, self._engine.cancel_jobs(page, scope, cancellation(reason))
+            ),
+            queue_by_id,
+            self._unfinished_in(set(queue_by_id.values())),
+        )
+
+    def remove_unfinished(self, queue_by_id: Mapping[str, str]) -> None:
+        """Removes the jobs in the order of a cancellation. Otherwise the removal of a dependency
+        would fail its dependent, which would then be skipped."""
+        scope = Scope(None, WAITING_STATES)
+        cancel_all(
+            lambda page: self._count(page, self._engine.remove_jobs(page, scope), "running"),
+            queue_by_id,
+            self._unfinished_in(set(queue_by_id.values())),
+            may_copy_data=False,
+        )
+
+    def remove_completed(self, ids: Sequence[str]) -> None:
+        for page in batches(ids):
+            self._count(page, self._engine.remove_jobs(page, Scope(None, [JobState.COMPLETED])))
+
+    def remove_dead_letters(self, jobs: Sequence[Job]) -> None:
+        by_id = {job.id: job for job in jobs}
+        for page in batches(list(by_id)):
+            scope = scope_of([by_id[job_id] for job_id in page])
+            self._count(page, self._engine.remove_jobs(page, scope))
+
+    def _count(
+        self, page: Sequence[str], refused: Refusals, if_active: str = "changed"
+    ) -> Refusals:
+        self.done += len(page) - len(refused)
+        self.skipped.update(
+            if_active if refusal.state is JobState.ACTIVE else _reason_of(refusal)
+            for refusal in refused.values()
+        )
+        return refused
+
+    def _unfinished_in(self, queues: Collection[str]) -> Unfinished:
+        """Returns what `cancel_all` needs in order to take dependents first and running jobs last:
+        the dependencies of each `waiting-children` job in `queues`, and the running jobs."""
+        dependencies: dict[str, list[str]] = {}
+        running: set[str] = set()
+        select = self._engine.select
+        window = Window(Order.OLDEST, Load.IDS)
+        for queue in sorted(queues):
+            blocked = select(Scope(queue, [JobState.WAITING_CHILDREN]), ALL_JOBS, window)
+            dependencies |= {job_id: each.dependencies for job_id, each in blocked.linked.items()}
+            running.update(select(Scope(queue, [JobState.ACTIVE]), ALL_JOBS, window).ids)
+        return Unfinished(dependencies, running)
+
+
+def _reason_of(refusal: Refusal) -> str:
+    if refusal.state is JobState.UNKNOWN:
+        return "gone"
+    return "blocked" if refusal.obstacle or refusal.owner else "changed"
+
+
+def _error_of(job_id: str, refusal: Refusal) -> BunqueueError:
+    reason = _reason_of(refusal)
+    if reason == "blocked":
+        return retry_error(job_id, refusal)
+    return not_found_error(job_id) if reason == "gone" else changed_error(job_id)
