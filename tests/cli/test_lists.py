@@ -7,6 +7,7 @@ from functools import partial
 import pytest
 
 from bunqueue_py import Backoff, Queue, QueueManager
+from bunqueue_py.cli.commands import job_list
 from tests.support.commands import clock_in_the_past, run_command
 
 LONG_NAME = "shop.billing.tasks.send_subscription_reminder"
@@ -125,3 +126,19 @@ def test_the_prefix_of_a_declared_schedule_shows_only_where_it_is_needed(run, pa
     assert "schedule 'sync' is overdue" in run("status", "--max-wait", "1h")[2]
     assert "q/sync" in run("schedules", "pause", "unknown")[2]
     assert run("schedules", "remove", "q/sync")[2].startswith("removed q/sync\n")
+
+
+@pytest.mark.parametrize("state", [(), ("--state", "later")])
+def test_a_search_goes_on_until_it_has_enough_matches(run, owner, monkeypatch, state):
+    monkeypatch.setattr(job_list, "FIRST_PART", 1)
+    monkeypatch.setattr(job_list, "MAX_PART", 2)
+    for number in range(11):
+        owner.push("q", "zoe" if number in (2, 5, 8) else "bob", delay=600 + number)
+    search = partial(run, "jobs", *state, "--find", "zoe", "--json")
+    code, out, said = search()
+    assert (code, len(json.loads(out)), said) == (0, 3, "")
+    code, out, said = search("--limit", "2")
+    assert (len(json.loads(out)), said) == (2, "more jobs may match; --limit shows more\n")
+    assert search("--limit", "0")[0] == 0
+    code, out, said = search("--limit", "1", "--look-at", "2")
+    assert (code, "2 of 11; --look-at searches more" in said) == (1, True)

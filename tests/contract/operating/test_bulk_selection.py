@@ -8,6 +8,8 @@ import pytest
 from bunqueue_py import JobState, UnrecoverableError
 from bunqueue_py.cli.commands import bulk
 from bunqueue_py.cli.commands import jobs as job_commands
+from bunqueue_py.model.failure import cancellation
+from bunqueue_py.model.selection import Scope
 from tests.support.commands import run_command
 
 #: A command, the state of the jobs that it selects, and their state afterwards.
@@ -148,8 +150,9 @@ def test_a_job_that_fails_during_the_confirmation_is_kept(h, run, monkeypatch, c
 def test_a_batch_skips_jobs_of_other_queues_and_states(h):
     jobs = [start(h), h.manager.push("q", delay=60), h.manager.push("other")]
     ids = [job.id for job in jobs] + ["missing"]
-    assert h.manager.backend.remove_jobs("q", ids, [JobState.WAITING]) == 0
-    assert h.manager.backend.cancel_jobs("q", ids, [JobState.WAITING], "why") == 0
+    scope = Scope("q", [JobState.WAITING])
+    assert set(h.manager.backend.remove_jobs(ids, scope)) == set(ids)
+    assert set(h.manager.backend.cancel_jobs(ids, scope, cancellation("why"))) == set(ids)
     assert states(h, jobs) == ["active", "delayed", "waiting"]
 
 
@@ -232,3 +235,63 @@ def test_all_queues_are_cancelled_and_retried_with_their_dependencies(
     assert run_everywhere("retry") == '{"retried": 2}\n'
     assert dependent.refresh().state == "waiting-children"
     assert run_command(capsys, monkeypatch, "cancel", "--all-queues", "--all", first)[0] == 2
+
+
+def while_confirming(monkeypatch, change):
+    monkeypatch.setattr(job_commands, "confirm", lambda question: [change()])
+
+
+@pytest.mark.parametrize(
+    ("command", "after"), [("remove --state dead", "unknown"), ("retry", "waiting")]
+)
+def test_dead_letters_that_change_during_the_confirmation_are_skipped(
+    h, run, monkeypatch, command, after
+):
+    jobs = [start(h) for _ in range(3)]
+    for job in jobs:
+        end(h, job, "failed")
+
+    def change():
+        h.advance(seconds=1)
+        jobs[0].retry()
+        jobs[1].retry()
+        jobs[1].cancel()
+
+    while_confirming(monkeypatch, change)
+    assert "skipped 2 jobs whose state has changed meanwhile" in run(command)
+    assert states(h, jobs) == ["waiting", "failed", after]
+
+
+@pytest.mark.parametrize(
+    ("command", "after"), [("cancel", ["failed"] * 3), ("remove", ["active", "unknown", "unknown"])]
+)
+def test_all_unfinished_states_count_as_one(h, run, monkeypatch, command, after):
+    jobs = [h.manager.push("q", delay=delay, backoff=600) for delay in (1, 2, 3)]
+
+    def change():
+        h.advance(seconds=5)
+        h.manager.pull("q")
+        h.manager.fail(h.manager.pull("q"), "busy")
+
+    while_confirming(monkeypatch, change)
+    said = run(f"{command} --state delayed")
+    assert ("skipped 1 job that had started to run" in said) == (command == "remove")
+    assert states(h, jobs) == after
+
+
+def test_a_dependent_is_removed_before_the_removal_of_its_dependency_fails_it(h, run):
+    jobs = [h.manager.push("q", delay=60)]
+    for _ in range(3):
+        jobs.append(h.manager.push("q", depends_on=[jobs[-1].id]))
+    assert "removed 4 jobs" in run("remove --state later")
+
+
+def test_retry_one_skips_the_shown_job_if_it_was_cancelled_since(h, run, capsys, monkeypatch):
+    job = start(h)
+    end(h, job, "failed")
+    monkeypatch.setattr(
+        job_commands, "_warn_of_single_calls", lambda *_: (job.retry(), job.cancel())
+    )
+    code, _, said = run_command(capsys, monkeypatch, "retry", "--all", "q", "--one")
+    assert (code, states(h, [job])) == (1, ["failed"])
+    assert "was skipped, because its state has changed" in said

@@ -69,21 +69,6 @@ def test_a_list_offers_only_the_actions_that_apply_to_its_jobs(manager):
     assert "-matching" not in client(manager, "look").get(RETRYING).text
 
 
-def test_remove_selected_says_that_a_change_of_state_spares_only_running_jobs(manager):
-    running, waiting = fail(manager, "no"), fail(manager, "no")
-    web = client(manager)
-    page = web.get(f"?page=confirm&do=remove-selected&job-{running.id}=on&job-{waiting.id}=on").text
-    assert "even if their state changes before you confirm, unless they are running" in page
-    all_matches = confirmation(web, "?page=jobs&state=dead", "Remove all")
-    assert "even if their state changes" not in all_matches
-    assert re.search(r"undone\.\s+By default", all_matches)
-    manager.retry(running.id)
-    manager.pull("q")
-    manager.retry(waiting.id)
-    assert "Removed 1 job." in confirm(web, page)
-    assert running.refresh().state == "active"
-
-
 def test_selected_jobs_run_now_or_are_cancelled(manager):
     first, second = fail_once(manager), fail_once(manager)
     dead = fail(manager, "no")
@@ -159,7 +144,9 @@ def test_hidden_values_are_no_links_and_match_no_action(h, tab, term):
     assert "SECRET" not in web.get(f"?page=jobs&state={tab}").text
     query = f"do=cancel-matching&state={tab}&{term}=SECRET"
     assert "Cancel 0 jobs?" in web.get(f"?page=confirm&{query}").text
-    assert web.post(f"?{query}&until={1 << 43}&last=z", headers=OWN).status_code == 303
+    assert (
+        web.post(f"?{query}&until={1 << 43}&last=z&seen=unfinished", headers=OWN).status_code == 303
+    )
     assert job.refresh().state == "delayed"
 
 
@@ -212,3 +199,50 @@ def test_the_marks_of_failure_calls_and_declared_schedules_do_not_show(h):
     everything = crawl(client(h.manager, "look"))
     assert "<bdi>books</bdi>" in everything
     assert re.findall(r"code:.{9}|bunqueue:on_failure", everything) == []
+
+
+def search_on(web, address):
+    """The pages of a search, by its links to further jobs."""
+    pages = [web.get(address).text]
+    while further := addresses(pages[-1], "href", "Search (?:older|more) jobs"):
+        pages.append(web.get(further[0]).text)
+    return pages
+
+
+@pytest.mark.parametrize("hide", [(), {"iban"}])
+@pytest.mark.parametrize("tab", ["", "later", "retrying"])
+def test_a_search_goes_on_past_its_bound(h, monkeypatch, tab, hide):
+    monkeypatch.setattr(jobs_page, "LOOK_AT", 2)
+    for number in range(7):
+        last = fail_once(h.manager, name=f"n{number}", data="zoe" if number % 3 == 0 else "bob")
+    for name in ("n7", "n8", "n9"):
+        h.manager.push("q", "zoe", name=name, depends_on=[last.id])
+    pages = search_on(client(h.manager, hide=hide), f"?page=jobs&state={tab}&text=zoe")
+    found = re.findall(r'<a class="name"[^>]*><bdi>n(\d)', "".join(pages))
+    assert "".join(sorted(found)) == ("036" if tab == "retrying" else "036789")
+    assert "Searched the rest of" in pages[-1]
+    assert not any("cursor" in tab for tab in addresses(pages[-1], "href", "(?:All|Dead)"))
+
+
+@pytest.mark.parametrize("term", ["name", "tag", "group"])
+def test_a_name_tag_or_group_applies_before_the_bound(h, monkeypatch, term):
+    monkeypatch.setattr(jobs_page, "LOOK_AT", 2)
+    h.manager.push("q", "zoe", name="rare", tags=["rare"], group="rare")
+    h.manager.push_batch("q", [("many", "zoe")] * 5)
+    for hide in ((), {"iban"}):
+        assert listed(client(h.manager, hide=hide), f"?page=jobs&text=zoe&{term}=rare") == ["rare"]
+
+
+@pytest.mark.parametrize("tab", ["", "later", "retrying"])
+@pytest.mark.parametrize("term", ["text", "tag", "group"])
+def test_the_links_of_a_search_confirm_no_hidden_value(h, monkeypatch, tab, term):
+    monkeypatch.setattr(jobs_page, "LOOK_AT", 2)
+    monkeypatch.setattr(jobs_page, "ROWS", 0)
+    for _ in range(5):
+        fail_once(h.manager, data={"iban": "RIGHT"}, tags=["RIGHT"], group="RIGHT")
+    web = client(h.manager, hide={"iban"})
+    right, wrong = (
+        "".join(search_on(web, f"?page=jobs&state={tab}&{term}={guess}")).replace(guess, "")
+        for guess in ("RIGHT", "WRONG")
+    )
+    assert right == wrong
