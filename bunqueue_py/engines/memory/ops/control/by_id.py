@@ -26,6 +26,7 @@ from bunqueue_py.engines.memory.ops.locking import (
 )
 from bunqueue_py.engines.memory.ops.notify import emit
 from bunqueue_py.engines.memory.ops.persistence import archive
+from bunqueue_py.engines.memory.ops.persistence.eviction import file_keeps_completed
 from bunqueue_py.engines.memory.ops.queues import get_or_create_queue
 from bunqueue_py.engines.memory.ops.requeue import is_prefetched_here, take_back
 from bunqueue_py.engines.memory.ops.workflows.dependencies import reopen_edges
@@ -223,7 +224,7 @@ class _Changes:
         job is in memory again, and must be looked up anew."""
         state = self._state
         fetched = None
-        if archive.file_keeps_completed(state):
+        if file_keeps_completed(state):
             with state.recalling:
                 fetched = archive.fetch_archived_job(state, job_id, self._scope.queue)
                 if fetched is not None:

@@ -10,6 +10,7 @@ from typing import Any
 
 from bunqueue_py.engines.memory.ops.locking import check_open, look_up, read
 from bunqueue_py.engines.memory.ops.persistence import archive
+from bunqueue_py.engines.memory.ops.persistence.eviction import file_keeps_completed
 from bunqueue_py.engines.memory.ops.persistence.payloads import with_payload, with_payloads
 from bunqueue_py.engines.memory.ops.queues import get_or_create_queue
 from bunqueue_py.engines.memory.shard.records import JobRecord
@@ -72,7 +73,7 @@ def _find_job(state: State, job_id: str) -> Job | None:
             # Another thread has just loaded the job from the file into memory, so look again.
             continue
         job = read(state, record.queue.shard, partial(_snapshot, state, record))
-        if job is not None or not archive.file_keeps_completed(state):
+        if job is not None or not file_keeps_completed(state):
             return job
 
 
