@@ -93,7 +93,10 @@ def test_the_last_error_is_shown_without_hidden_values(h):
 def test_a_count_that_was_cut_short_says_so(h, monkeypatch):
     monkeypatch.setattr(alerts, "MAX_RETRYING", 6)
     fail_once(h.manager, "q", count=8)
-    assert headlines(h.manager) == ["sync of q is retrying at least 6 jobs", "8 jobs are retrying"]
+    assert headlines(h.manager) == [
+        "sync of q is retrying at least 6 jobs",
+        "More than 6 jobs are retrying",
+    ]
 
 
 def test_a_view_of_an_unshared_file_says_that_workers_are_unknown(path):

@@ -150,7 +150,7 @@ def test_a_retry_says_how_many_jobs_are_blocked(manager, page):
 
 @pytest.mark.parametrize(
     ("tab", "options"),
-    [("waiting", {}), ("later", {"delay": 2}), ("", {"delay": 2}), ("", {"max_timeline": 1})],
+    [("waiting", {}), ("later", {"delay": 2}), ("", {"delay": 2})],
 )
 @pytest.mark.parametrize("way", ["selected", "all"])
 def test_cancel_stops_jobs_that_have_only_moved_on(h, tab, options, way):
@@ -190,6 +190,17 @@ def test_cancel_all_leaves_the_jobs_that_were_in_another_tab(h, tab):
     assert "Skipped" not in post(web, button)
     meant = {tab, "retrying"} if tab == "later" else {tab}
     assert [job.refresh().state == "failed" for job in jobs] == [job.queue in meant for job in jobs]
+
+
+def test_cancel_all_stops_a_job_whose_timeline_no_longer_reaches_the_confirmation(h):
+    job = h.manager.push("q", attempts=20, backoff=0)
+    web = client(h.manager)
+    button = button_of(web, follow(web, "?page=jobs", "Cancel all"))
+    h.advance(seconds=1)
+    for _ in range(11):
+        h.manager.fail(h.manager.pull("q"), "busy")
+    assert "Cancelled 1 job." in post(web, button)
+    assert job.refresh().state == "failed"
 
 
 def test_remove_all_says_that_a_job_has_started(h):
