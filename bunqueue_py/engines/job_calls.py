@@ -136,11 +136,15 @@ class JobCalls(Operations):
         return []
 
     @once
-    def purge_dead_letters(self, queue: str, wanted: JobFilter, /) -> int:
-        """Deletes the matching dead letters, and returns how many."""
-        began_ms = self.now_ms()
-        ids = self._select_ids(Scope(queue, _DEAD), wanted, Order.OLDEST).ids
-        return len(self._remove_all(ids, Scope(queue, _DEAD, began_ms), "cleaned"))
+    def purge_dead_letters(
+        self, queue: str, wanted: JobFilter, /, *, until_ms: int | None = None
+    ) -> int:
+        """Deletes the matching dead letters that last failed by `until_ms`, and returns how
+        many."""
+        scope = Scope(queue, _DEAD, until_ms)
+        unchanged = scope._replace(until_ms=self.now_ms() if until_ms is None else until_ms)
+        ids = self._select_ids(scope, wanted, Order.OLDEST).ids
+        return len(self._remove_all(ids, unchanged, "cleaned"))
 
     def _remove_all(
         self,
@@ -192,12 +196,13 @@ class JobCalls(Operations):
         skip_cancelled: bool,
         spread_ms: int = 0,
         limit: int | None = None,
+        until_ms: int | None = None,
     ) -> int:
-        """Retries up to `limit` matching dead letters, and returns how many. Dependencies come
-        first, and otherwise the oldest. The jobs of each queue become ready at even intervals over
-        `spread_ms`. The queue `None` means all queues."""
-        began_ms = self.now_ms()
-        scope = Scope(queue, _DEAD, skips=("cancelled",) if skip_cancelled else ())
+        """Retries up to `limit` matching dead letters that last failed by `until_ms`, and returns
+        how many. Dependencies come first, and otherwise the oldest. The jobs of each queue become
+        ready at even intervals over `spread_ms`. The queue `None` means all queues."""
+        scope = Scope(queue, _DEAD, until_ms, ("cancelled",) if skip_cancelled else ())
+        unchanged = scope._replace(until_ms=self.now_ms() if until_ms is None else until_ms)
         found = {
             name: self._select_ids(scope._replace(queue=name), wanted, Order.OLDEST)
             for name in (self.queue_names() if queue is None else [queue])
@@ -212,9 +217,7 @@ class JobCalls(Operations):
             def retry(page: Sequence[str], name: str = name) -> Refusals:
                 places = range(done[name], done[name] + len(page)) if spread_ms else ()
                 delays_ms = [spread_ms * place // len(found[name].ids) for place in places]
-                refused = self.retry_jobs(
-                    page, scope._replace(until_ms=began_ms), reopens=True, delays_ms=delays_ms
-                )
+                refused = self.retry_jobs(page, unchanged, reopens=True, delays_ms=delays_ms)
                 done[name] += len(page) - len(refused)
                 return refused
 

@@ -3,11 +3,13 @@ jobs that matched when it began."""
 
 from contextlib import contextmanager
 from datetime import timedelta
+from functools import partial
 
 import pytest
 
 from bunqueue_py import JobSpec, QueueManager, Repeat
 from bunqueue_py.engines.memory.ops.control import by_id, queue_changes
+from bunqueue_py.model.search import ALL_JOBS
 from tests.support.checks import break_off, check, peak_bytes, watch_lock
 from tests.support.internals import postgres_engine
 
@@ -195,6 +197,23 @@ def test_a_dead_letter_that_fails_anew_before_its_page_is_spared(
     with between_pages(retry_and_cancel):
         assert getattr(queue.dlq, call)() == JOBS - 1
     assert manager.get_job(last).failed_reason == "cancelled"
+
+
+@pytest.mark.parametrize(
+    ("call", "options"),
+    [("purge_dead_letters", {}), ("retry_dead_letters", {"skip_cancelled": False})],
+)
+def test_a_confirmed_call_spares_a_job_that_has_failed_again_since(
+    manager, queue, clock, call, options
+):
+    queue.dlq.configure(auto_retry=True, retry_interval=60, max_retries=1)
+    add(manager, queue, "failed", 1)
+    confirmed_ms = manager.backend.now_ms()
+    clock.advance(seconds=61)
+    manager.run_pending()
+    manager.fail(manager.pull(queue), "down again")
+    change = partial(getattr(manager.backend, call), queue.name, ALL_JOBS, **options)
+    assert (change(until_ms=confirmed_ms), change()) == (0, 1)
 
 
 def test_clean_reaches_its_limit_although_jobs_start_meanwhile(manager, queue, between_pages):
