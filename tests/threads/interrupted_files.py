@@ -48,7 +48,10 @@ def pull_of_a_job_with_damaged_data(world: World) -> Verb:
     record.data = OnDisk(len(record.data))
 
     def verb() -> None:
-        with patch.object(start, "payload_of", side_effect=StorageCorruptError("damaged")):
+        with (
+            patch.object(start, "read_ahead", return_value={}),
+            patch.object(start, "payload_of", side_effect=StorageCorruptError("damaged")),
+        ):
             world.manager.pull("q", lock_duration=LEASE)
 
     return verb

@@ -5,7 +5,9 @@ from __future__ import annotations
 import asyncio
 from unittest.mock import Mock
 
-from bunqueue_py import Deduplication, FlowNode, Repeat, Tasks
+import pytest
+
+from bunqueue_py import BunqueueError, Deduplication, FlowNode, Repeat, Tasks
 from bunqueue_py.engines.interface import ClaimSpec
 from bunqueue_py.engines.memory.ops.stall_detection import end_runs_of_process, extend_leases
 from bunqueue_py.engines.memory.ops.workers import _emit_worker_event
@@ -18,15 +20,15 @@ from tests.threads.interruption import LEASE, Verb, World, scenario, scenario_wi
 @scenario
 def pulls_that_may_wait(world: World) -> Verb:
     world.push()
-    loop = asyncio.new_event_loop()
-    world.closers.callback(loop.close)
+    engine = world.manager.backend
 
-    def verb() -> None:
-        pull = world.manager.aio.pull("q", timeout=5, lock_duration=LEASE)
-        world.held.append(loop.run_until_complete(pull))
-        assert world.manager.pull("new", timeout=0.001) is None
+    async def pull() -> None:
+        claim = ClaimSpec("q", 1, LEASE * 1000, None)
+        world.held += await engine.claim_async(claim, engine.async_handle(), 5000)
+        with pytest.raises(BunqueueError, match="the virtual clock is frozen"):
+            world.manager.pull("new", timeout=1)
 
-    return verb
+    return lambda: asyncio.run(pull())
 
 
 @scenario
@@ -198,12 +200,15 @@ def a_clean_up_of_stale_entries(world: World) -> Verb:
     record = state.index[job.id]
     world.may_go.add(job.id)
     job.remove()
-    state.index[job.id] = record  # An interrupted deletion leaves such an entry.
     for _ in range(2000):
         record.queue.shard.oldest_completed.push(record.queue)
 
     def verb() -> None:
-        cleaned_up(world)
-        cleaned_up(world)
+        state.index[job.id] = record  # An interrupted deletion leaves such an entry.
+        try:
+            cleaned_up(world)
+            cleaned_up(world)
+        finally:
+            state.index.pop(job.id, None)
 
     return verb

@@ -26,7 +26,7 @@ def pass_a_minute(world: World) -> None:
 
 def set_the_clock_back(world: World) -> None:
     world.manager.schedulers.upsert("q", "s0", cron="* * * * *")
-    world.clock.set_wall_clock(world.clock.now - timedelta(days=1))
+    world.clock.set_wall_clock(world.clock.now - timedelta(days=3))
     world.manager.run_pending()
 
 

@@ -1,7 +1,7 @@
 """The functions that read or change jobs and queues. Their first argument is the `State`.
 
 An operation checks and encodes its arguments, and passes its change to `locking.transact`, which
-takes the lock of a shard and saves the change. The operations are documented in `engines.operations`.
+takes the lock of a shard and saves the change. `engines.operations` documents the operations.
 
 - A job's life cycle: `push`, `admit`, `pull`, `start`; then `ack`, `fail` or `requeue`; then
   `finish`. `expiry` acts if a deadline passes, and `stall_detection` if a run falls silent.
