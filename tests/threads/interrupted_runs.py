@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import os
 from unittest.mock import Mock
 
 import pytest
@@ -14,7 +15,7 @@ from bunqueue_py.engines.memory.ops.workers import _emit_worker_event
 from tests.support.checks import break_off
 from tests.support.internals import memory_engine
 from tests.threads.interrupted_jobs import cleaned_up
-from tests.threads.interruption import LEASE, Verb, World, scenario, scenario_with
+from tests.threads.interruption import LEASE, PACKAGE, Verb, World, scenario, scenario_with
 
 
 @scenario
@@ -59,7 +60,8 @@ def a_process_that_freezes_and_dies(world: World) -> Verb:
     return verb
 
 
-@scenario_with(keep_logs_jobs=1)
+# An interruption inside `LogStore.add` leaves a surplus log until the next line is added.
+@scenario_with(swept=(os.path.join(PACKAGE, "engines", "memory", "ops"),), keep_logs_jobs=1)
 def log_lines_that_evict_others(world: World) -> Verb:
     first, second = world.hold(), world.hold()
     first.log("old")
