@@ -19,7 +19,7 @@ from bunqueue_py._util.concurrency.locks import LEAF, make_lock
 from bunqueue_py._util.concurrency.threads import wait_for_event
 from bunqueue_py.engines.memory.ops.finish import add_deadline
 from bunqueue_py.engines.memory.ops.job_locks import renew
-from bunqueue_py.engines.memory.ops.locking import changing
+from bunqueue_py.engines.memory.ops.locking import DEFER, hold_all, transact
 from bunqueue_py.engines.memory.ops.notify import cancel_reason, emit
 from bunqueue_py.engines.memory.ops.persistence.marks import mark
 from bunqueue_py.engines.memory.ops.start import start_run
@@ -87,7 +87,7 @@ class Takeover:
     def release_events(self) -> None:
         """Publishes the events of the takeover so far, and holds no further events."""
         if not self.events_released.is_set():
-            self._state.shards.holding_all(lambda _: self._state.events.release())
+            hold_all(self._state.shards.shards, self._state.events.release)
             self.events_released.set()
 
     @contextmanager
@@ -110,11 +110,11 @@ class Takeover:
         if record is None:
             return LOCK_LOST
         queue = record.queue
-        with queue.lock, changing(state, queue.shard):
+
+        def resume(now: int) -> str | None:
             if _has_ended(run, record):
                 attempt = _attempt_of(run, record)
                 return LOCK_LOST if attempt is None else cancel_reason(attempt.failure)
-            now = state.now()
             if record.state == ACTIVE and record not in self._unreported:
                 return LOCK_LOST
             started_ms = _start_of_handler(run, record, now)
@@ -145,9 +145,12 @@ class Takeover:
             if started_ms is not None:
                 record.started_ms = started_ms
                 _resume_timeout(state, record, started_ms, now)
-        if run.lease_ms is not None:
+            return None
+
+        reason = transact(state, queue.shard, resume, DEFER)
+        if reason is None and run.lease_ms is not None:
             renew(state, run.job_id, run.token, run.lease_ms)
-        return None
+        return reason
 
     def reported(self) -> None:
         """Notes that one more process has finished its report."""
