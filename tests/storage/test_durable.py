@@ -377,7 +377,7 @@ def test_bulk_calls_wait_while_the_writer_is_far_behind(disk: Disk, path: Path) 
     calls = {
         "drain": lambda: manager.drain("pending"),
         "clean": lambda: manager.clean("done", 0, state="completed"),
-        "retry_all": lambda: manager.retry_all("done", "completed"),
+        "retry_all": lambda: manager.retry_all("done2", "completed"),
         "promote_all": lambda: manager.promote_all("late"),
         "purge": lambda: Queue("dead", manager).dlq.purge(),
         "revive": lambda: Queue("dead2", manager).dlq.retry_all(),
@@ -388,9 +388,9 @@ def test_bulk_calls_wait_while_the_writer_is_far_behind(disk: Disk, path: Path) 
     }
     storage = SqliteStorage(path, max_lag=0.001)
     with QueueManager(storage) as manager:
-        done = manager.push_batch("done", [("n", 1)] * 4)
-        manager.ack_batch([Ack(job) for job in manager.pull_batch("done", 2)])
-        assert done
+        for name in ("done", "done2"):
+            manager.push_batch(name, [("n", 1)] * 4)
+            manager.ack_batch([Ack(job) for job in manager.pull_batch(name, 2)])
         manager.push("pending")
         manager.push("late", delay=60)
         for name in ("dead", "dead2"):
