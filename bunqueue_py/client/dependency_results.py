@@ -16,7 +16,7 @@ from bunqueue_py.model.bulk import batches
 from bunqueue_py.model.dependency_status import edges_of, retried_error
 from bunqueue_py.model.links import MET
 from bunqueue_py.model.rows import CURRENT_JOB
-from bunqueue_py.types import JobState
+from bunqueue_py.model.state_words import FINISHED
 
 if TYPE_CHECKING:
     from bunqueue_py.client.base_manager import BaseManager
@@ -144,4 +144,4 @@ def _has_lock(manager: BaseManager, run: Job) -> bool:
 
 
 def _has_finished(manager: BaseManager, run: Job) -> bool:
-    return manager._engine.get_state(run.id) in (JobState.COMPLETED, JobState.FAILED)
+    return manager._engine.get_state(run.id) in FINISHED

@@ -3,15 +3,16 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
+from bunqueue_py._util.durations import ms_to_datetime
 from bunqueue_py._util.reprs import shown
 from bunqueue_py.engines.operations import Queries
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.job import Job, SearchResult
-from bunqueue_py.model.search import ALL_JOBS, JobFilter
+from bunqueue_py.model.search import ALL_JOBS, CauseCount, JobFilter
 from bunqueue_py.model.selection import Cursor, Load, Order, Scope, Window
-from bunqueue_py.types import JobState
+from bunqueue_py.types import DlqCause, JobState
 
 _JOBS_PER_READ = 100
 _CURSOR = re.compile(r"([0-9]{1,16})\.([0-9a-f-]{1,64})")
@@ -63,3 +64,19 @@ def load_in_pages(engine: Queries, ids: Sequence[str], states: Sequence[JobState
         for job in engine.get_many(ids[start : start + _JOBS_PER_READ]):
             if job._state in states:
                 yield job.detach()
+
+
+def causes_of(groups: Iterable[CauseCount]) -> list[DlqCause]:
+    return [
+        DlqCause(
+            name=group.name,
+            cause=group.cause,
+            count=group.count,
+            oldest=ms_to_datetime(group.oldest_ms),
+            newest=ms_to_datetime(group.newest_ms),
+            newest_id=group.newest_id,
+            error=group.error,
+            queue=group.queue,
+        )
+        for group in groups
+    ]

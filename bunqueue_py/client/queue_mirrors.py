@@ -89,7 +89,7 @@ class QueueMirrors:
         state: JobState | StateName = JobState.FAILED,
         limit: int | None = None,
         *,
-        skip_cancelled: bool | None = None,
+        skip_cancelled: bool = True,
     ) -> int:
         """See `Queue.retry_all`."""
         return self._queue(queue).retry_all(state, limit, skip_cancelled=skip_cancelled)

@@ -26,7 +26,12 @@ from bunqueue_py.types import Attempt, JobState
 Task = Any
 TaskResult = Any
 
-_STATUS = {JobState.ACTIVE: "RUNNING", JobState.COMPLETED: "SUCCESSFUL", JobState.FAILED: "FAILED"}
+_STATUS = {
+    JobState.ACTIVE: "RUNNING",
+    JobState.COMPLETED: "SUCCESSFUL",
+    JobState.FAILED: "FAILED",
+    JobState.CANCELLED: "FAILED",
+}
 
 
 def through_json(value: Any, *, allow_nan: bool = False) -> Any:

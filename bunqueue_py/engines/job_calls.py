@@ -72,7 +72,7 @@ class JobCalls(Operations):
 
     @conditional
     def discard_job(self, job_id: str, queue: str | None, /) -> bool:
-        """Permanently fails a job that waits, with the reason `discarded`. The job may have run
+        """Cancels a job that waits, with the reason `discarded`. The job may have run
         before. Raises `JobStateError` for an active or finished job."""
         refused = self.cancel_jobs([job_id], Scope(queue, WAITING_STATES), DISCARDED)
         if refusal := self._refusal_of(job_id, refused):
@@ -183,7 +183,7 @@ class JobCalls(Operations):
         began_ms = self.now_ms()
         scope = Scope(queue, [JobState.COMPLETED])
         ids = self._first_ids(scope, Order.OLDEST, most, began_ms)
-        unchanged = scope._replace(until_ms=began_ms)
+        unchanged = scope._replace(until_ms=began_ms, skips=("single_call",))
         return len(_in_pages(ids, lambda page: self.retry_jobs(page, unchanged), most))
 
     @once
@@ -193,16 +193,19 @@ class JobCalls(Operations):
         wanted: JobFilter,
         /,
         *,
-        skip_cancelled: bool,
+        states: Sequence[JobState] = _DEAD,
         spread_ms: int = 0,
         limit: int | None = None,
         until_ms: int | None = None,
     ) -> int:
         """Retries up to `limit` matching dead letters that last failed by `until_ms`, and returns
         how many. Dependencies come first, and otherwise the oldest. The jobs of each queue become
-        ready at even intervals over `spread_ms`. The queue `None` means all queues."""
-        scope = Scope(queue, _DEAD, until_ms, ("cancelled",) if skip_cancelled else ())
-        unchanged = scope._replace(until_ms=self.now_ms() if until_ms is None else until_ms)
+        ready at even intervals over `spread_ms`. The queue `None` means all queues. `states` may
+        name cancelled jobs too. Leaves out the jobs of tasks with `at_most_once` that have
+        started."""
+        scope = Scope(queue, states, until_ms)
+        last_ms = self.now_ms() if until_ms is None else until_ms
+        unchanged = Scope(queue, states, last_ms, ("single_call",))
         found = {
             name: self._select_ids(scope._replace(queue=name), wanted, Order.OLDEST)
             for name in (self.queue_names() if queue is None else [queue])

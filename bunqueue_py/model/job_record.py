@@ -16,14 +16,17 @@ from typing_extensions import TypeVar
 
 from bunqueue_py.model.cancel import Cancellation
 from bunqueue_py.model.deduplication import AnyDedupPolicy
-from bunqueue_py.model.failure import Failure
+from bunqueue_py.model.failure import CANCELLED_REASONS, Failure
 from bunqueue_py.model.links import Links, LinksRow, links_from
 from bunqueue_py.model.options import Options, PerJobOptions
 from bunqueue_py.model.payloads import OnDisk
 from bunqueue_py.model.steps import JobSteps, StepState
+from bunqueue_py.types import FailureReason
 
-PENDING, BLOCKED, ACTIVE, COMPLETED, FAILED, REMOVED = range(6)
-STATE_NAMES = ("pending", "blocked", "active", "completed", "failed", "removed")
+PENDING, BLOCKED, ACTIVE, COMPLETED, FAILED, CANCELLED, REMOVED = range(7)
+UNSUCCESSFUL = (FAILED, CANCELLED)
+ENDED = (COMPLETED, FAILED, CANCELLED)
+STATE_NAMES = ("pending", "blocked", "active", "completed", "failed", "cancelled", "removed")
 NOWHERE = -1
 """The `key` of a record that is neither ready nor delayed."""
 
@@ -244,32 +247,35 @@ class JobRecord(Generic[QueueT]):
         attempt_row: AttemptRow | None = None,
         lost: bool = False,
     ) -> None:
-        """active, pending or blocked -> failed. For `attempt_row` and `lost`, see `requeue`."""
+        """active, pending or blocked -> failed, or cancelled if that is the reason. For
+        `attempt_row` and `lost`, see `requeue`."""
         if self.state > ACTIVE:
             raise self._illegal("failed")
-        extras = self._add_step("failed", now)
+        ending = CANCELLED if failure.reason in CANCELLED_REASONS else FAILED
+        extras = self._add_step(STATE_NAMES[ending], now)
         self._retire(extras, lost=False)
         extras.failure = failure
         self.entered_ms = now
-        self.state = FAILED
+        self.state = ending
         self.delivery = None
         self._count_attempt(extras, attempt_row, lost)
 
     def revive(
         self, now: int, *, automatic: bool = False, delay_ms: int = 0, keeps_due_time: bool = False
     ) -> None:
-        """failed or completed -> pending, with its attempts, stalls and progress reset.
+        """finished -> pending, with its attempts, stalls and progress reset.
 
         The history of attempts stays. `automatic`: this is an automatic retry of a dead letter,
         which also keeps the job's `DeadLetterInfo`.
         """
-        if self.state != FAILED and self.state != COMPLETED:
+        if self.state not in ENDED:
             raise self._illegal("pending")
         extras = self._add_step("retried", now)
         if self.last_token is not None and not self.issued(self.last_token, retired_only=True)[0]:
             # Remember the completed run's token, so that its late calls are still recognized.
             extras.retired = (*extras.retired[-(MAX_RETIRED - 1) :], (self.last_token, False))
-        failed = self.state == FAILED
+        failed = self.state != COMPLETED
+        is_counted = not follows_dependency(self)
         extras.last_retry_ms = now + delay_ms  # The job's ttl counts from this time.
         extras.stall_count = 0
         extras.lost_unstarted = False
@@ -292,7 +298,7 @@ class JobRecord(Generic[QueueT]):
             # The caller wants a new run, so the late ack of a lost run must not complete the job.
             extras.retired = tuple((token, False) for token, _ in extras.retired)
         elif extras.dead_letter is not None:
-            extras.dead_letter.auto_retries += 1
+            extras.dead_letter.auto_retries += is_counted
 
     def reschedule(self, run_at_ms: int, now: int, step: str) -> None:
         """Moves a pending job to another time. `step` names this change in the job's timeline."""
@@ -457,12 +463,16 @@ class DeadLetterInfo:
     - `auto_retries`: the number of automatic retries since then.
     - `expires_ms` and `next_retry_ms`: its deadlines, `None` if it has none or is no dead letter at
       the moment.
+    - `size`: the bytes with which it counts towards the backlog's alarm. This is not stored.
+
+    A cancelled job has this information too, for its expiry.
     """
 
     since_ms: int
     auto_retries: int = 0
     expires_ms: int | None = None
     next_retry_ms: int | None = None
+    size: int = 0
 
     def row(self) -> DeadLetterRow:
         return DeadLetterRow(self.since_ms, self.expires_ms, self.next_retry_ms, self.auto_retries)
@@ -632,6 +642,14 @@ def links_of(record: JobRecord) -> Links | None:
     """The record's links to other jobs; `None` if it has none."""
     extras = record.extras
     return None if extras is None else extras.links
+
+
+def follows_dependency(record: JobRecord) -> bool:
+    """Whether the job has failed only because a dependency has, without starting. It is retried
+    automatically when that dependency is, which uses none of its own retries."""
+    failure = None if record.extras is None else record.extras.failure
+    reason = None if failure is None else failure.reason
+    return record.started_ms is None and reason is FailureReason.DEPENDENCY_FAILED
 
 
 def has_begun(record: JobRecord) -> bool:

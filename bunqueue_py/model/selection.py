@@ -10,25 +10,26 @@ from typing import Any, Generic, Literal, TypeVar
 
 from typing_extensions import NamedTuple
 
-from bunqueue_py.model.failure import CANCELLED_REASONS
 from bunqueue_py.model.job_record import ACTIVE, JobRecord, links_of
 from bunqueue_py.model.links import continues_parent
 from bunqueue_py.model.rows import INLINE_BYTES
 from bunqueue_py.model.search import ALL_JOBS, JobFilter
+from bunqueue_py.model.steps import AT_MOST_ONCE
 from bunqueue_py.types import JobState
 
 T = TypeVar("T")
 
 NO_LIMIT = sys.maxsize // 2
 
-Trait = Literal["steps", "failure_call", "attempted", "cancelled"]
+Trait = Literal["steps", "failure_call", "attempted", "single_call"]
 """A kind of job that a call leaves out.
 
 - `steps`: an unfinished job that has stored a step. Its work has begun.
 - `failure_call`: an unfinished job that calls a task's `on_failure`. Without it, the application
   would never learn of a failure that has happened.
 - `attempted`: a job that has used an attempt.
-- `cancelled`: a job that was cancelled or discarded.
+- `single_call`: a finished job of a task with `at_most_once` that has started. Only a change knows
+  this trait.
 """
 
 
@@ -56,9 +57,10 @@ class Scope(NamedTuple):
         if extras is None:
             return False
         if record.state > ACTIVE:
-            failure = extras.failure
-            is_cancelled = failure is not None and failure.reason in CANCELLED_REASONS
-            return is_cancelled and "cancelled" in skips
+            steps = (
+                extras.steps.all() if extras.steps is not None and "single_call" in skips else ()
+            )
+            return any(step.name.startswith(AT_MOST_ONCE) for step in steps)
         if extras.step_state is not None and "steps" in skips:
             return True
         return extras.failed_job is not None and "failure_call" in skips

@@ -12,12 +12,14 @@ ALL_STATES = (
     JobState.ACTIVE,
     JobState.COMPLETED,
     JobState.FAILED,
+    JobState.CANCELLED,
 )
 READY = (JobState.WAITING, JobState.PRIORITIZED)
 PENDING_STATES = (*READY, JobState.DELAYED)
 WAITING_STATES = (*PENDING_STATES, JobState.WAITING_CHILDREN)
 UNFINISHED = (*WAITING_STATES, JobState.ACTIVE)
-FINISHED = (JobState.COMPLETED, JobState.FAILED)
+UNSUCCESSFUL_STATES = (JobState.FAILED, JobState.CANCELLED)
+FINISHED = (JobState.COMPLETED, *UNSUCCESSFUL_STATES)
 NOT_ACTIVE = (*WAITING_STATES, *FINISHED)
 
 STATES_BY_WORD: dict[str, tuple[StateName, ...]] = {
@@ -26,4 +28,5 @@ STATES_BY_WORD: dict[str, tuple[StateName, ...]] = {
     "later": ("delayed", "waiting-children"),
     "completed": ("completed",),
     "dead": ("failed",),
+    "cancelled": ("cancelled",),
 }

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from itertools import groupby
 
 from bunqueue_py._util.display import counted
 from bunqueue_py.engines.operations import Operations
@@ -15,16 +16,15 @@ from bunqueue_py.model.bulk import Unfinished, batches, cancel_all, retry_all
 from bunqueue_py.model.dependency_status import linked_ids
 from bunqueue_py.model.failure import cancellation
 from bunqueue_py.model.search import ALL_JOBS
-from bunqueue_py.model.selection import Load, Order, Scope, Window
+from bunqueue_py.model.selection import Load, Order, Scope, Trait, Window
 from bunqueue_py.model.state_words import UNFINISHED, WAITING_STATES
-from bunqueue_py.reports.seen_states import scope_of
 from bunqueue_py.types import JobState
 
 SKIP_REASONS = {
     "changed": "whose state has changed meanwhile",
     "gone": "that no longer existed",
     "running": "that had started to run",
-    "blocked": "whose retry is blocked by a dependency or a duplicate",
+    "blocked": "whose retry is blocked by a dependency, a duplicate or at_most_once",
 }
 """Why an action skips jobs, in words that follow "3 jobs"."""
 
@@ -69,19 +69,31 @@ class Changes:
         for page in batches(ids):
             self._count(page, self._engine.promote_jobs(page, Scope(None, [JobState.DELAYED])))
 
-    def retry(self, jobs: Sequence[Job]) -> None:
-        """Retries dead letters, which come oldest first."""
-        by_id = {job.id: job for job in jobs}
+    def retry(self, jobs: Sequence[Job], *, are_named: bool = True) -> None:
+        """Retries failed and cancelled jobs, which come oldest first. Unless the operator has named
+        each job, leaves out those with `at_most_once` that have started."""
+        states = {job.id: job.state for job in jobs}
+        skips: tuple[Trait, ...] = () if are_named else ("single_call",)
 
         def retry(page: Sequence[str]) -> Refusals:
-            scope = scope_of([by_id[job_id] for job_id in page])
-            return self._count(page, self._engine.retry_jobs(page, scope, reopens=True))
+            refused: Refusals = {}
+            for state, ids in groupby(page, states.__getitem__):
+                scope = Scope(None, [state], skips=skips)
+                refused |= self._engine.retry_jobs(list(ids), scope, reopens=True)
+            self.done += len(page) - len(refused)
+            self.skipped.update(
+                "blocked" if refusal.state is states[job_id] else _reason_of(refusal)
+                for job_id, refusal in refused.items()
+            )
+            return refused
 
-        retry_all(retry, by_id, {job.id: linked_ids(job) for job in jobs})
+        retry_all(retry, states, {job.id: linked_ids(job) for job in jobs})
 
     def retry_one(self, job: Job, *, fresh: bool = False) -> None:
         """Retries a finished job. Raises an error that says why, if the job is skipped."""
-        refusal = self._engine.retry_jobs([job.id], scope_of([job]), fresh=fresh).get(job.id)
+        refusal = self._engine.retry_jobs([job.id], Scope(None, [job.state]), fresh=fresh).get(
+            job.id
+        )
         if refusal is not None:
             raise _error_of(job.id, refusal)
         self.done += 1
@@ -108,15 +120,9 @@ class Changes:
             may_copy_data=False,
         )
 
-    def remove_completed(self, ids: Sequence[str]) -> None:
+    def remove_finished(self, ids: Sequence[str], state: JobState) -> None:
         for page in batches(ids):
-            self._count(page, self._engine.remove_jobs(page, Scope(None, [JobState.COMPLETED])))
-
-    def remove_dead_letters(self, jobs: Sequence[Job]) -> None:
-        by_id = {job.id: job for job in jobs}
-        for page in batches(list(by_id)):
-            scope = scope_of([by_id[job_id] for job_id in page])
-            self._count(page, self._engine.remove_jobs(page, scope))
+            self._count(page, self._engine.remove_jobs(page, Scope(None, [state])))
 
     def _count(
         self, page: Sequence[str], refused: Refusals, if_active: str = "changed"

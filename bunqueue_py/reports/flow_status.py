@@ -14,6 +14,7 @@ from bunqueue_py.errors import JobStateError
 from bunqueue_py.job import Job
 from bunqueue_py.model.dependency_status import edges_of
 from bunqueue_py.model.failure import CANCELLED_REASONS, DEPENDENCY_REASONS, one_line
+from bunqueue_py.model.state_words import UNSUCCESSFUL_STATES
 from bunqueue_py.types import JobCounts
 
 MAX_NAMED = 10
@@ -68,6 +69,8 @@ def progress_text(counts: JobCounts) -> str:
     parts = [f"{counts.completed:,} of {counts.total:,} completed"]
     if counts.failed:
         parts.append(f"{counts.failed:,} failed")
+    if counts.cancelled:
+        parts.append(f"{counts.cancelled:,} cancelled")
     if counts.active:
         parts.append(f"{counts.active:,} running")
     return ", ".join(parts)
@@ -118,7 +121,7 @@ class FirstFailures:
         the job with that id, and `(None, description)` if it has failed by itself. Returns
         `(None, "")` if the job was retried or deleted."""
         job = self._manager.get_job(job_id)
-        if job is None or job.state != "failed":
+        if job is None or job.state not in UNSUCCESSFUL_STATES:
             return None, ""
         if earlier_id := _quoted_job(job.failed_reason, job.error):
             return earlier_id, ""

@@ -7,6 +7,7 @@ from datetime import datetime
 from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.job import Job
 from bunqueue_py.model.options import Keep, Options
+from bunqueue_py.model.state_words import UNSUCCESSFUL_STATES
 from bunqueue_py.model.timing import Backoff
 from bunqueue_py.types import JobState
 
@@ -30,7 +31,7 @@ def run_time_of(job: Job) -> float | None:
     if job.state is JobState.COMPLETED and job.started_at is not None:
         return (job.entered_at - job.started_at).total_seconds()
     # Use the attempt's own duration, since a job may have been cancelled long after its last run.
-    attempts = job.failed_attempts if job.state is JobState.FAILED else []
+    attempts = job.failed_attempts if job.state in UNSUCCESSFUL_STATES else []
     return attempts[-1].duration if attempts else None
 
 

@@ -12,6 +12,7 @@ from bunqueue_py.errors import JobStateError, ValidationError
 from bunqueue_py.job import not_found_error
 from bunqueue_py.model.checks import checked_name
 from bunqueue_py.model.search import SearchTerms
+from bunqueue_py.model.state_words import UNSUCCESSFUL_STATES
 from bunqueue_py.reports.changes import Changes, changed_error
 from bunqueue_py.reports.flow_status import retry_flow
 from bunqueue_py.reports.seen_states import is_as_seen, seen_state
@@ -23,7 +24,7 @@ from bunqueue_py.web.redaction import Hider
 
 Query = Mapping[str, str]
 
-_RETRIED_STATE = {"retry": JobState.FAILED, "run-again": JobState.COMPLETED}
+_RETRIED_STATES = {"retry": UNSUCCESSFUL_STATES, "run-again": (JobState.COMPLETED,)}
 
 
 def number_in(query: Query, name: str, maximum: int) -> int:
@@ -51,15 +52,10 @@ def chosen_dead_letters(manager: BaseManager, query: Query, hider: Hider) -> Dea
     return DeadLetters(manager, hider, exact_terms(query), until)
 
 
-def skips_cancelled(query: Query) -> bool:
-    return bool(number_in(query, "skip_cancelled", 1))
-
-
 def _retry_dead_letters(manager: BaseManager, query: Query, hider: Hider) -> Changes:
     return chosen_dead_letters(manager, query, hider).retry(
         query["queue"],
         spread=number_in(query, "spread", 7 * 86_400),
-        skip_cancelled=skips_cancelled(query),
     )
 
 
@@ -76,9 +72,9 @@ def _change_one(manager: BaseManager, query: Query, hider: Hider) -> Changes:
     if not is_as_seen(job, query.get("seen")):
         raise changed_error(job.id)
     changes = Changes(manager.backend)
-    if do not in _RETRIED_STATE:
+    if do not in _RETRIED_STATES:
         ON_SELECTED[f"{do}-selected"].run(changes, [job])
-    elif job.state is _RETRIED_STATE[do]:
+    elif job.state in _RETRIED_STATES[do]:
         changes.retry_one(job)
     else:
         raise changed_error(job.id)

@@ -9,9 +9,10 @@ from datetime import datetime
 
 from bunqueue_py.job import Job
 from bunqueue_py.model.rows import step_state_of
+from bunqueue_py.model.state_words import FINISHED
 from bunqueue_py.types import JobState
 
-_STATES = (JobState.ACTIVE, JobState.WAITING_CHILDREN, JobState.COMPLETED, JobState.FAILED)
+_STATES = (JobState.ACTIVE, JobState.WAITING_CHILDREN, *FINISHED)
 
 
 def last_entry(job: Job, until: datetime) -> str | None:

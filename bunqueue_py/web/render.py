@@ -20,8 +20,7 @@ from bunqueue_py._util.display import (
     total_run_time,
     visible_lines,
 )
-from bunqueue_py.model.state_words import STATES_BY_WORD
-from bunqueue_py.reports.seen_states import seen_failure
+from bunqueue_py.model.state_words import FINISHED, STATES_BY_WORD
 from bunqueue_py.tasks.registry import PERIODIC_PREFIX
 from bunqueue_py.types import JobCounts, TimelineEntry
 
@@ -137,7 +136,12 @@ def _sums(counts: Sequence[int], step: int) -> list[int]:
 def progress_bars(counts: JobCounts) -> list[tuple[str, float, float]]:
     """The parts of a flow's progress bar as (kind, start, width), in percent. Each is at least one
     percent wide, so that one failure among thousands of jobs is visible."""
-    parts = {"ok": counts.completed, "bad": counts.failed, "run": counts.active}
+    parts = {
+        "ok": counts.completed,
+        "bad": counts.failed,
+        "run": counts.active,
+        "later": counts.cancelled,
+    }
     parts["wait"] = counts.total - sum(parts.values())
     widths = {kind: max(n / counts.total, 0.01) for kind, n in parts.items() if n}
     scale = 100 / sum(widths.values())
@@ -183,7 +187,7 @@ def time_bars(
 
 
 def _has_ended(step: TimelineEntry) -> bool:
-    return step.state in ("completed", "failed")
+    return step.state in FINISHED
 
 
 _templates = jinja2.Environment(
@@ -206,7 +210,6 @@ _templates.filters.update(
     relative=relative_time,
     bar_paths=bar_paths,
     state_name=state_name,
-    seen_failure=seen_failure,
     schedule_name=lambda schedule_id: schedule_id.removeprefix(PERIODIC_PREFIX),
 )
 _templates.globals.update(

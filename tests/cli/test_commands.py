@@ -13,6 +13,7 @@ from bunqueue_py import ManagerConfig, Queue, QueueManager, Worker
 from bunqueue_py.cli import main
 from bunqueue_py.testing import VirtualClock
 from tests.support.commands import PICKLE, files, run_command
+from tests.support.failing import dead_letter
 
 
 @pytest.fixture
@@ -111,7 +112,7 @@ def test_status_with_thresholds_works_as_a_health_check(run, path):
         manager.push("late")
         manager.push("paused")
         manager.pause("paused")
-        manager.push("broken").discard()
+        dead_letter(manager, "broken")
     assert run("status", "--max-wait", "1h")[0] == 1
     assert run("status", "paused", "broken", "--max-wait", "1h", "--max-failed", "1")[0] == 0
     assert run("status", "--max-failed", "0")[0] == 1
@@ -201,13 +202,14 @@ def test_a_command_deletes_no_jobs_that_the_application_keeps(run, path):
 
 def test_retry_all_says_how_many_dead_letters_are_left(run, path):
     with QueueManager(path) as manager:
-        manager.push("q").discard()
+        dead_letter(manager)
         gone = manager.push("other")
         left = manager.push("q", depends_on=[gone])
         gone.remove()
     code, out, err = run("retry", "--all", "q", "--yes", "--json")
     assert (code, json.loads(out)) == (0, {"retried": 1})
-    assert f"1 dead letter could not be retried; to see why: bunqueue-py retry {left.id}" in err
+    assert "1 dead letter could not be retried" in err
+    assert f"to see why not: bunqueue-py retry {left.id}" in err
 
 
 def test_a_job_is_shown_with_the_class_and_the_cause_of_its_error(run, path):

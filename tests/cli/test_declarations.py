@@ -10,6 +10,7 @@ import pytest
 
 from bunqueue_py import JobSpec, QueueManager, Tasks
 from tests.support.commands import run_command
+from tests.support.failing import dead_letter
 
 
 @pytest.fixture
@@ -45,7 +46,9 @@ def test_only_undeclared_schedules_are_removed(run, owner):
 @pytest.mark.parametrize("flag", [None, "--yes", "--one"])
 def test_retry_says_how_to_replace_a_job_with_older_options(run, owner, flag):
     def retry(job):
-        job.cancel()
+        job.change_priority(1)
+        owner.fail(owner.pull("q"), "down", unrecoverable=True)
+        owner.drain("q")
         return run("retry", *(["--all", "q", flag] if flag else [job.id]))[2]
 
     err = retry(owner.push("q", {"region": "eu"}, name="report", timeout=1))
@@ -78,7 +81,7 @@ def test_retry_suggests_no_second_job_for_the_attempts_of_at_most_once(run, owne
 
 def test_retry_compares_the_options_in_a_closed_file(run, path):
     with QueueManager(path) as manager:
-        manager.push("q", name="report").cancel()
+        dead_letter(manager, name="report")
     assert "keeps timeout=None" in run("retry", "--all", "q", "--yes")[2]
 
 

@@ -52,9 +52,9 @@ def test_states_have_the_words_of_status_except_in_json(run, owner):
     running = owner.pull("q")
     queue.add("c", priority=1)
     queue.add("d", depends_on=[running.id])
-    assert sorted(column(run("jobs")[1], "state")) == ["dead", "later", "running", "waiting"]
+    assert sorted(column(run("jobs")[1], "state")) == ["cancelled", "later", "running", "waiting"]
     states = sorted(job["state"] for job in json.loads(run("jobs", "--json")[1]))
-    assert states == ["active", "failed", "prioritized", "waiting-children"]
+    assert states == ["active", "cancelled", "prioritized", "waiting-children"]
 
 
 def test_later_jobs_come_by_due_time(run, owner):

@@ -12,6 +12,7 @@ import pytest
 
 from bunqueue_py import Queue, QueueManager, Tasks
 from tests.support.commands import run_command
+from tests.support.failing import dead_letter
 
 
 @pytest.fixture
@@ -72,18 +73,9 @@ def test_a_filter_may_repeat_its_value(run, owner):
     assert run(*"cancel --al q --yes --tag b --tag b".split())[0] == 0
 
 
-@pytest.mark.parametrize("flags", ["--all q --yes", "--all-queues --yes", "--all q"])
-def test_retry_counts_the_jobs_that_must_run_at_most_once(run, owner, flags):
-    for name in ("refund", "refund", "mail"):
-        Queue("q", owner).add(name).cancel()
-    err = run("retry", *flags.split())[2]
-    assert err.count("at_most_once") == 1
-    assert "2 jobs of 'refund', which has at_most_once" in err
-
-
 def test_a_trial_warns_only_of_the_job_that_it_retries(run, owner):
     for name in ("refund", "refund", "mail"):
-        Queue("q", owner).add(name).cancel()
+        dead_letter(owner, name=name)
     assert "1 job of 'refund'" in run(*"retry --all q --one --name refund".split())[2]
     assert "at_most_once" not in run(*"retry --all q --one --name mail".split())[2]
 

@@ -22,6 +22,7 @@ from bunqueue_py import (
 )
 from tests.support import checks
 from tests.support.commands import PICKLE, clock_in_the_past, files, run_command
+from tests.support.failing import dead_letter
 from tests.support.waiting import TIMEOUT, until
 
 
@@ -267,8 +268,7 @@ def test_job_shows_steps_signal_sends_one_and_retry_can_start_over(run, owner):
 
 
 def test_states_are_accepted_in_any_case_and_by_the_words_of_status(run, owner):
-    dead = owner.push("q")
-    dead.discard()
+    dead = dead_letter(owner)
     running = owner.push("q")
     owner.pull("q")
     delayed, blocked = owner.push("q", delay=60), owner.push("q", depends_on=[running])

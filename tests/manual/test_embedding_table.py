@@ -81,4 +81,4 @@ def test_retry_all_leaves_cancelled_jobs_alone(h):
     h.manager.fail(h.manager.pull(mail), "refused", unrecoverable=True)
     cancelled.cancel()
     exec(code, {"mail": mail})
-    assert (failed.refresh().state, cancelled.refresh().state) == ("waiting", "failed")
+    assert (failed.refresh().state, cancelled.refresh().state) == ("waiting", "cancelled")

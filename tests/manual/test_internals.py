@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from bunqueue_py._util.concurrency import locks
-from bunqueue_py.model.failure import Failure
+from bunqueue_py.model.failure import Failure, cancellation
 from bunqueue_py.model.job_record import STATE_NAMES, IllegalTransition, JobRecord, new_delivery
 from bunqueue_py.model.options import Options
 from bunqueue_py.types import FailureReason
@@ -119,6 +119,7 @@ def test_the_documented_state_transitions_match_the_code() -> None:
         ),
         "complete": lambda record: record.complete(1, -1),
         "fail": lambda record: record.fail(failure, 1),
+        "fail, cancelled": lambda record: record.fail(cancellation(None), 1),
         "requeue": lambda record: record.requeue(1, 1, "retrying"),
         "block": lambda record: record.block(1),
         "park": lambda record: record.park(1),
@@ -134,7 +135,7 @@ def test_the_documented_state_transitions_match_the_code() -> None:
                 move(record)
             except IllegalTransition:
                 continue
-            allowed.add((state, STATE_NAMES[record.state], name))
+            allowed.add((state, STATE_NAMES[record.state], name.partition(",")[0]))
     page = PROSE["docs/internals/state_machine.md"]
     listed = set()
     for before, after, method in re.findall(r"^\| (\w+) \| (\w+) \| `(\w+)` \|", page, flags=re.M):

@@ -12,6 +12,9 @@ def as_told_today(stored, *, is_migrated=False):
     story = deepcopy(stored)
     keep_dead_letters(story)
     give_own_reasons(story)
+    give_cancelled_jobs_a_state(story)
+    show_cancelled_jobs_in_runs(story)
+    leave_out_final_failures(story)
     if "the view differed in" in story and not is_migrated:
         # A read-only view migrates nothing, so it shows what the release has stored.
         differed = story["the view differed in"]
@@ -42,8 +45,12 @@ def keep_dead_letters(story):
             if facts.get(name) == former_default:
                 del facts[name]
     gone = story.get("gone after two days", {})
-    for queue in gone.keys() - {"dlq_shorter_limits"}:
-        del gone[queue]
+    for queue, names in list(gone.items()):
+        # A shorter limit holds only for dead letters, and the default only for cancelled jobs.
+        is_limited = queue == "dlq_shorter_limits"
+        gone[queue] = [n for n in names if is_cancelled(story["jobs"][queue][n]) != is_limited]
+        if not gone[queue]:
+            del gone[queue]
 
 
 #: The jobs of 0.19 that get another reason, by name.
@@ -67,3 +74,56 @@ def give_own_reasons(story):
             job = facts["jobs"][job_id]
             if " was removed " in job.get("error", "").partition("failed: ")[0]:
                 job["failed_reason"] = letter["reason"] = "dependency_removed"
+
+
+def is_cancelled(job):
+    return isinstance(job, dict) and job.get("failed_reason") in ("cancelled", "discarded")
+
+
+def give_cancelled_jobs_a_state(story):
+    for job in filter(is_cancelled, dicts_in(story)):
+        job["state"] = "cancelled"
+        if isinstance(job.get("timeline"), list):
+            job["timeline"][-1] = job["timeline"][-1].replace("failed", "cancelled")
+        elif "timeline" in job:
+            job["timeline"] = job["timeline"].removesuffix("failed") + "cancelled"
+    # The programs before 0.19 list jobs by id.
+    if "opened" in story:
+        jobs, letters = story["opened"]["jobs"], story["opened"]["letters"]
+        for job_id in [job_id for job_id in letters if is_cancelled(jobs[job_id])]:
+            del letters[job_id]
+            if "failed" in story.get("left", ()):
+                story["left"]["failed"] -= 1
+    for queue, letters in list(story.get("dead letters", {}).items()):
+        for name, letter in list(letters.items()):
+            job = story["jobs"][queue][name]
+            if is_cancelled(job):
+                del letters[name]
+            elif job["failed_reason"] in ("unrecoverable", "ttl_expired"):
+                letter.pop("next_retry_at", None)
+        if not letters:
+            del story["dead letters"][queue]
+    if scheduler := story.get("schedulers", {}).get("schedulers_with_runs", {}).get("cancelled"):
+        scheduler["history"] = ["cancelled"]
+
+
+def show_cancelled_jobs_in_runs(story):
+    for ran in dicts_in(story):
+        if "calls after a retry" not in ran:
+            continue
+        if isinstance(flow := ran["states"]["cancelled"], dict):
+            flow["state"] = "cancelled"
+            del flow["counts"]["failed"]
+        else:
+            # This program retries the single jobs that are in the state `failed`.
+            ran["calls after a retry"].remove("cancelled")
+            for part in ("states", "states after a retry"):
+                ran[part]["cancelled"] = ["cancelled", "cancelled", []]
+
+
+def leave_out_final_failures(story):
+    """Unrecoverable and expired jobs get no automatic retry."""
+    for reason in ("ttl_expired", "unrecoverable"):
+        if story.get("runs", {}).get("auto_retry", {}).pop(reason, None):
+            left = story["not completed"].setdefault("auto_retry", {})
+            left[reason] = {"state": "failed", "failed_reason": reason}

@@ -83,14 +83,14 @@ def compare_job(seen: Job, job: ModelJob, now: int, wall: int) -> None:
         run_at,
         job.started,
         job.progress,
-        job.reason if job.state == "failed" else None,
+        job.reason if job.state in ("failed", "cancelled") else None,
         job.data,
         job.group,
         job.custom_id,
         job.key,
     )
     assert found == expected, f"{seen.id}: {found} is not {expected}"
-    finished = job.entered if job.state in ("completed", "failed") else None
+    finished = job.entered if job.state in ("completed", "failed", "cancelled") else None
     assert _ms(seen.finished_at) == finished, "finished_at"
 
 

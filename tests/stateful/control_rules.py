@@ -15,7 +15,7 @@ from tests.stateful.model import Dlq, Limits, ModelJob, Stalls
 from tests.stateful.model.times import to_ms
 from tests.stateful.run_rules import RunRules
 
-STATES = ("waiting", "prioritized", "delayed", "active", "completed", "failed")
+STATES = ("waiting", "prioritized", "delayed", "active", "completed", "failed", "cancelled")
 
 
 class JobControlRules(RunRules):
@@ -70,7 +70,9 @@ class QueueControlRules(Base):
     @needs(4)
     @rule(
         queue=QUEUE,
-        verb=st.sampled_from(["promote_all", "retry_all completed", "retry_all failed"]),
+        verb=st.sampled_from(
+            ["promote_all", "retry_all completed", "retry_all failed", "retry_all cancelled"]
+        ),
         limit=LIMIT,
     )
     def on_many(self, queue: str, verb: str, limit: int | None) -> None:
@@ -179,7 +181,7 @@ class LookRules(Base):
             if answer == "completed":
                 # The engine has marked the result as recently used, so the model must do so too.
                 compare_result(self.manager, self.model, job_id, self.on_disk)
-        elif job.state == "failed":
+        elif job.state in ("failed", "cancelled"):
             assert (answer, reason) == ("failed", job.reason)
         else:
             assert answer == "WaitTimeoutError"
@@ -287,7 +289,7 @@ class DeadLetterRules(Base):
             self.model.configure_stalls(queue, settings)
         else:
             STATISTICS["dlq.configure"] += 1
-            age = None if settings.max_age is None else settings.max_age / 1000
+            age = ... if settings.max_age is None else settings.max_age / 1000
             its.dlq.configure(
                 settings.auto_retry,
                 settings.retry_interval / 1000,

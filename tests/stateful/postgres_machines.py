@@ -142,7 +142,9 @@ class PostgresMachine(OnPostgres, MemoryMachine):
     def _ack_batch(self, items: list[tuple[str, str | None, Any]]) -> None:
         """Acks finished jobs first, so that the model sees them before retention deletes them, as
         PostgreSQL does."""
-        finished = {job.id for job in self.model.jobs if job.state in ("completed", "failed")}
+        finished = {
+            job.id for job in self.model.jobs if job.state in ("completed", "failed", "cancelled")
+        }
         super()._ack_batch(sorted(items, key=lambda item: item[0] not in finished))
 
     @needs(2, "pending")

@@ -26,6 +26,7 @@ from bunqueue_py import (
     ValidationError,
     Worker,
 )
+from bunqueue_py.model.job_record import CANCELLED
 from bunqueue_py.testing import VirtualClock
 from tests.support.faulty_disk import Disk, on_disk
 from tests.support.internals import memory_engine
@@ -194,7 +195,7 @@ def test_only_the_final_failure_of_a_durable_job_waits_for_the_commit(
 def test_discarding_a_durable_job_is_written_to_disk(manager: QueueManager, path: Path) -> None:
     job = manager.push("q", durable=True)
     manager.discard(job)
-    assert on_disk(path)[job.id] == FAILED
+    assert on_disk(path)[job.id] == CANCELLED
 
 
 def test_a_job_stays_durable_after_a_restart(disk: Disk, path: Path) -> None:

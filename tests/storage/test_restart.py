@@ -575,7 +575,8 @@ def test_retry_and_expiry_times_removed_by_new_settings_stay_removed_after_a_res
     app: RestartableApp,
 ) -> None:
     app.queue.dlq.configure(auto_retry=True, retry_interval=60, max_age=600)
-    app.queue.discard(app.queue.add("job", 1))
+    app.queue.add("job", 1)
+    app.manager.fail(app.pull(), "boom", unrecoverable=True)
     app.queue.add("job", 2, attempts=1)
     app.manager.fail(app.pull(), "boom")
     assert [entry.next_retry_at is None for entry in app.queue.dlq.entries()] == [True, False]

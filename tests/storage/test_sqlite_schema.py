@@ -107,7 +107,7 @@ def test_a_change_of_the_tables_needs_a_new_version() -> None:
             )
             for table in database.TABLES
         }
-    assert database.VERSION == 5
+    assert database.VERSION == 6
     assert columns == {
         "meta": "key,value",
         "jobs": "id,queue,seq,state,priority,run_at,entered,meta,data,result",

@@ -10,6 +10,7 @@ from unittest.mock import AsyncMock, MagicMock, create_autospec, patch
 import pytest
 
 from bunqueue_py import Queue, Tasks, ValidationError, Worker
+from tests.support.failing import dead_letter
 from tests.support.waiting import TIMEOUT
 
 
@@ -54,7 +55,7 @@ def test_a_patch_that_was_ended_by_an_assignment_hides_no_patch_of_the_class(que
 
 def test_a_copy_of_a_queue_has_parts_of_its_own(queue):
     dead_letters = queue.dlq
-    queue.discard(queue.add("bad"))
+    dead_letter(queue.manager, queue.name)
     other = copy.copy(queue)
     Queue.__init__(other, "other", queue.manager)
     other.dlq.purge()

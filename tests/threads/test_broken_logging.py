@@ -148,34 +148,34 @@ def test_a_worker_reports_a_failure(handler, part, capsys):
     assert "TypeError" not in capsys.readouterr().err
 
 
-def queue_that_warns(manager):
-    """Returns a queue whose `dlq.retry_all` warns that it runs a cancelled job."""
-    queue = Queue("cancelled", manager)
-    queue.add("send").cancel()
-    return queue
+def call_that_logs(manager):
+    """Returns a call that fails a job, which is logged, and then returns True."""
+    manager.push("doomed", attempts=1)
+    job = manager.pull("doomed")
+    return lambda: manager.fail(job, "down").applied
 
 
 @each_part
 def test_a_call_goes_on(manager, part, capsys):
-    queue = queue_that_warns(manager)
+    call = call_that_logs(manager)
     with broken_logging(part):
-        assert queue.dlq.retry_all() == 1
+        assert call()
     assert "no request id" in capsys.readouterr().err
 
 
 @each_part
 @pytest.mark.parametrize("error", [KeyboardInterrupt, SystemExit])
 def test_ctrl_c_and_exit_reach_a_thread_of_the_application(manager, part, error):
-    queue = queue_that_warns(manager)
+    call = call_that_logs(manager)
     with broken_logging(part, error), ThreadPoolExecutor(1) as pool:
-        assert isinstance(pool.submit(queue.dlq.retry_all).exception(TIMEOUT), error)
+        assert isinstance(pool.submit(call).exception(TIMEOUT), error)
 
 
 def test_a_call_in_a_handler_goes_on():
     with QueueManager() as manager:
-        cancelled = queue_that_warns(manager)
+        call = call_that_logs(manager)
         queue = Queue("q", manager)
-        with Worker(queue, lambda job: cancelled.dlq.retry_all()), broken_logging():
+        with Worker(queue, lambda job: call()), broken_logging():
             assert queue.add("retry", attempts=1).result(TIMEOUT) == 1
 
 

@@ -98,7 +98,7 @@ def test_a_cancelled_prefetched_job_has_used_no_attempt(h):
     never_claimed = h.queue("other").add("n")
     never_claimed.cancel()
     for job in (jobs[3].refresh(), never_claimed.refresh()):
-        assert (job.state, job.attempts_made, job.started_at) == ("failed", 0, None)
+        assert (job.state, job.attempts_made, job.started_at) == ("cancelled", 0, None)
 
 
 def test_a_waiting_job_whose_priority_is_raised_overtakes_prefetched_jobs(h):

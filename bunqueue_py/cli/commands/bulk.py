@@ -17,6 +17,7 @@ from bunqueue_py.cli.values import STATES, UNFINISHED
 from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.model.search import SearchTerms, job_filter
 from bunqueue_py.model.selection import Load, Order, Scope, Window, unless_named
+from bunqueue_py.model.state_words import FINISHED
 from bunqueue_py.reports.changes import Changes
 from bunqueue_py.types import JobState
 
@@ -58,8 +59,8 @@ def select(args: Namespace, terms: SearchTerms) -> dict[str, str]:
 
 def remove(args: Namespace, queue_by_id: dict[str, str]) -> Changes:
     with _changing(args, "removed", len(queue_by_id)) as changes:
-        if args.state == "completed":
-            changes.remove_completed(list(queue_by_id))
+        if args.state in FINISHED:
+            changes.remove_finished(list(queue_by_id), JobState(args.state))
         else:
             changes.remove_unfinished(queue_by_id)
     return changes

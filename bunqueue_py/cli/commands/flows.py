@@ -10,7 +10,8 @@ from bunqueue_py.cli.output import command_line, say
 from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.job import Job
 from bunqueue_py.model.dependency_status import edges_of, unmet_requirements
-from bunqueue_py.model.failure import CANCELLED_REASONS, DEPENDENCY_REASONS, one_line
+from bunqueue_py.model.failure import DEPENDENCY_REASONS, one_line
+from bunqueue_py.model.state_words import UNSUCCESSFUL_STATES
 from bunqueue_py.reports.flow_status import (
     MAX_NAMED,
     counts_of,
@@ -60,13 +61,15 @@ class Relatives:
         job = self._job
         advice = [
             f"its flow again with: {_retry_command(args, last)}"
-            if last.state == "failed"
+            if last.state in UNSUCCESSFUL_STATES
             else f"see its flow with: {command_line(args, 'job', last.id)}"
             for last in self._last
         ]
-        if job.state != "failed" or self._is_replaced or self._lacks_a_dependency():
+        if job.state not in UNSUCCESSFUL_STATES or self._is_replaced or self._lacks_a_dependency():
             return advice
-        if _has_failed_by_itself(job) or all(other.state != "failed" for other in self._below[1:]):
+        if _has_failed_by_itself(job) or all(
+            other.state not in UNSUCCESSFUL_STATES for other in self._below[1:]
+        ):
             return [f"again with: {command_line(args, 'retry', job.id)}", *advice]
         return [f"again with: {_retry_command(args, job)}", *advice]
 
@@ -76,7 +79,7 @@ class Relatives:
         return any(
             other not in ids
             for job in self._below
-            if job.state == "failed"
+            if job.state in UNSUCCESSFUL_STATES
             for other in unmet_requirements(job)
         )
 
@@ -86,7 +89,7 @@ def retry(args: Namespace, job: Job) -> int:
     remedy = "To run cancelled jobs too, add --include-cancelled"
     retried = retry_flow(manager, job.id, args.include_cancelled, remedy)
     for last in jobs_to_name(manager, dependents_of(manager, job.id).last):
-        if last.state == "failed":
+        if last.state in UNSUCCESSFUL_STATES:
             command = _retry_command(args, last)
             say(f"jobs that need {job.id} stay failed; retry them with: {command}")
     return retried
@@ -94,21 +97,18 @@ def retry(args: Namespace, job: Job) -> int:
 
 def _is_replaced(manager: BaseManager, job: Job) -> bool:
     """Whether a retry would be refused, because an unfinished job has the same custom id."""
-    if job.state != "failed" or job.custom_id is None:
+    if job.state not in UNSUCCESSFUL_STATES or job.custom_id is None:
         return False
     holder = manager.get_job(queue=job.queue, custom_id=job.custom_id)
     return holder is not None and holder.finished_at is None
 
 
 def _has_failed_by_itself(job: Job) -> bool:
-    return job.state == "failed" and job.failed_reason not in (
-        *DEPENDENCY_REASONS,
-        *CANCELLED_REASONS,
-    )
+    return job.state == "failed" and job.failed_reason not in DEPENDENCY_REASONS
 
 
 def _retry_command(args: Namespace, last: Job) -> str:
-    more = ["--include-cancelled"] if last.failed_reason in CANCELLED_REASONS else []
+    more = ["--include-cancelled"] if last.state == "cancelled" else []
     return command_line(args, "retry", "--flow", last.id, *more)
 
 

@@ -13,7 +13,6 @@ from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.client.queue import queue_without_creating
 from bunqueue_py.errors import BunqueueError
 from bunqueue_py.job import Job
-from bunqueue_py.model.failure import CANCELLED_REASONS
 from bunqueue_py.model.options import Options
 from bunqueue_py.tasks.task import Task
 
@@ -58,8 +57,7 @@ class KeptOptions:
         for offset in range(0, MAX_CHECKED, PAGE_SIZE):
             entries = dlq.entries(offset=offset, limit=PAGE_SIZE, **filters)
             for entry in entries:
-                if not (self._args.skip_cancelled and entry.reason in CANCELLED_REASONS):
-                    self.check(entry.job)
+                self.check(entry.job)
             if len(entries) < PAGE_SIZE:
                 return
 

@@ -13,6 +13,7 @@ from bunqueue_py.errors import (
     StepFailedError,
     WaitTimeoutError,
 )
+from bunqueue_py.model.state_words import FINISHED
 from bunqueue_py.model.steps import StepRow, read_failure, value_of
 from bunqueue_py.types import JobState
 
@@ -74,7 +75,7 @@ class StepWait:
         named = [row for row in rows if row.name == self._name and row.kind != "result"]
         row = min(named, key=lambda row: row.kind == "signal", default=None)
         self._row = None if row is None or row.status == "open" else row
-        return self._row is not None or self._state in (JobState.COMPLETED, JobState.FAILED)
+        return self._row is not None or self._state in FINISHED
 
     def outcome(self) -> Any:
         """Returns the step's value, as `is_over` last read it. Raises if the step has failed, was
@@ -83,9 +84,10 @@ class StepWait:
         job_id = self._job_id
         name = self._name
         row = self._row
-        if row is None and self._state in (JobState.COMPLETED, JobState.FAILED):
+        if row is None and self._state in FINISHED:
+            ended = "was cancelled" if self._state is JobState.CANCELLED else f"has {self._state}"
             raise JobStateError(
-                f"job {job_id} has {self._state} without storing the step {name!r}", job_id=job_id
+                f"job {job_id} {ended} without storing the step {name!r}", job_id=job_id
             )
         if row is None:
             why = manager.why_waiting(job_id) or f"it is {self._state}"

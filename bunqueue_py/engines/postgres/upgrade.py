@@ -37,6 +37,8 @@ LONG_WAIT_S = 30
 """How long a process waits for one statement, or for the upgrade of another process. A longer
 `timeout` of the storage extends this."""
 
+_NEW_VALUE = re.compile(r"^alter type \w+ add value if not exists .*;$", re.MULTILINE)
+
 _LOCK_ERRORS = ("55P03", "40P01")
 """Lock timeout and deadlock."""
 
@@ -186,7 +188,12 @@ class Upgrade:
         """Upgrades a schema that was found at `level`. Returns False if another process was
         faster."""
         if level.version < CURRENT.version:
-            if self._step(self._migrate, below=Level(CURRENT.version, 0)):
+            below = Level(CURRENT.version, 0)
+            # A transaction cannot use an enum's value that it has added. Older releases do not mind
+            # a value that no row has, so those statements go first, in a transaction of their own.
+            if level.version and (values := _NEW_VALUE.findall("\n".join(_scripts_after(level)))):
+                self._step(partial(self._change_tables, *values), below)
+            if self._step(self._migrate, below):
                 return True
             level = self._read_level()
         for script in _scripts_after(level):

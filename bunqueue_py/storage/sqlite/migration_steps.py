@@ -32,7 +32,9 @@ def _keep_dead_letters(connection: Connection) -> None:
     def change_settings(queue: str, body: Any) -> None:
         # A queue with any setting of its own has stored the former defaults too.
         settings = body["dlq"]
-        if settings[3] == 604_800_000:
+        if settings[3] is None:
+            settings.append(True)  # The user has asked for no maximum age.
+        elif settings[3] == 604_800_000:
             settings[3] = None
         if settings[4] == 10_000:
             settings[4] = None
@@ -59,11 +61,32 @@ def _give_own_reason(failure: list[Any]) -> None:
         failure[0] = "dependency_timeout"
 
 
+def _give_cancelled_jobs_a_state(connection: Connection) -> None:
+    """Migrates to version 6, in which a cancelled or discarded job has the state 5."""
+
+    def rename_last_step(queue: str, meta: Any) -> None:
+        timeline = meta[8]["timeline"]
+        if timeline[-1][0] == "failed":
+            timeline[-1][0] = "cancelled"
+
+    query = "SELECT rowid, CAST(meta AS BLOB) FROM jobs WHERE state = 4"
+    cancelled = [(rowid,) for rowid, meta in connection.execute(query) if _is_cancelled(meta)]
+    connection.executemany("UPDATE jobs SET state = 5 WHERE rowid = ?", cancelled)
+    _change_jobs(connection, "state = 5", rename_last_step)
+
+
+def _is_cancelled(meta: bytes) -> bool:
+    with suppress(*MALFORMED, AttributeError):
+        return json.loads(text_of(meta))[8]["failure"][0] in ("cancelled", "discarded")
+    return False
+
+
 STEPS: dict[int, MigrationStep] = {
     2: _lock_out_older_releases,
     3: _lock_out_older_releases,
     4: _lock_out_older_releases,
     5: _keep_dead_letters,
+    6: _give_cancelled_jobs_a_state,
 }
 """For each version, the function that migrates a file from the version before. All steps run in one
 transaction, so a step neither begins nor ends one."""

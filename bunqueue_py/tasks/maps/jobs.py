@@ -155,7 +155,9 @@ class MapJobs:
         engine = self._manager.backend
         # PostgreSQL evicts no results for their size, so there only `ended` needs a listener.
         if self._unsubscribe is None and (self._reports_ends or not engine.uses_network):
-            types = frozenset({"completed", "failed"} if self._reports_ends else {"completed"})
+            types = frozenset(
+                {"completed", "failed", "cancelled"} if self._reports_ends else {"completed"}
+            )
             mailbox = DirectMailbox(self._note_event)
             self._unsubscribe = engine.listen(mailbox, self._task.queue, types)
 

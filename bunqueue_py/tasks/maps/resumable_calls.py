@@ -36,6 +36,7 @@ from bunqueue_py.errors import (
 from bunqueue_py.job import Job
 from bunqueue_py.model.row_spec import RowSpec
 from bunqueue_py.model.selection import Scope
+from bunqueue_py.model.state_words import UNSUCCESSFUL_STATES
 from bunqueue_py.storage.checkpoint import Checkpoint
 from bunqueue_py.tasks.maps.digests import Digests, source_digest
 from bunqueue_py.tasks.maps.jobs import MapJobs, name_row
@@ -258,7 +259,7 @@ class ResumableCalls:
     def _adopt(self, number: int, spec: RowSpec) -> bool:
         with self.jobs.tracking() as found:
             job = self._manager.get_job(queue=self._task.queue, custom_id=spec.options["custom_id"])
-            if job is None or job.state is JobState.FAILED or self._must_rerun(job):
+            if job is None or job.state in UNSUCCESSFUL_STATES or self._must_rerun(job):
                 return False  # The new job will replace a finished one.
             job.duplicate = True  # The map that has added the job may still wait for it.
             found[number] = job

@@ -181,7 +181,7 @@ def test_a_blocked_job_can_be_read_changed_and_removed(queue: Queue) -> None:
     assert queue.counts().waiting_children == 0
     last = queue.add("last", depends_on=[queue.add("third")])
     assert last.discard()
-    assert state(last) == "failed"
+    assert state(last) == "cancelled"
     assert queue.obliterate() == 4
 
 
@@ -361,7 +361,7 @@ def test_a_job_whose_dependency_was_removed_is_retried_without_it(
     assert state(job) == "waiting"
 
 
-def test_an_automatic_retry_of_a_job_whose_dependency_has_failed_is_skipped(
+def test_a_job_whose_dependency_has_failed_is_not_polled_for_an_automatic_retry(
     manager: QueueManager, queue: Queue, other: Queue, clock: VirtualClock
 ) -> None:
     seen = []
@@ -372,7 +372,7 @@ def test_an_automatic_retry_of_a_job_whose_dependency_has_failed_is_skipped(
     kill(queue)
     clock.advance(seconds=60)
     manager.run_pending()
-    assert (state(job), [event.job_id for event in seen]) == ("failed", [job.id])
+    assert (state(job), [event.job_id for event in seen]) == ("failed", [])
     first.retry()
     run(queue)
     clock.advance(seconds=60)

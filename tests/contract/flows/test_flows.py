@@ -402,7 +402,7 @@ def test_a_change_of_one_child_does_not_affect_its_siblings(
     first.discard()
     assert second.refresh().parent_id is None
     assert third.refresh().children_ids
-    assert first.refresh().timeline[-1].state == "failed"
+    assert first.refresh().timeline[-1].state == "cancelled"
     for job in (first, third, last):
         assert job.refresh().parent_id == tree.job.id
     assert [entry.state for entry in last.timeline] == ["waiting"]

@@ -81,7 +81,7 @@ def test_an_open_step_is_not_a_result(h, booking, step_result):
     with pytest.raises(ValidationError):
         step_result(h.manager, booking, "")
     h.manager.cancel(booking)
-    with pytest.raises(JobStateError, match="has failed without storing"):
+    with pytest.raises(JobStateError, match="was cancelled without storing"):
         step_result(h.manager, booking, "paid")
     booking.remove()
     with pytest.raises(JobNotFoundError):

@@ -429,7 +429,10 @@ def test_a_retried_parent_waits_for_its_retried_child(h, start):
 def test_the_children_of_a_cancelled_job_go_on(h, start):
     job = start(lambda job: steps.start("part", FlowNode("parts", "part")).result())
     assert h.manager.cancel(job)
-    assert (job.refresh().state, h.manager.get_state(job.children_ids[0])) == ("failed", "waiting")
+    assert (job.refresh().state, h.manager.get_state(job.children_ids[0])) == (
+        "cancelled",
+        "waiting",
+    )
 
 
 def test_a_signal_reaches_a_job_that_was_given_a_child_while_it_waited(h, start):

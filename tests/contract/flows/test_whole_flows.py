@@ -138,7 +138,7 @@ def test_the_async_calls(manager):
 
     async def main(flow):
         assert (await flow.jobs())[0] == last
-        assert await flow.cancel("enough") == (await flow.counts()).failed == 4
+        assert await flow.cancel("enough") == (await flow.counts()).cancelled == 4
         assert last.refresh().error == "cancelled: enough"
         assert await flow.retry(include_cancelled=True) == 4
 
@@ -254,7 +254,8 @@ def test_retry_changes_nothing_if_a_needed_job_cannot_be_retried(manager, spoil,
     with pytest.raises(JobStateError, match=advice) as raised:
         last.flow().retry()
     assert raised.value.job_id == spoilt.id
-    assert states(last) == {"failed": 3}
+    is_cancelled = advice == "include_cancelled"
+    assert states(last) == ({"failed": 2, "cancelled": 1} if is_cancelled else {"failed": 3})
 
 
 def test_retry_never_repeats_a_started_job_with_at_most_once(h):

@@ -51,7 +51,9 @@ def test_a_job_that_is_cancelled_before_it_starts_never_runs(state: str) -> None
         h.assert_failed(job, "cancelled")
         assert (job.refresh().error, job.attempts_made) == ("cancelled: not needed", 0)
         events = [event.type for event in h.events if event.job_id == job.id]
-        assert events[-3:] == ["cancelled", "failed", "dlq_added"]
+        assert [each for each in events if each in ("cancelled", "failed", "dlq_added")] == [
+            "cancelled"
+        ]
 
         job.retry()
         h.drain(raise_errors=False)
@@ -135,7 +137,7 @@ def test_no_job_escapes_a_cancel_that_races_with_its_claim(manager: QueueManager
             if run is not None:
                 until(run.cancelled.is_set, "the run learns of the cancellation")
                 assert not manager.ack(run).applied
-            assert (job.refresh().state, job.failed_reason) == ("failed", "cancelled")
+            assert (job.refresh().state, job.failed_reason) == ("cancelled", "cancelled")
 
 
 @pytest.mark.threads

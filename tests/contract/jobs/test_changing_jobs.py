@@ -134,20 +134,20 @@ def test_promote_all_holds_the_lock_for_a_bounded_number_of_jobs(
 
 
 @pytest.mark.parametrize("options", [{}, {"priority": 4}, {"delay": 60}, {"ttl": 60}])
-def test_a_discarded_job_is_a_dead_letter(
+def test_a_discarded_job_is_cancelled(
     manager: QueueManager, queue: Queue, received: list[JobEvent], options: dict[str, Any]
 ) -> None:
     job = queue.add("mine", custom_id="one", **options)
     assert queue.discard(job)
-    (entry,) = queue.dlq.entries()
-    assert (entry.job, entry.reason, list(entry.attempts)) == (job, "discarded", [])
+    (kept,) = queue.get_jobs("cancelled")
+    assert (kept, kept.failed_reason, list(kept.failed_attempts)) == (job, "discarded", [])
     with pytest.raises(JobFailedError, match="discarded"):
         job.result(timeout=0)
     manager.run_pending()
-    (failed,) = [event for event in received if event.type == "failed"]
-    assert (failed.reason, failed.terminal, failed.attempt) == ("discarded", True, 0)
+    (cancelled,) = [event for event in received if event.type == "cancelled"]
+    assert cancelled.reason == "discarded"
     # The discarded job has left the queue, and its custom id is free.
-    assert queue.counts().failed == 1
+    assert queue.counts().cancelled == 1
     assert len(queue) == 0
     assert not queue.add("again", custom_id="one").duplicate
 
@@ -155,7 +155,7 @@ def test_a_discarded_job_is_a_dead_letter(
 def test_a_discarded_job_can_be_retried(manager: QueueManager, queue: Queue) -> None:
     job = queue.add("mine", delay=60)
     job.discard()
-    assert queue.dlq.retry(job)
+    assert queue.retry(job)
     assert order(manager) == ["mine"]
 
 
@@ -500,5 +500,5 @@ def test_the_error_names_the_job_and_its_state(
 
 def test_a_job_that_waits_for_another_cannot_be_retried(manager: QueueManager) -> None:
     job = manager.push("q", depends_on=[manager.push("q")])
-    with pytest.raises(JobStateError, match="is waiting-children; only a failed"):
+    with pytest.raises(JobStateError, match="is waiting-children; only a finished"):
         manager.retry(job)

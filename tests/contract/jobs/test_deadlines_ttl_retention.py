@@ -609,17 +609,17 @@ def test_a_keep_count_keeps_the_newest_jobs_among_those_with_a_keep_count(
     assert [job.result(timeout=0) for job in counted] == list(range(5))
 
 
-def test_completed_and_failed_jobs_with_a_keep_count_are_counted_together(
+def test_completed_and_failed_jobs_with_a_keep_count_are_counted_apart(
     manager: QueueManager, clock: VirtualClock
 ) -> None:
     keep = {"remove_on_complete": KeepJobs(count=2), "remove_on_fail": KeepJobs(count=2)}
     jobs: list[Job] = []
-    for finish in (completed, failed, completed, failed):
+    for finish in (completed, failed) * 3:
         jobs.append(finish(manager, **keep))  # type: ignore[operator]
-        assert manager.get_jobs("q") == jobs[-2:]
+        assert manager.get_jobs("q") == jobs[-4:]
         clock.advance(milliseconds=1)
     counts = manager.counts("q")
-    assert (counts.completed, counts.failed, len(Queue("q", manager).dlq)) == (1, 1, 1)
+    assert (counts.completed, counts.failed, len(Queue("q", manager).dlq)) == (2, 2, 2)
 
 
 def test_a_keep_count_applies_only_to_its_own_queue(manager: QueueManager) -> None:

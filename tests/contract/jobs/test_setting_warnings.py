@@ -5,7 +5,8 @@ from functools import partial, wraps
 
 import pytest
 
-from bunqueue_py import FlowNode, JobSpec, KeepJobs, Queue, QueueManager, Tasks, ValidationError
+from bunqueue_py import FlowNode, JobSpec, Queue, QueueManager, Tasks, ValidationError
+from tests.support.failing import dead_letter
 
 YEAR = 365 * 86_400
 
@@ -14,18 +15,6 @@ YEAR = 365 * 86_400
 def warnings_with(caplog, monkeypatch):
     monkeypatch.setattr("bunqueue_py._util.setting_warnings._warnings", set())
     return lambda text: [message for message in caplog.messages if text in message]
-
-
-@pytest.mark.parametrize(
-    ("completed", "failed", "expected"),
-    [(100, 5000, 1), (0, 1, 1), (100, 100, 0), (100, 5, 0), (None, 5, 0), (5, None, 0)],
-)
-def test_a_larger_count_for_failures_warns_once(queue, warnings_with, completed, failed, expected):
-    for age in (60, 120):
-        queue.add(
-            "a", remove_on_complete=KeepJobs(completed, age), remove_on_fail=KeepJobs(failed, age)
-        )
-    assert len(warnings_with("max_entries")) == expected
 
 
 def schedule(queue, **options):
@@ -99,7 +88,7 @@ def test_a_bad_group_names_its_task_and_parameter_unless_it_is_replaced(manager,
 
 def test_a_timestamp_as_a_duration_warns_once_and_purges_nothing(h, caplog):
     queue = h.queue("q")
-    queue.add("job").discard()
+    dead_letter(h.manager)
     with pytest.raises(ValidationError, match="timestamp"):
         queue.dlq.purge(newer_than=h.now.timestamp() + 60)
     assert len(queue.dlq) == 1
@@ -114,6 +103,6 @@ def test_a_timestamp_as_a_duration_warns_once_and_purges_nothing(h, caplog):
 )
 def test_a_duration_that_means_never_is_no_timestamp(h, caplog, never):
     queue = h.queue("q")
-    queue.add("job", ttl=never).discard()
+    dead_letter(h.manager, ttl=never)
     assert queue.dlq.purge(newer_than=never) == 1
     assert "timestamp" not in caplog.text

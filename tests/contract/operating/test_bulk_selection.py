@@ -19,7 +19,7 @@ CHANGES = pytest.mark.parametrize(
         ("remove --state waiting", "waiting", "unknown"),
         ("remove --state completed", "completed", "unknown"),
         ("remove --state failed", "failed", "unknown"),
-        ("cancel", "waiting", "failed"),
+        ("cancel", "waiting", "cancelled"),
         ("retry", "failed", "waiting"),
         ("retry --skip-cancelled", "failed", "waiting"),
     ],
@@ -172,7 +172,7 @@ def test_skip_cancelled_leaves_cancelled_and_discarded_jobs(h, run):
     jobs[2].discard()
     end(h, jobs[0], "failed")
     run("retry --skip-cancelled")
-    assert states(h, jobs) == ["waiting", "failed", "failed"]
+    assert states(h, jobs) == ["waiting", "cancelled", "cancelled"]
 
 
 @pytest.mark.parametrize(
@@ -201,7 +201,7 @@ def test_dependents_are_cancelled_first_and_running_jobs_last(h, run):
     run("cancel --reason obsolete")
     h.run_until_idle()
     in_order = [dependent, older, newer, running]
-    assert [e.job_id for e in events if e.type == "failed"] == [job.id for job in in_order]
+    assert [e.job_id for e in events if e.type == "cancelled"] == [job.id for job in in_order]
     assert all("obsolete" in job.refresh().error for job in in_order)
 
 
@@ -223,7 +223,7 @@ def test_all_queues_are_cancelled_and_retried_with_their_dependencies(
     h, run, capsys, monkeypatch, first, second
 ):
     def run_everywhere(command):
-        words = [command, "--all-queues", "--tag", "user:7", "--json"]
+        words = [*command.split(), "--all-queues", "--tag", "user:7", "--json"]
         return run_command(capsys, monkeypatch, *words)[1]
 
     dependency = h.queue(first).add("send", tags=["user:7"])
@@ -232,7 +232,7 @@ def test_all_queues_are_cancelled_and_retried_with_their_dependencies(
     assert run_everywhere("cancel") == '{"cancelled": 2}\n'
     assert dependent.refresh().failed_reason == "cancelled"
     assert other.refresh().state == "waiting"
-    assert run_everywhere("retry") == '{"retried": 2}\n'
+    assert run_everywhere("retry --no-skip-cancelled") == '{"retried": 2}\n'
     assert dependent.refresh().state == "waiting-children"
     assert run_command(capsys, monkeypatch, "cancel", "--all-queues", "--all", first)[0] == 2
 
@@ -259,11 +259,12 @@ def test_dead_letters_that_change_during_the_confirmation_are_skipped(
 
     while_confirming(monkeypatch, change)
     assert "skipped 2 jobs whose state has changed meanwhile" in run(command)
-    assert states(h, jobs) == ["waiting", "failed", after]
+    assert states(h, jobs) == ["waiting", "cancelled", after]
 
 
 @pytest.mark.parametrize(
-    ("command", "after"), [("cancel", ["failed"] * 3), ("remove", ["active", "unknown", "unknown"])]
+    ("command", "after"),
+    [("cancel", ["cancelled"] * 3), ("remove", ["active", "unknown", "unknown"])],
 )
 def test_all_unfinished_states_count_as_one(h, run, monkeypatch, command, after):
     jobs = [h.manager.push("q", delay=delay, backoff=600) for delay in (1, 2, 3)]
@@ -293,5 +294,5 @@ def test_retry_one_skips_the_shown_job_if_it_was_cancelled_since(h, run, capsys,
         job_commands, "_warn_of_single_calls", lambda *_: (job.retry(), job.cancel())
     )
     code, _, said = run_command(capsys, monkeypatch, "retry", "--all", "q", "--one")
-    assert (code, states(h, [job])) == (1, ["failed"])
+    assert (code, states(h, [job])) == (1, ["cancelled"])
     assert "was skipped, because its state has changed" in said

@@ -47,7 +47,7 @@ def test_stale_deadlines_are_deleted_when_they_exceed_a_fifth_of_all_deadlines(
     for _ in range(100):
         queue.add("n", ttl=100_000).discard()
     assert deadlines(manager) > 400, "the stale deadlines must stay until the clean-up"
-    queue.dlq.purge()
+    queue.clean(0, state="cancelled")
     queue.add("n", ttl=5, remove_on_fail=True)
     pass_time(manager, clock, 20)
     assert deadlines(manager) == 300

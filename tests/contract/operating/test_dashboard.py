@@ -2,7 +2,6 @@
 
 import re
 from contextlib import suppress
-from html import unescape
 
 import pytest
 
@@ -12,6 +11,7 @@ from bunqueue_py.testing import hang
 from bunqueue_py.web.pages import PAGES
 from bunqueue_py.web.render import link
 from tests.support.dashboard import NASTY, OWN, addresses, client, fail, press
+from tests.support.failing import dead_letter
 
 
 def test_round_trips_do_not_grow_with_queues_schedules_or_workers(h, engine, monkeypatch):
@@ -146,18 +146,12 @@ def test_the_job_page_shows_steps_without_hidden_values_and_sends_a_signal(h):
     assert job.result() == [1]
 
 
-def test_retry_all_warns_of_cancelled_jobs_and_can_skip_them(manager):
+def test_retry_all_leaves_out_cancelled_jobs(manager):
     cancelled = manager.push("q")
     cancelled.cancel()
-    failed = manager.push("q", attempts=1)
-    manager.fail(manager.pull("q"), "no bank")
-    web = client(manager)
-    page = web.get("?page=confirm&do=retry-all&queue=q").text
-    assert "This includes 1 cancelled or discarded job" in page
-    page = web.get(unescape(re.search(r'href="([^"]*)">Skip cancelled', page)[1])).text
-    assert "Retry 1 job?" in page
-    web.post(unescape(re.search(r'action="([^"]*spread=0[^"]*)"', page)[1]), headers=OWN)
-    assert (cancelled.refresh().state, failed.refresh().state) == ("failed", "waiting")
+    failed = dead_letter(manager)
+    client(manager).post("?do=retry-all&queue=q", headers=OWN)
+    assert (cancelled.refresh().state, failed.refresh().state) == ("cancelled", "waiting")
 
 
 def listed_ids(web, address):

@@ -84,7 +84,7 @@ def test_selected_jobs_run_now_or_are_cancelled(manager):
 @pytest.mark.parametrize("tab", ["later", "retrying"])
 @pytest.mark.parametrize(
     ("label", "state"),
-    [("Run all now", "waiting"), ("Cancel all", "failed"), ("Remove all", "unknown")],
+    [("Run all now", "waiting"), ("Cancel all", "cancelled"), ("Remove all", "unknown")],
 )
 def test_an_action_changes_only_the_confirmed_matches(manager, monkeypatch, tab, label, state):
     monkeypatch.setattr("bunqueue_py.model.bulk.BATCH", 1)
@@ -113,7 +113,7 @@ def test_a_job_that_fails_again_during_the_confirmation_is_meant_but_a_first_fai
         h.manager.fail(h.manager.pull(queue), "no")
     assert "Cancelled 1 job." in confirm(web, page)
     states = [job.refresh().state for job in (again, healthy, reminder)]
-    assert states == ["failed", "delayed", "delayed"]
+    assert states == ["cancelled", "delayed", "delayed"]
 
 
 def test_dependent_jobs_are_cancelled_and_retried_across_queues(manager):
@@ -123,8 +123,8 @@ def test_dependent_jobs_are_cancelled_and_retried_across_queues(manager):
     assert "Cancelled 2 jobs." in press(web, "?page=jobs", "Cancel all", "Cancel permanently")
     assert second.refresh().failed_reason == "cancelled"
     fail(manager, "no")
-    assert "Retried 1 job." in press(web, "?page=jobs", "Retry all", "Skip cancelled jobs", "Retry")
-    assert "Retried 2 jobs." in press(web, "?page=jobs", "Retry all", "Retry")
+    assert "Retried 1 job." in press(web, "?page=jobs", "Retry all", "Retry")
+    assert "Retried 2 jobs." in press(web, "?page=jobs&state=cancelled", "Retry all", "Retry")
 
 
 def test_a_confirmation_says_if_there_are_more_jobs_than_one_action_takes(h, monkeypatch):

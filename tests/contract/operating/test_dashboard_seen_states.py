@@ -6,6 +6,7 @@ import pytest
 
 from bunqueue_py import Backoff
 from bunqueue_py.reports.changes import Changes
+from bunqueue_py.web.bulk import ON_SELECTED
 from tests.support.dashboard import OWN, addresses, client, fail
 
 CHANGED = "whose state has changed meanwhile"
@@ -66,10 +67,10 @@ def test_failed_and_cancelled_are_different_states(manager, action, after):
     manager.fail(manager.pull("s"), "no")
     assert f" 2 jobs. Skipped 2 jobs {CHANGED}." in post(web, button)
     jobs = [failed, cancelled, to_cancel, to_fail]
-    assert states(manager, jobs) == [after, after, "failed", "failed"]
+    assert states(manager, jobs) == [after, after, "cancelled", "failed"]
 
 
-@pytest.mark.parametrize("method", ["retry", "remove_dead_letters"])
+@pytest.mark.parametrize("method", ["retry", "remove"])
 @pytest.mark.parametrize("was_cancelled", [False, True])
 def test_the_engine_skips_a_job_that_changes_after_it_was_read(h, method, was_cancelled):
     job = fail(h.manager, "no")
@@ -83,7 +84,7 @@ def test_the_engine_skips_a_job_that_changes_after_it_was_read(h, method, was_ca
     else:
         job.cancel()
     changes = Changes(h.manager.backend)
-    getattr(changes, method)([read])
+    ON_SELECTED[f"{method}-selected"].run(changes, [read])
     assert (changes.done, changes.skipped) == (0, {"changed": 1})
 
 
@@ -102,7 +103,7 @@ def test_a_button_of_one_job_skips_it_if_it_was_cancelled_meanwhile(manager, lab
         reply = web.post(button, headers=OWN)
         assert (reply.status_code, "its state has changed meanwhile" in reply.text) == (409, True)
     assert web.get(address).status_code == (409 if label else 200)
-    assert job.refresh().state == "failed"
+    assert job.refresh().state == "cancelled"
 
 
 def test_run_again_does_not_run_a_job_that_has_failed_since(manager):
@@ -134,7 +135,7 @@ def test_an_action_on_all_dead_letters_says_how_many_have_changed(h, page, label
     jobs[0].retry()
     retry_and_cancel(jobs[1])
     assert f" 1 job. Skipped 2 jobs {CHANGED}." in post(web, button)
-    assert states(h.manager, jobs) == ["waiting", "failed", after]
+    assert states(h.manager, jobs) == ["waiting", "cancelled", after]
 
 
 @pytest.mark.parametrize("page", ["jobs", "dead-letters"])
@@ -164,7 +165,7 @@ def test_cancel_stops_jobs_that_have_only_moved_on(h, tab, options, way):
     manager.pull("q")
     manager.fail(manager.pull("q"), "busy")
     assert f"Cancelled 3 jobs. Skipped 1 job {CHANGED}." in post(web, button)
-    assert states(manager, jobs) == ["completed", "failed", "failed", "failed"]
+    assert states(manager, jobs) == ["completed", "cancelled", "cancelled", "cancelled"]
 
 
 @pytest.mark.parametrize("tab", ["waiting", "running", "later", "retrying"])
@@ -189,7 +190,9 @@ def test_cancel_all_leaves_the_jobs_that_were_in_another_tab(h, tab):
         manager.pull(queue)
     assert "Skipped" not in post(web, button)
     meant = {tab, "retrying"} if tab == "later" else {tab}
-    assert [job.refresh().state == "failed" for job in jobs] == [job.queue in meant for job in jobs]
+    assert [job.refresh().state == "cancelled" for job in jobs] == [
+        job.queue in meant for job in jobs
+    ]
 
 
 def test_cancel_all_stops_a_job_whose_timeline_no_longer_reaches_the_confirmation(h):
@@ -200,7 +203,7 @@ def test_cancel_all_stops_a_job_whose_timeline_no_longer_reaches_the_confirmatio
     for _ in range(11):
         h.manager.fail(h.manager.pull("q"), "busy")
     assert "Cancelled 1 job." in post(web, button)
-    assert job.refresh().state == "failed"
+    assert job.refresh().state == "cancelled"
 
 
 def test_remove_all_says_that_a_job_has_started(h):

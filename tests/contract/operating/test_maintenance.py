@@ -394,7 +394,7 @@ def returned_before_its_start(manager: QueueManager) -> None:
 
 def retried_automatically(manager: QueueManager) -> None:
     Queue("q", manager).dlq.configure(auto_retry=True, retry_interval=1)
-    manager.fail(running(manager), "no", unrecoverable=True)
+    manager.fail(running(manager, attempts=1), "no")
 
 
 def started_with_a_timeout(manager: QueueManager) -> None:

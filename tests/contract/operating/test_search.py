@@ -18,6 +18,7 @@ from bunqueue_py import (
 )
 from bunqueue_py.testing import Harness, VirtualClock
 from tests.support.checks import check
+from tests.support.failing import dead_letter
 
 
 class GatewayTimeout(Exception):
@@ -242,12 +243,12 @@ def test_dead_letters_are_counted_by_name_and_cause(world):
     most, *others = Queue("q", world.read()).dlq.causes()
     assert (most.name, most.cause, most.count, most.error) == ("pay", "KeyError", 2, "KeyError: 2")
     assert (most.oldest, most.newest, most.newest_id) == (first, world.manager.now, newest.id)
-    assert [(c.name, c.cause) for c in others] == [("mail", "KeyError"), ("pay", "discarded")]
+    assert [(c.name, c.cause) for c in others] == [("mail", "KeyError")]
 
 
 def test_dead_letters_of_all_queues_are_counted_by_queue(world):
     for queue in "bab":
-        world.manager.push(queue).discard()
+        dead_letter(world.manager, queue)
     causes = world.read().dlq_causes(None)
     assert [(cause.queue, cause.count) for cause in causes] == [("b", 2), ("a", 1)]
 
@@ -265,7 +266,7 @@ def test_filtered_dead_letters_can_be_retried_with_a_spread_or_purged(world):
 
 def test_the_ttl_of_a_spread_retry_starts_when_it_is_ready(world):
     for _ in range(2):
-        world.queue.add("pay", ttl=10).discard()
+        dead_letter(world.manager, ttl=10)
     world.queue.dlq.retry_all(spread=100)
     world.manager.ack(world.manager.pull("q"))
     world.advance(55)
@@ -335,9 +336,9 @@ def test_a_scheduler_remembers_the_outcomes_of_its_last_ten_jobs(world):
         world.manager.ack(world.manager.pull("q"))
     for end in (world.queue.discard, world.queue.remove, lambda job: None):
         end(world.queue.schedulers.run_now("s"))
-    world.queue.dlq.purge()
+    world.queue.clean(0, state="cancelled")
     history = world.read().schedulers.history("q", "s")
-    assert [job.state for job in history] == ["waiting", "unknown", "failed", *["completed"] * 7]
+    assert [job.state for job in history] == ["waiting", "unknown", "cancelled", *["completed"] * 7]
     assert history[-1].added_at == world.manager.now - timedelta(minutes=6)
     world.queue.schedulers.remove("s")
     world.queue.schedulers.upsert("s", every=60)

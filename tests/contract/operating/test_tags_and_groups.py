@@ -38,8 +38,9 @@ def test_a_job_must_have_all_terms_exactly(queue, terms, expected):
     jobs = add_customers(queue)
     assert data_of(queue.find(**terms).jobs) == expected
     assert data_of(queue.iter_jobs(**terms)) == expected
-    for job in jobs:
-        job.cancel()
+    queue.promote_all()
+    for job in [*queue.get_jobs("active"), *queue.manager.pull_batch(queue, len(jobs))]:
+        queue.manager.fail(job, "down", unrecoverable=True)
     assert sum(cause.count for cause in queue.dlq.causes(**terms)) == len(expected)
     assert queue.dlq.purge(**terms) == len(expected)
     assert data_of(queue.iter_jobs()) == [n for n in range(5) if n not in expected]

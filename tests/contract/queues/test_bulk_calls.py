@@ -189,30 +189,26 @@ def test_a_dead_letter_that_fails_anew_before_its_page_is_spared(
 ):
     last = add(manager, queue, "failed", JOBS)[-1]
 
-    def retry_and_cancel():
+    def fail_anew():
         clock.advance(seconds=1)
         queue.retry(last)
-        manager.cancel(last)
+        queue.change_priority(last, 1)
+        manager.fail(manager.pull(queue), "anew")
 
-    with between_pages(retry_and_cancel):
+    with between_pages(fail_anew):
         assert getattr(queue.dlq, call)() == JOBS - 1
-    assert manager.get_job(last).failed_reason == "cancelled"
+    assert manager.get_job(last).error == "anew"
 
 
-@pytest.mark.parametrize(
-    ("call", "options"),
-    [("purge_dead_letters", {}), ("retry_dead_letters", {"skip_cancelled": False})],
-)
-def test_a_confirmed_call_spares_a_job_that_has_failed_again_since(
-    manager, queue, clock, call, options
-):
+@pytest.mark.parametrize("call", ["purge_dead_letters", "retry_dead_letters"])
+def test_a_confirmed_call_spares_a_job_that_has_failed_again_since(manager, queue, clock, call):
     queue.dlq.configure(auto_retry=True, retry_interval=60, max_retries=1)
     add(manager, queue, "failed", 1)
     confirmed_ms = manager.backend.now_ms()
     clock.advance(seconds=61)
     manager.run_pending()
     manager.fail(manager.pull(queue), "down again")
-    change = partial(getattr(manager.backend, call), queue.name, ALL_JOBS, **options)
+    change = partial(getattr(manager.backend, call), queue.name, ALL_JOBS)
     assert (change(until_ms=confirmed_ms), change()) == (0, 1)
 
 

@@ -232,7 +232,7 @@ def test_random_concurrent_calls_lose_and_duplicate_no_job(queue: Queue, jobs: i
     assert answers == [None] * 4
     assert not ran or max(ran.values()) == 1
     counts = queue.counts()
-    assert counts.total == counts.completed + counts.failed == jobs - len(gone)
+    assert counts.total == counts.completed + counts.failed + counts.cancelled == jobs - len(gone)
     assert {job.id for job in queue.iter_jobs("completed")} <= set(ran)
 
 

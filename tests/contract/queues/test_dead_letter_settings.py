@@ -30,13 +30,13 @@ HOUR, DAY = 3600, 86_400
 
 
 def dead(queue: Queue, name: str = "n", error: str = "boom", **options: Any) -> Job:
-    queue.add(name, **options)
+    queue.add(name, **{"attempts": 1, **options})
     return dies_again(queue, error)
 
 
 def dies_again(queue: Queue, error: str = "boom") -> Job:
     job = pulled_from(queue)
-    queue.manager.fail(job, error, unrecoverable=True)  # type: ignore[attr-defined]
+    queue.manager.fail(job, error)  # type: ignore[attr-defined]
     return job
 
 

@@ -25,9 +25,9 @@ def pulled(manager: QueueManager, group: Any = ANY, **options: Any) -> Job:
 
 
 def dead(manager: QueueManager, queue: Queue, **options: Any) -> Job:
-    queue.add("n", **options)
+    queue.add("n", attempts=1, **options)
     job = pulled(manager)
-    manager.fail(job, "boom", unrecoverable=True)
+    manager.fail(job, "boom")
     return job
 
 
@@ -72,7 +72,7 @@ def test_discarding_a_grouped_job_removes_it_from_its_group_and_frees_its_key(
     assert queue.discard(later)
     assert list(queue.groups) == []
     assert [queue.deduplication.owner(key) for key in "rd"] == [None, None]
-    assert queue.dlq.stats().by_reason == {"discarded": 2}
+    assert queue.counts().cancelled == 2
     assert manager.pull("q") is None
 
 

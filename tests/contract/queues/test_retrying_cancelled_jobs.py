@@ -27,16 +27,16 @@ def states(jobs):
     return [job.refresh().state for job in jobs]
 
 
-def test_a_bulk_retry_can_skip_cancelled_jobs(dead, retry_all):
+def test_a_bulk_retry_skips_cancelled_jobs(dead, retry_all):
     with pytest.raises(ValidationError):
         retry_all(skip_cancelled="no")
-    assert retry_all(skip_cancelled=True) == 2
-    assert states(dead) == ["failed", "failed", "waiting", "waiting"]
+    assert retry_all() == 2
+    assert states(dead) == ["cancelled", "cancelled", "waiting", "waiting"]
 
 
 def test_skipped_jobs_do_not_count_towards_the_limit(queue, dead):
     assert queue.retry_all(limit=1, skip_cancelled=True) == 1
-    assert states(dead) == ["failed", "failed", "waiting", "failed"]
+    assert states(dead) == ["cancelled", "cancelled", "waiting", "failed"]
 
 
 def test_skipped_jobs_do_not_count_towards_the_spread(queue, dead):
@@ -44,17 +44,10 @@ def test_skipped_jobs_do_not_count_towards_the_spread(queue, dead):
     assert (dead[3].refresh().run_at - dead[2].refresh().run_at).total_seconds() == 300
 
 
-def test_a_bulk_retry_warns_once_of_cancelled_jobs(dead, retry_all, caplog):
-    assert retry_all() == 4
-    dead[0].cancel()
-    assert retry_all() == 1
-    [warning] = [text for text in caplog.messages if "skip_cancelled=True" in text]
-    assert "found 2 " in warning
+def test_a_bulk_retry_can_include_cancelled_jobs(dead, retry_all):
+    assert retry_all(skip_cancelled=False) == 4
 
 
-@pytest.mark.parametrize(
-    "options", [{"skip_cancelled": False}, {"reason": "cancelled"}, {"error": "no bank"}]
-)
-def test_a_deliberate_selection_gets_no_warning(queue, dead, options, caplog):
-    assert queue.dlq.retry_all(**options)
-    assert "skip_cancelled" not in caplog.text
+def test_a_bulk_retry_of_the_state_cancelled_leaves_the_dead_letters(queue, dead):
+    assert queue.retry_all("cancelled") == 2
+    assert states(dead) == ["waiting", "waiting", "failed", "failed"]

@@ -94,13 +94,14 @@ def test_a_job_that_a_forced_stop_requeues_is_not_called_again(h, tasks, pay, ca
     assert "interrupted by a shutdown or a crash" in failed[0].error
 
 
-def test_manual_retries_call_the_function_and_automatic_ones_do_not(h, tasks, pay, calls):
+def test_only_a_retry_that_names_the_job_calls_the_function_again(h, tasks, pay, calls):
     dlq = h.queue("q").dlq
     dlq.configure(auto_retry=True, retry_interval=1, max_retries=2)
     job = pay.delay()
-    retries = [job.retry, dlq.retry_all, lambda: job.retry(fresh=True), lambda: dlq.retry(job.id)]
+    retries = [job.retry, lambda: job.retry(fresh=True), lambda: dlq.retry(job.id)]
     with tasks.workers():
         h.advance(seconds=10)
+        assert (dlq.retry_all(), h.queue("q").retry_all()) == (0, 0)
         for count, retry in enumerate(retries, 2):
             retry()
             h.advance(seconds=10)

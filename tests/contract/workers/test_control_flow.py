@@ -239,9 +239,9 @@ def test_a_handler_sees_that_its_job_was_cancelled_and_the_job_never_runs_again(
         assert job.refresh().error == "cancelled: changed my mind"
         assert job.attempts_made == 1
         assert [e.type for e in h.events if e.job_id == job.id] == [
-            *("pushed", "active", "cancelled", "failed", "dlq_added")
+            *("pushed", "active", "cancelled")
         ]
-        assert queue.dlq.entries()[0].reason == "cancelled"
+        assert queue.get_jobs("cancelled")[0].failed_reason == "cancelled"
 
 
 def test_the_outcome_of_cancel_depends_on_the_state_of_the_job() -> None:
@@ -299,7 +299,7 @@ def test_a_durable_job_that_is_cancelled_is_on_disk(tmp_path: Any) -> None:
     with QueueManager(tmp_path / "jobs.db") as manager:
         found = manager.get_job(job.id)
         assert found is not None
-        assert (found.state, found.failed_reason) == ("failed", "cancelled")
+        assert (found.state, found.failed_reason) == ("cancelled", "cancelled")
 
 
 def test_job_interrupted_requeues_the_job_during_close_and_fails_it_otherwise() -> None:

@@ -76,7 +76,7 @@ PLAIN = {
     "uuid": UUID(int=7),
     "own enums": [Colour.RED, Access.WRITE, Access.READ | Access.WRITE],
     "own dataclass": Address("Rome"),
-    "states": list(bq.JobState),
+    "states": [state for state in bq.JobState if state != "cancelled"],
     "reasons": [
         bq.FailureReason(reason)
         for reason in """max_attempts_exceeded unrecoverable timeout stalled worker_lost ttl_expired

@@ -1,4 +1,4 @@
-"""`Backlog`: notices when the data of unfinished jobs grows too large."""
+"""`Backlog`: notices when the unfinished jobs and the dead letters grow too large."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from math import inf
 
 from bunqueue_py._util.concurrency.locks import LEAF, make_lock
 from bunqueue_py._util.loggers import get_logger
+from bunqueue_py.engines.memory.registries.results import LogStore
 from bunqueue_py.engines.memory.shard.shard import Shard
 from bunqueue_py.engines.rules.health import NORMAL_SHARE
 from bunqueue_py.engines.runtime.alarms import DueTime
@@ -17,16 +18,17 @@ _log = get_logger("bunqueue_py.manager")
 
 
 class Backlog:
-    """Compares the sum of all `Shard.backlog_bytes` with `backlog_alarm_bytes`. It has its own
-    lock, under which no other lock is taken.
+    """Compares the size of all unfinished jobs and dead letters with `backlog_alarm_bytes`. It has
+    its own lock, under which no other lock is taken.
 
     Adding a job should not have to sum up all shards. So the bytes that remain below the threshold
     are divided equally among the shards, and a shard calls `review` only when it has used up its
     share.
     """
 
-    def __init__(self, context: Context, shards: Sequence[Shard]) -> None:
+    def __init__(self, context: Context, shards: Sequence[Shard], logs: LogStore) -> None:
         self._context = context
+        self._logs = logs
         self._shards = shards
         self._lock = make_lock("backlog", LEAF)
         self._is_large = False
@@ -37,6 +39,10 @@ class Backlog:
     def size(self) -> int:
         """The bytes of the data and steps of all unfinished jobs."""
         return sum(shard.backlog_bytes for shard in self._shards)
+
+    def dead_size(self) -> int:
+        """The bytes that all dead letters hold, with their errors and logs."""
+        return sum(shard.dead_bytes for shard in self._shards) + self._logs.held_size
 
     def review(self, held: Shard | None = None) -> str | None:
         """Returns a text for `health()` if the backlog is too large, and logs a warning when it
@@ -49,7 +55,8 @@ class Backlog:
         bound = context.config.backlog_alarm_bytes
         with self._lock:
             sizes = [shard.backlog_bytes for shard in self._shards]
-            size = sum(sizes)
+            dead_size = self.dead_size()
+            size = sum(sizes) + dead_size
             was_large = self._is_large
             is_large = self._is_large = size > (bound * NORMAL_SHARE if was_large else bound)
             part = inf if is_large else (bound - size) // len(sizes)
@@ -58,12 +65,15 @@ class Backlog:
         if not is_large:
             return None
         self.due.arm(context.now() + context.periods.check_interval)
+        dead = f", and dead letters {dead_size:,} bytes" if dead_size else ""
         problem = (
-            f"the backlog is large: unfinished jobs hold {size:,} bytes of data "
+            f"the backlog is large: unfinished jobs hold {size - dead_size:,} bytes of data{dead} "
             f"(backlog_alarm_bytes is {bound:,})"
         )
         if not was_large:
             advice = "Add workers, keep large data outside the jobs, or set max_backlog_bytes"
+            if dead_size > size // 2:
+                advice = "Retry or remove the dead letters"
             warn = partial(_log.warning, "%s. %s", problem, advice)
             if held is None:
                 warn()

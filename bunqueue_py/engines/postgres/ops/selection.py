@@ -42,6 +42,7 @@ _DATA_BYTES = {Load.NO_DATA: None, Load.SHORT_DATA: INLINE_BYTES + 1, Load.DATA:
 
 
 def select(engine: PostgresEngine, scope: Scope, wanted: JobFilter, window: Window) -> Page:
+    scope = scope._replace(states=_known(engine, scope.states))
     if window.order is Order.ANY:
         return _next_page(engine, scope, window)
     if window.is_plain_page(scope, wanted):
@@ -66,6 +67,11 @@ def select(engine: PostgresEngine, scope: Scope, wanted: JobFilter, window: Wind
         _as_loaded(j, window.load) for j in _loaded(engine, ids, scope, _DATA_BYTES[window.load])
     ]
     return Page(jobs, (), {}, matches, is_cut_short, cursor)
+
+
+def _known(engine: PostgresEngine, states: Sequence[JobState]) -> Sequence[JobState]:
+    """Leaves out the state that a schema lacks if it is only read, and has not been upgraded."""
+    return [each for each in states if each != "cancelled" or engine.server.version >= 5]
 
 
 def _as_loaded(job: Job, load: Load) -> Job:
@@ -99,7 +105,6 @@ _SKIPPED = {
     "steps": "state <= 'active' and extras ? 'steps'",
     "failure_call": "state <= 'active' and extras ? 'failed_job'",
     "attempted": "attempts_made > 0",
-    "cancelled": "state = 'failed' and extras#>>'{failure,0}' in ('cancelled', 'discarded')",
 }
 """The SQL form of `Scope.is_skipped`. The function `_is_in_scope` has the same conditions."""
 
@@ -187,7 +192,7 @@ from $.queue q where $1::text is null or q.name = $1"""
 
 
 def count(engine: PostgresEngine, queue: str | None, states: Sequence[JobState]) -> int:
-    return int(engine.db.value(_COUNT, queue, states, by_index=True))
+    return int(engine.db.value(_COUNT, queue, _known(engine, states), by_index=True))
 
 
 # -- the other terms -------------------------------------------------------------------------------
@@ -219,9 +224,7 @@ def _matching_ids(
     return (record.id for record in _matching(engine, scope, wanted, job_ids))
 
 
-def dead_letter_causes(
-    engine: PostgresEngine, queue: str | None, wanted: JobFilter
-) -> list[CauseCount]:
-    scope = Scope(queue, [JobState.FAILED])
+def dead_letter_causes(engine: PostgresEngine, scope: Scope, wanted: JobFilter) -> list[CauseCount]:
+    scope = scope._replace(states=_known(engine, scope.states))
     ids, _, _ = _candidates(engine, scope, wanted, Window(Order.OLDEST, Load.IDS), NO_LIMIT)
     return count_causes(_matching(engine, scope, wanted, ids))

@@ -179,7 +179,7 @@ class _OutcomeWait:
         if not rows:
             raise explain.removed_error(job_id) if self._has_existed else not_visible_error(job_id)
         _, tag, data, failure = rows[0]
-        if tag == b"failed":
+        if tag in (b"failed", b"cancelled"):
             raise JobFailedError(job_id, *json.loads(failure))
         if tag == b"completed":
             return [query.decoded_result(engine, job_id, data)], None

@@ -10,6 +10,7 @@ from bunqueue_py.engines.operations import Operations
 from bunqueue_py.engines.rules.explain import Caller, WorkerLoad
 from bunqueue_py.engines.shared.connected.workers import Workers
 from bunqueue_py.errors import WaitTimeoutError
+from bunqueue_py.model.state_words import FINISHED
 from bunqueue_py.types import JobState
 
 HeldUp = Callable[[Operations, Workers, Caller, str], "str | None"]
@@ -37,7 +38,7 @@ def job_held_up(owner: Operations, local: Workers, caller: Caller, job_id: str) 
     """Returns a text that explains how the caller itself keeps the job from finishing, or `None` if
     it does not."""
     job = owner.get_job(job_id)
-    if job is None or job.state in (JobState.COMPLETED, JobState.FAILED):
+    if job is None or job.state in FINISHED:
         return None
     return _held_up(owner, local, caller, job.queue, job_id, is_active=job.state is JobState.ACTIVE)
 

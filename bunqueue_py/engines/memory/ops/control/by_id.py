@@ -39,7 +39,7 @@ from bunqueue_py.engines.values import Refusal, Refusals
 from bunqueue_py.model.failure import Failure
 from bunqueue_py.model.job_record import ACTIVE, REMOVED
 from bunqueue_py.model.selection import Scope
-from bunqueue_py.types import FailureReason, JobState
+from bunqueue_py.types import JobState
 
 _Change = Callable[[QueueState, Iterable[JobRecord], int], None]
 """Changes jobs of one queue under its lock. The last argument is the time."""
@@ -117,8 +117,6 @@ def cancel_jobs(state: State, job_ids: Sequence[str], scope: Scope, failure: Fai
         for record in records:
             take_back(state, queue, record)
             row = record.attempt_row(failure, now) if record.state == ACTIVE else None
-            if state.events.any and failure.reason is FailureReason.CANCELLED:
-                emit(state, queue, "cancelled", record.id, now, {"error": failure.error})
             fail_permanently(state, queue, record, failure, now, attempt_row=row)
             commit_if_durable(record)
 

@@ -3,7 +3,12 @@
 from __future__ import annotations
 
 from bunqueue_py.engines.memory.ops.admit import grow_backlog, take_key
-from bunqueue_py.engines.memory.ops.finish import add_deadline, discard_completed, has_retention_age
+from bunqueue_py.engines.memory.ops.finish import (
+    add_deadline,
+    discard_completed,
+    discard_unsuccessful,
+    has_retention_age,
+)
 from bunqueue_py.engines.memory.ops.notify import emit
 from bunqueue_py.engines.memory.ops.persistence.marks import mark_revived
 from bunqueue_py.engines.memory.ops.rebuild import ttl_due
@@ -19,7 +24,7 @@ from bunqueue_py.engines.memory.shard.unique_keys import begin_policy, key_confl
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.values import Refusal
 from bunqueue_py.model.failure import DEPENDENCY_REASONS
-from bunqueue_py.model.job_record import ACTIVE, FAILED, links_of
+from bunqueue_py.model.job_record import ACTIVE, COMPLETED, FAILED, links_of
 
 
 def refusal_of_retry(state: State, record: JobRecord, now: int) -> Refusal | None:
@@ -62,17 +67,20 @@ def revive(
     - `fresh`: deletes all stored steps of a failed job. Those of a completed job are always
       deleted.
     """
-    failed = record.state == FAILED
+    was = record.state
+    failed = was != COMPLETED
     result_size = record.result_size
     aged = has_retention_age(record)
     if failed:
-        queue.dead.disarm(record, queue.shard.deadlines)
-        queue.dead.remove(record)
+        queue.unsuccessful(was).disarm(record, queue.shard.deadlines)
+        discard_unsuccessful(queue, record)
+        state.logs.release(record.id)
     else:
         discard_completed(queue, record)
         if record.result_size >= 0:
             state.results.drop(record.id)
-    queue.counted.pop(record.id, None)
+    if queue.counted:
+        queue.counted[was].pop(record.id, None)
     prepare_retry(state, record, fresh=fresh or not failed)
     # Restart the deduplication key's ttl before the job becomes pending. Otherwise, after Ctrl-C in
     # between, the shard's rebuild could find the key expired and drop it.
@@ -94,7 +102,7 @@ def revive(
         note_effect(state, queue.shard, Effect(RETRIED, record.id, queue.name))
     if record.options.ttl_ms is not None:
         add_deadline(state, queue, ttl_due(record), TTL, record)
-    emit(state, queue, "dlq_retried" if failed else "retried", record.id, now)
+    emit(state, queue, "dlq_retried" if was == FAILED else "retried", record.id, now)
     wake_for_job(state, queue, now, ready=ready)
 
 

@@ -20,7 +20,7 @@ from bunqueue_py.engines.memory.shard.records import JobRecord
 from bunqueue_py.engines.memory.shard.shard import Shard
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.model.deduplication import DedupPolicy
-from bunqueue_py.model.job_record import COMPLETED
+from bunqueue_py.model.job_record import COMPLETED, FAILED
 from bunqueue_py.model.logs import LOG_KIND, LogLine
 from bunqueue_py.model.payloads import OnDisk, PendingCopy, in_memory
 from bunqueue_py.model.rows import INLINE_BYTES, stored_row
@@ -217,7 +217,9 @@ def restore_logs(state: State, logs: dict[str, list[LogLine]]) -> None:
         while first and lines[first - 1].number == lines[first].number - 1:
             first -= 1
         if record is not None:
-            for evicted, n in state.logs.restore(job_id, lines[first:]).items():
+            for evicted, n in state.logs.restore(
+                job_id, lines[first:], is_held=record.state == FAILED
+            ).items():
                 delete_log_lines(state.index[evicted].queue.shard, evicted, 0, n)
         else:
             delete_log_lines(state.shards.shards[0], job_id, 0, LINES)

@@ -29,6 +29,7 @@ PAGE = 500
 _SECTIONS = {
     JobState.COMPLETED: {DONE},
     JobState.FAILED: {DEAD},
+    JobState.CANCELLED: {pages.CANCELLED},
     JobState.WAITING_CHILDREN: {BLOCKED},
     JobState.ACTIVE: {ACTIVE},
     JobState.DELAYED: {DELAYED, WALL_CLOCK},

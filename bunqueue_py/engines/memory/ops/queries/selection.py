@@ -21,7 +21,7 @@ from bunqueue_py.engines.memory.shard.records import JobRecord
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.values import DeadLetterStats, Page, dead_letter_stats_of
 from bunqueue_py.job import Job
-from bunqueue_py.model.job_record import FAILED, PENDING
+from bunqueue_py.model.job_record import PENDING, UNSUCCESSFUL
 from bunqueue_py.model.search import ALL_JOBS, CauseCount, JobFilter, count_causes
 from bunqueue_py.model.selection import (
     NO_LIMIT,
@@ -33,11 +33,12 @@ from bunqueue_py.model.selection import (
     linked_among,
     take,
 )
+from bunqueue_py.model.state_words import FINISHED
 from bunqueue_py.types import JobState
 
 _Keep = Callable[[JobRecord], bool] | None
 _Copy = Callable[[QueueState, JobState, int, int], Iterable[Iterator[Stamped]]]
-_IN_ONE_LIST = ((JobState.COMPLETED,), (JobState.FAILED,))
+_IN_ONE_LIST = tuple((each,) for each in FINISHED)
 """The states whose jobs are kept in one list, oldest first."""
 _position = itemgetter(0, 1)
 
@@ -137,7 +138,7 @@ def _is_kept(scope: Scope, has_labels: _Keep, record: JobRecord) -> bool:
 
 
 def _finished(state: State, scope: Scope, needed: int) -> Iterator[JobRecord]:
-    """The oldest jobs of each queue in the scope's one state, which is completed or failed."""
+    """The oldest jobs of each queue in the scope's one state, which is a finished one."""
 
     def copy(queue: QueueState, now: int) -> list[JobRecord]:
         return copy_finished(queue, scope.states[0], scope.until_ms, needed)
@@ -248,8 +249,10 @@ def dead_letter_stats(state: State, queue_name: str) -> DeadLetterStats:
     return dead_letter_stats_of(_finished(state, Scope(queue_name, [JobState.FAILED]), NO_LIMIT))
 
 
-def dead_letter_causes(state: State, queue_name: str | None, wanted: JobFilter) -> list[CauseCount]:
-    records = _finished(state, Scope(queue_name, [JobState.FAILED]), NO_LIMIT)
+def dead_letter_causes(state: State, scope: Scope, wanted: JobFilter) -> list[CauseCount]:
+    records: Iterator[JobRecord] = chain.from_iterable(
+        _finished(state, scope._replace(states=[each]), NO_LIMIT) for each in scope.states
+    )
     if wanted != ALL_JOBS:
         records = matching(state, records, wanted)
-    return count_causes(record for record in records if record.state == FAILED)
+    return count_causes(record for record in records if record.state in UNSUCCESSFUL)

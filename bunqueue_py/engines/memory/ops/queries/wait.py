@@ -39,7 +39,7 @@ from bunqueue_py.errors import (
     WaitTimeoutError,
 )
 from bunqueue_py.model.failure import Failure
-from bunqueue_py.model.job_record import ACTIVE, COMPLETED, FAILED
+from bunqueue_py.model.job_record import ACTIVE, COMPLETED, UNSUCCESSFUL
 from bunqueue_py.model.rows import RESULT_SIZE
 
 if TYPE_CHECKING:
@@ -211,7 +211,7 @@ def _watch(state: State, job_id: str, watcher: Watcher) -> QueueState | None:
             data = state.results.get(job_id) if record.result_size >= 0 else None
             evicted = data is None and record.result_size >= 0
             watcher.resolve(queue.shard, "evicted" if evicted else "completed", data)
-        elif record.state == FAILED:
+        elif record.state in UNSUCCESSFUL:
             assert record.extras is not None
             watcher.resolve(queue.shard, "failed", record.extras.failure)
         elif state.index.get(job_id) is not record:

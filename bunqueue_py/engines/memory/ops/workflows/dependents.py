@@ -15,7 +15,7 @@ from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.records import JobRecord
 from bunqueue_py.engines.memory.shard.shard import Shard
 from bunqueue_py.engines.memory.state import State
-from bunqueue_py.model.job_record import BLOCKED, COMPLETED, FAILED
+from bunqueue_py.model.job_record import BLOCKED, COMPLETED, REMOVED, UNSUCCESSFUL
 from bunqueue_py.model.links import (
     EDGES_A_ROW,
     EDGES_KIND,
@@ -123,7 +123,7 @@ def keep_outcome(
         # The file keeps the result with the job. Drop it from memory, or `pin_tombstone` would
         # write a second copy to the file.
         state.results.drop(job_id)
-    failure = record.extras.failure if was == FAILED and record.extras is not None else None
+    failure = record.extras.failure if was in UNSUCCESSFUL and record.extras is not None else None
     pin_tombstone(
         state,
         queue.shard,
@@ -283,7 +283,7 @@ def note_dependency_met(
         code = None if links is None else links.edges.get(job_id)
         if links is None or code is None:
             continue
-        if record.state <= FAILED:
+        if record.state != REMOVED:
             waited = links.unmet
             links.settle(job_id, MET)
             if waited and not links.unmet and record.state == BLOCKED:

@@ -49,7 +49,7 @@ $$;
 -- The job's `remove_on_complete` or `remove_on_fail`, whichever applies: true, [count, age], or
 -- null.
 create or replace function _retention(j job) returns jsonb language sql immutable as $$
-  select j.options->(case j.state when 'completed' then 'remove_on_complete' when 'failed' then 'remove_on_fail' end)
+  select j.options->(case when j.state = 'completed' then 'remove_on_complete' when j.state >= 'failed' then 'remove_on_fail' end)
 $$;
 
 create or replace function _kept_count(retention jsonb) returns int language sql immutable as $$
@@ -204,17 +204,28 @@ begin
   return j;
 end $$;
 
--- Sets a dead letter's expiry and next automatic retry from the settings of its queue.
-create or replace function _with_letter(j job) returns job language plpgsql as $$
+-- Whether the job has failed only because a dependency has, without starting. It is retried automatically
+-- when that dependency is, which uses none of its own retries.
+create or replace function _follows_dependency(j job) returns boolean language sql immutable as $$
+  select j.started_ms is null and j.extras#>>'{failure,0}' = 'dependency_failed'
+$$;
+
+-- Sets the expiry and the next automatic retry of a failed or cancelled job from the settings of its queue.
+-- `follows` says that one of its dependencies may have been retried.
+create or replace function _with_letter(j job, follows boolean default false) returns job language plpgsql as $$
 declare
-  dlq jsonb := _dlq(_need_queue(j.queue));
+  dlq jsonb := _keeping(_need_queue(j.queue), j.state);
   since bigint := coalesce((j.extras#>>'{letter,0}')::bigint, j.entered_ms);
   retries int := coalesce((j.extras#>>'{letter,3}')::int, 0);
   century constant bigint := 36500 * 86400000::bigint;
   retry_at bigint;
 begin
-  if (dlq->'auto_retry')::boolean and retries < (dlq->'max_retries')::int
-      and j.extras#>>'{failure,0}' not in ('discarded', 'cancelled') then
+  if not (dlq->'auto_retry')::boolean then
+    retry_at := null;
+  elsif _follows_dependency(j) then
+    retry_at := case when follows and (dlq->'max_retries')::int > 0 then _now() end;
+  elsif retries < (dlq->'max_retries')::int
+      and j.extras#>>'{failure,0}' not in ('unrecoverable', 'ttl_expired', 'dependency_timeout', 'dependency_removed') then
     retry_at := j.entered_ms + least((dlq->'retry_interval_ms')::numeric * 2::numeric ^ least(retries, 48), century);
   end if;
   j.extras := jsonb_set(
@@ -244,48 +255,51 @@ begin
   perform _count_added(j.queue, 1);
 end $$;
 
--- Every job that fails permanently ends here. If the job ran, the caller has counted the attempt
--- and ended the run with `_retire`.
+-- Every job that fails permanently or is cancelled ends here. If the job ran, the caller has counted
+-- the attempt and ended the run with `_retire`.
 create or replace function _fail_for_good(j job, failure jsonb) returns void language plpgsql as $$
+declare
+  ending text := case when failure->>0 in ('cancelled', 'discarded') then 'cancelled' else 'failed' end;
+  details jsonb := jsonb_build_object('error', failure->1, 'reason', failure->0);
 begin
   -- The caller may hold only a weaker lock, under which other calls could still add dependents.
   perform from job where id = j.id for update;
-  j := _with_letter(_enter(_add_step(_with_failure(j, failure, null), 'failed'), 'failed'));
+  j := _with_letter(_enter(_add_step(_with_failure(j, failure, null), ending), ending::job_state));
   perform _save(j), _free_key(j.id, j.queue, j.terms), _note_loss(j.id, j.queue), _note('left', j.queue);
-  insert into tally values (j.queue, _now(), 0, 0, 1);
   if j.awaited then
     perform _note('outcome', j.id);
   end if;
-  perform _emit(j.queue, 'failed', j.id, jsonb_build_object(
-    'error', failure->1, 'reason', failure->0, 'attempt', j.attempts_made, 'terminal', true));
+  if ending = 'failed' then
+    insert into tally values (j.queue, _now(), 0, 0, 1);
+    details := details || jsonb_build_object('attempt', j.attempts_made, 'terminal', true);
+  end if;
+  perform _emit(j.queue, ending, j.id, details);
   if j.extras->'tags' ? 'bunqueue:on_failure' then
     perform _add_failure_call(j);
   end if;
   if _retention(j) = 'true' then
     perform _delete(array[j.id], true);
-  else
-    perform _emit(j.queue, 'dlq_added', j.id, jsonb_build_object('reason', failure->0)), _note('dead', j.queue);
-    perform _keep_newest(j.queue, _kept_count(_retention(j)));
+    return;
+  elsif ending = 'failed' then
+    perform _emit(j.queue, 'dlq_added', j.id, jsonb_build_object('reason', failure->0));
   end if;
+  perform _note(ending, j.queue), _keep_newest(j.queue, j.state, _kept_count(_retention(j)));
 end $$;
 
-create or replace function _keep_newest(queue_name text, most int) returns void language plpgsql strict as $$
+create or replace function _keep_newest(queue_name text, ending job_state, most int) returns void language plpgsql strict as $$
 begin
   perform _delete_finished(array(
-    select id from job where counted and queue = queue_name order by arrival desc offset most));
+    select id from job where counted and queue = queue_name and state::text = ending::text order by arrival desc offset most));
 end $$;
 
-create or replace function _trim_dead_letters(queue_name text) returns void language plpgsql as $$
+create or replace function _trim_unsuccessful(queue_name text, ending job_state) returns void language plpgsql as $$
 declare
-  most int := _dlq(_need_queue(queue_name))->>'max_entries';
+  most int := _keeping(_need_queue(queue_name), ending)->>'max_entries';
   ids text[] := array(
-    select id from listed where queue = queue_name and state = 'failed' and most is not null
+    select id from listed where queue = queue_name and state = ending and most is not null
     order by entered_ms desc, arrival desc offset most);
 begin
-  if ids = '{}' then
-    return;
-  end if;
-  if exists (select from job where id = any(ids) and extras#>>'{failure,0}' not in ('discarded', 'cancelled')) then
+  if ids <> '{}' and ending = 'failed' then
     perform _note('trimmed', jsonb_build_array(queue_name, most));
   end if;
   perform _delete_finished(ids);
@@ -308,7 +322,7 @@ declare
   j record;
 begin
   insert into outcome (id, queue, deleted_ms, failure, result)
-  select id, queue, _now(), case when state = 'failed' then extras->'failure' end, result from job
+  select id, queue, _now(), case when state >= 'failed' then extras->'failure' end, result from job
   where id = any(ids) and state > 'active' and (remember or _is_needed(id));
   update scheduled_job s set ended = (select state from job where id = s.job and state > 'active')
   where s.job = any(ids);
@@ -325,7 +339,7 @@ begin
       continue when j.state = 'completed';
     end if;
     perform _note_loss(j.id, j.queue), _free_key(j.id, j.queue, j.terms);
-    continue when j.state = 'failed';
+    continue when j.state >= 'failed';
     if j.state = 'active' then
       perform _note('ended', 'lock_lost ' || j.token);
     end if;

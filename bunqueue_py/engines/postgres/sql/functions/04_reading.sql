@@ -124,7 +124,7 @@ create or replace function count_by_minute(queue_name text, since bigint) return
     ) parts group by queue, at_ms order by at_ms)
 $$;
 
--- The row's `tag` is 'completed' (`data` is the result), 'failed' (`fields` is the failure) or 'live'.
+-- The row's `tag` is 'completed' (`data` is the result), 'failed' or 'cancelled' (`fields` is the failure), or 'live'.
 create or replace function get_outcome(job_id text) returns setof sent_job language plpgsql stable as $$
 begin
   return query
@@ -179,7 +179,7 @@ create or replace function find_problems() returns text[] language sql stable as
         or state <> _pending_state(priority, state = 'delayed'))),
       ('job %s is in line but not waiting', in_line and state <> 'waiting'),
       ('job %s is active without a token', state = 'active' and token is null),
-      ('job %s has failed without a reason', state = 'failed' and not extras ?& '{failure,letter}'),
+      ('job %s has failed without a reason', state >= 'failed' and not extras ?& '{failure,letter}'),
       ('job %s has the wrong totals of its steps', extras->'step_totals' is distinct from (
         select jsonb_build_array(count(*), coalesce(sum(octet_length(value)), 0)) from step where job = j.id
         having count(*) > 0)),

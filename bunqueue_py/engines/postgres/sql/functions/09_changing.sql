@@ -13,6 +13,12 @@ begin
   return j;
 end $$;
 
+-- Whether the job has stored the step with which a task with `at_most_once` starts.
+create or replace function _has_called_once(job_id text) returns boolean language plpgsql stable as $$
+begin
+  return exists (select from step where job = job_id and starts_with(name, 'at_most_once:'));
+end $$;
+
 -- The SQL form of `Scope`. A job whose time of entry is in the future has entered before the clock was set back.
 create or replace function _is_in_scope(j job, scope jsonb) returns boolean language sql stable as $$
   select j.queue = coalesce(scope->>'queue', j.queue)
@@ -21,7 +27,7 @@ create or replace function _is_in_scope(j job, scope jsonb) returns boolean lang
     and not (scope->'skips' ? 'steps' and j.state <= 'active' and j.extras ? 'steps')
     and not (scope->'skips' ? 'failure_call' and j.state <= 'active' and j.extras ? 'failed_job')
     and not (scope->'skips' ? 'attempted' and j.attempts_made > 0)
-    and not (scope->'skips' ? 'cancelled' and j.state = 'failed' and j.extras#>>'{failure,0}' in ('cancelled', 'discarded'))
+    and not (scope->'skips' ? 'single_call' and j.state > 'active' and j.extras ? 'step_totals' and _has_called_once(j.id))
 $$;
 
 -- Locks the listed jobs. Returns the ids of those in the scope, in the list's order, and a `Refusal` for each other id.
@@ -101,12 +107,6 @@ begin
       refused[job_id] := jsonb_build_array(coalesce(j.state::text, 'unknown'));
       continue;
     elsif j.state = 'active' then
-      j := _begin(j);
-    end if;
-    if reason = 'cancelled' then
-      perform _emit(j.queue, 'cancelled', j.id, jsonb_build_object('error', error));
-    end if;
-    if j.state = 'active' then
       perform _fail_run(j, _failure(reason, error), 0);
     else
       perform _fail_for_good(j, _failure(reason, error));
@@ -158,7 +158,10 @@ end $$;
 create or replace function _revive(j job, delay bigint default 0, automatic boolean default false, fresh boolean default false)
 returns void language plpgsql as $$
 declare
-  failed boolean := j.state = 'failed';
+  failed boolean := j.state >= 'failed';
+  event_type text := case when j.state = 'failed' then 'dlq_retried' else 'retried' end;
+  uses_retry boolean := _follows_dependency(j) is not true;
+  dependent job;
   letter jsonb := j.extras->'letter';
   failure jsonb;
   due bigint := _now() + delay;
@@ -181,7 +184,7 @@ begin
   j.extras := j.extras - '{stalls,lost_unstarted,progress,message,failure,letter}'::text[] || jsonb_build_object(
     'retried', _now() + delay, 'retries', coalesce((j.extras->'retries')::int, 0) + failed::int);
   if automatic then
-    j.extras := jsonb_set(j.extras, '{letter}', jsonb_build_array(letter->0, null, null, (letter->3)::int + 1));
+    j.extras := jsonb_set(j.extras, '{letter}', jsonb_build_array(letter->0, null, null, (letter->3)::int + uses_retry::int));
   end if;
   j.attempts_made := 0;
   j.started_ms := null;
@@ -198,8 +201,17 @@ begin
       j := _enter(_add_step(j, 'waiting-children'), 'waiting-children');
     end if;
   end if;
-  perform _save(j), _emit(j.queue, case when failed then 'dlq_retried' else 'retried' end, j.id);
+  perform _save(j), _emit(j.queue, event_type, j.id);
   perform _settle_waiting(j, failure);
+  -- The dependents that have failed with this job are retried with it, if their queues retry automatically.
+  for dependent in
+    select * from job d where failed and id = any(array(select job from edge where other = j.id))
+      and state::text = 'failed' and _follows_dependency(d)
+      and (select dlq->'auto_retry' from queue where name = d.queue) = 'true'
+    order by id for no key update
+  loop
+    perform _save(_with_letter(dependent, follows => true));
+  end loop;
 end $$;
 
 create or replace function retry_jobs(listed_ids jsonb, scope jsonb, fresh boolean, reopens boolean, delays jsonb)
@@ -215,7 +227,7 @@ declare
 begin
   if reopens then
     -- Lock the dependencies before their dependents, as a call that ends a dependency does.
-    perform from job where state::text <> 'failed' and id = any(array(
+    perform from job where state::text not in ('failed', 'cancelled') and id = any(array(
       select other from listed_edge where job = any(listed) and status in ('ignored', 'unlinked')
       except select unnest(listed))) order by id for key share;
   end if;
@@ -355,10 +367,10 @@ create or replace function configure_dead_letters(queue_name text, settings json
 begin
   -- This lock keeps `tidy_queue` from deleting the queue meanwhile.
   perform pg_advisory_xact_lock_shared(_lock_id('settings', queue_name));
-  perform _need_queue(queue_name), _note('dead', queue_name);
+  perform _need_queue(queue_name), _note('failed', queue_name), _note('cancelled', queue_name);
   update queue set dlq = settings where name = queue_name and dlq is distinct from settings;
   if found then
-    perform _save(_with_letter(j)) from (
-      select job j from job where queue = queue_name and state = 'failed' and arrival > 0 for no key update) letters;
+    perform _save(_with_letter(j, follows => true)) from (
+      select job j from job where queue = queue_name and state >= 'failed' and arrival > 0 for no key update) letters;
   end if;
 end $$;

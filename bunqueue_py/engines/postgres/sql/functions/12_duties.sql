@@ -175,8 +175,9 @@ begin
     perform _revive(j, automatic => true);
   end if;
   if obstacle is not null then
-    j.extras := jsonb_set(j.extras, '{letter,2}', coalesce(
-      to_jsonb(_now() + (_dlq(_need_queue(j.queue))->'retry_interval_ms')::bigint), 'null'));
+    j.extras := jsonb_set(j.extras, '{letter,2}', coalesce(to_jsonb(
+      -- The next retry of a dependency plans the next try of a job that follows it.
+      case when not _follows_dependency(j) then _now() + (_dlq(_need_queue(j.queue))->'retry_interval_ms')::bigint end), 'null'));
     perform _save(j), _emit(j.queue, 'dlq_skipped', j.id, jsonb_build_object('reason', obstacle));
   end if;
 end $$;

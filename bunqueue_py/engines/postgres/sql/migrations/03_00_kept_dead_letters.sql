@@ -1,5 +1,6 @@
 -- Dead letters have no limits by default. A queue with any setting of its own has stored the former
 -- defaults too, so these two values count as not set.
+update queue set dlq = dlq || '{"keeps_cancelled": true}' where dlq->'max_age_ms' = 'null';
 update queue set dlq = jsonb_set(dlq, '{max_age_ms}', 'null') where dlq->'max_age_ms' = '604800000';
 update queue set dlq = jsonb_set(dlq, '{max_entries}', 'null') where dlq->'max_entries' = '10000';
 update queue set dlq = null
