@@ -44,12 +44,44 @@ class JobCalls(Operations):
     # Each of these calls raises `JobNotFoundError`, also for a job of another queue.
 
     @conditional
-    def remove_job(self, job_id: str, queue: str | None, /, *, only_dead: bool = False) -> None:
+    def remove_job(
+        self, job_id: str, queue: str | None, /, *, only_dead: bool = False, is_series: bool = False
+    ) -> None:
         """Deletes a job. Raises `JobStateError` if it is active, or with `only_dead` if it is not a
-        dead letter."""
+        dead letter.
+
+        Removing the first run of a repeating job ends its series. With `is_series`, the caller
+        knows that the job is such a run in `queue`, so the job itself need not exist any more.
+        """
+        series_queue = queue if is_series else None if only_dead else self._queue_of_series(job_id)
         refused = self.remove_jobs([job_id], Scope(queue, _DEAD if only_dead else NOT_ACTIVE))
+        is_active = job_id in refused and refused[job_id].state is JobState.ACTIVE
+        may_end = queue in (None, series_queue) and not is_active
+        if series_queue is not None and may_end and self._end_series(series_queue, job_id):
+            return
         if self._refusal_of(job_id, refused):
             raise errors.not_dead_error(job_id) if only_dead else errors.active_error(job_id)
+
+    def _end_series(self, queue: str, first_id: str) -> bool:
+        """Deletes the later runs of a repeating job that wait, and cancels those that are active.
+        Returns whether there were any."""
+        has_runs = False
+        # A run may complete before it is changed, so search again for its successor.
+        while runs := self._later_runs(queue, first_id):
+            has_runs = True
+            if not_waiting := self.remove_jobs(runs, Scope(queue, WAITING_STATES)):
+                why = cancellation("its series was removed")
+                self.cancel_jobs(list(not_waiting), Scope(queue, UNFINISHED), why)
+        return has_runs
+
+    def _queue_of_series(self, job_id: str, /) -> str | None:
+        """Returns the job's queue if the job is the first run of a repeating job. Only the engines
+        that store jobs implement this method and `_later_runs`."""
+        raise NotImplementedError
+
+    def _later_runs(self, queue: str, first_id: str, /) -> list[str]:
+        """Returns the ids of the unfinished runs that follow the first run of a repeating job."""
+        raise NotImplementedError
 
     @conditional
     def retry_job(

@@ -164,19 +164,28 @@ class ScheduleUpkeep:
         # A worker is briefly unlisted while it starts or reconnects, so two updates must agree.
         confirmed = uncontested if at_start else uncontested & self._uncontested
         self._uncontested = uncontested
-        for queue, scheduler_id in sorted(confirmed - declared):
-            if self._manager.schedulers.remove(queue, scheduler_id):
-                text = (
-                    "scheduler %r of %r is removed: no running worker declares it. If it belongs "
-                    "to another service whose Tasks object has the same import path, rename one "
-                    "of the objects, or run each service with --queue"
-                )
-                _log.warning(text, scheduler_id, queue)
+        for key in sorted(confirmed - declared):
+            self._retire(stored[key])
         for key in self._declared.schedules:
-            if key in declared and (key in confirmed or key not in stored):
+            if key in declared and (key in confirmed or key not in stored or stored[key].suspended):
                 self._store(key, stored.get(key), at_start)
         if at_start:
             _log_contested(stored.keys() - uncontested)
+
+    def _retire(self, scheduler: Scheduler) -> None:
+        """Removes a scheduler that no worker declares. In a queue without a task of this
+        application, the scheduler may belong to another service, so it is only suspended."""
+        key = scheduler.queue, scheduler.id
+        if scheduler.queue in self.digests:
+            if self._manager.schedulers.remove(*key):
+                text = "scheduler %r of %r is removed: no running worker declares it"
+                _log.warning(text, scheduler.id, scheduler.queue)
+        elif not scheduler.suspended and self._manager.backend.suspend_schedule(*key):
+            text = (
+                "scheduler %r of %r is suspended until a worker declares it again: this "
+                "application has no task in that queue"
+            )
+            _log.warning(text, scheduler.id, scheduler.queue)
 
     def _list_own(self, queues: set[str]) -> dict[Key, Scheduler]:
         """The application's stored schedulers in those queues, and in its former queues."""

@@ -187,6 +187,13 @@ def test_the_reason_is_in_the_json_of_a_job_and_of_a_queue_also_from_a_closed_fi
 # -- commands --------------------------------------------------------------------------------------
 
 
+def test_a_suspended_schedule_is_listed_as_such(run, owner):
+    owner.schedulers.upsert("a", "sync", every=3_600)
+    owner.backend.suspend_schedule("a", "sync")
+    assert "suspended" in run("schedules")[1]
+    assert '"suspended": true' in run("schedules", "--json")[1]
+
+
 @pytest.mark.slow
 def test_schedules_are_run_paused_and_resumed_by_any_unambiguous_name(run, owner):
     assert run("schedules")[0] == 1

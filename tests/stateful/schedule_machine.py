@@ -8,15 +8,25 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections import Counter
+from contextlib import nullcontext
 from datetime import datetime, timedelta, timezone
 from functools import lru_cache
 from tempfile import TemporaryDirectory
 from typing import Any
 
+import pytest
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
-from bunqueue_py import JobSpec, ManagerConfig, Queue, QueueManager, Repeat, SqliteStorage
+from bunqueue_py import (
+    JobSpec,
+    ManagerConfig,
+    Queue,
+    QueueManager,
+    Repeat,
+    SqliteStorage,
+    ValidationError,
+)
 from bunqueue_py.engines.memory.shard.shard import CLOSED
 from bunqueue_py.testing import SeededIds, VirtualClock
 from tests.model.cron_oracle import following
@@ -248,6 +258,19 @@ class ScheduleMachine(RuleBasedStateMachine):
         self.wishes.pop(name, None)
         assert self.queue.schedulers.remove(name) is there
 
+    @rule(name=NAMES, paused=st.booleans())
+    def pause_or_resume(self, name: str, paused: bool) -> None:
+        if name in self.wishes:
+            schedulers = self.queue.schedulers
+            (schedulers.pause if paused else schedulers.resume)(name)
+            self.model.set_paused(name, paused, self.now, self.wall)
+
+    @rule(name=NAMES)
+    def suspend(self, name: str) -> None:
+        if name in self.wishes:
+            self.manager.backend.suspend_schedule("q", name)
+            self.model.suspend(name, self.wall)
+
     @rule()
     def a_worker_comes_or_goes(self) -> None:
         self.model.has_worker = not self.model.has_worker
@@ -269,10 +292,12 @@ class ScheduleMachine(RuleBasedStateMachine):
         repeat = Repeat(**given, limit=limit, start=start, end=end)
         self.serial += 1
         name = f"r{self.serial}"
-        self.manager.push(
-            "r", name=name, repeat=repeat, remove_on_complete=True, remove_on_fail=True
-        )
-        self.series.append(ModelSeries(name, rule_of, limit, *moments, self.now, self.wall))
+        series = ModelSeries(name, rule_of, limit, *moments, self.now, self.wall)
+        with pytest.raises(ValidationError) if series.is_refused else nullcontext():
+            self.manager.push(
+                "r", name=name, repeat=repeat, remove_on_complete=True, remove_on_fail=True
+            )
+            self.series.append(series)
 
     @rule(well=st.booleans())
     def work(self, well: bool) -> None:
@@ -318,9 +343,9 @@ class ScheduleMachine(RuleBasedStateMachine):
     def advance_to_the_next(self, pick: int, late: int) -> None:
         """Advances the clock to `late` ms after the next run of a schedule or a repeating job."""
         waits = [
-            schedule.planned - (self.wall if schedule.wish.times.by_wall else self.now)
+            schedule.due - (self.wall if schedule.wish.times.by_wall else self.now)
             for schedule in self.model.by_id.values()
-            if schedule.planned is not None
+            if schedule.due is not None
         ]
         waits += [s.due - (self.wall if s.by_wall_clock else self.now) for s in self.series]
         if waits:
@@ -401,8 +426,9 @@ class ScheduleMachine(RuleBasedStateMachine):
         for name, expected in self.model.by_id.items():
             ours = found[name]
             seen = (ours.runs, ours.skipped, ours.next_run_at, ours.last_planned_at)
-            planned, last = optional_datetime(expected.planned), optional_datetime(expected.last)
+            planned, last = optional_datetime(expected.due), optional_datetime(expected.last)
             assert seen == (expected.runs, expected.skipped, planned, last), name
+            assert (ours.paused, ours.suspended) == (expected.paused, expected.suspended)
             self.look_ahead(name, expected)
         waits = {job.name: job for job in self.manager.get_jobs("r", limit=1000)}
         assert waits.keys() == {series.name for series in self.series}
@@ -414,7 +440,7 @@ class ScheduleMachine(RuleBasedStateMachine):
 
     def look_ahead(self, name: str, expected: Any) -> None:
         """The times that `preview` returns."""
-        wanted, moment, resume = [], expected.planned, expected.resume
+        wanted, moment, resume = [], expected.due, expected.resume
         left = 3 if expected.wish.limit is None else expected.wish.limit - expected.runs
         while moment is not None and len(wanted) < min(3, left):
             wanted.append(ms_to_datetime(moment))

@@ -137,6 +137,7 @@ CHANGES: dict[str, Step] = {
     "upsert_schedule": lambda w: w.q.schedulers.upsert("daily", every=86_400),
     "remove_schedule": lambda w: w.q.schedulers.remove("hourly"),
     "set_schedule_paused": lambda w: w.q.schedulers.pause("hourly"),
+    "suspend_schedule": lambda w: w.engine.suspend_schedule(w.q.name, "hourly"),
     "run_schedule_now": lambda w: w.q.schedulers.run_now("hourly"),
     "register_outbox": lambda w: w.engine.register_outbox(str(w.database)),
     "leave_deletion_to_adds": lambda w: w.engine.leave_deletion_to_adds(str(w.database)),

@@ -35,6 +35,7 @@ CALLS: dict[str, Callable[[World], object]] = {
     "change": lambda world: world.manager.schedulers.upsert("q", "s0", every=30),
     "change_clock": lambda world: world.manager.schedulers.upsert("q", "s0", cron="* * * * *"),
     "pause": lambda world: world.manager.schedulers.pause("q", "s0"),
+    "suspend": lambda world: world.manager.backend.suspend_schedule("q", "s0"),
     "remove": lambda world: world.manager.schedulers.remove("q", "s0"),
     "run_now": lambda world: world.manager.schedulers.run_now("q", "s0"),
     "fire": pass_a_minute,
@@ -43,7 +44,7 @@ CALLS: dict[str, Callable[[World], object]] = {
 
 
 def check_that_schedulers_fire(world: World) -> None:
-    """Asserts that each scheduler that is not paused fires in the second minute from now, and then
+    """Asserts that each scheduler that is not stopped fires in the second minute from now, and then
     removes the schedulers."""
     schedulers = world.manager.schedulers
     world.take_all()
@@ -53,7 +54,8 @@ def check_that_schedulers_fire(world: World) -> None:
     pass_a_minute(world)
     world.take_all()
     for each in schedulers.list("q"):
-        assert each.paused or each.runs != runs[each.id], f"{each.id} does not fire"
+        is_stopped = each.paused or each.suspended
+        assert is_stopped or each.runs != runs[each.id], f"{each.id} does not fire"
         schedulers.remove("q", each.id)
 
 

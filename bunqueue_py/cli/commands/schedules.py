@@ -184,7 +184,10 @@ def _print_schedules(
 
 
 def _fields(scheduler: Scheduler) -> dict[str, Any]:
-    names = "queue id every cron tz paused runs skipped last_run_at last_job_id next_run_at problem"
+    names = (
+        "queue id every cron tz paused suspended runs skipped last_run_at last_job_id next_run_at "
+        "problem"
+    )
     return {name: getattr(scheduler, name) for name in names.split()}
 
 
@@ -207,6 +210,8 @@ def _row(name: str, scheduler: Scheduler, now: datetime) -> list[str]:
 
 
 def _next_run(scheduler: Scheduler, now: datetime) -> str:
+    if scheduler.suspended:
+        return "suspended, paused" if scheduler.paused else "suspended"
     if scheduler.paused:
         return "paused"
     if scheduler.next_run_at is None:

@@ -460,7 +460,7 @@ def _schedules(state: State, blocks: list[int]) -> Iterator[Row]:
             "version": _position(blocks, n),
             "definition": json.dumps(definition_body(schedule.definition)),
             "progress": schedule.progress._asdict(),
-            "planned_ms": schedule.progress.planned_ms,
+            "planned_ms": schedule.progress.due_ms,
         }
 
 

@@ -26,7 +26,7 @@ def test_a_ttl_does_not_end_a_repeat_between_its_runs(h, caplog, repeat):
 
 @pytest.mark.parametrize("repeat", DAILY)
 def test_the_ttl_of_a_later_run_counts_from_its_due_time(h, repeat):
-    h.manager.push("q", ttl=3600, repeat=repeat)
+    h.manager.push("q", ttl=3600, repeat=repeat).promote()
     h.manager.ack(h.manager.pull("q"))
     (later,) = h.manager.get_jobs("q", "delayed")
     h.advance(seconds=(later.run_at - h.manager.now).total_seconds() + 3599)

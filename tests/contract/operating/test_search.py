@@ -305,7 +305,7 @@ def test_recent_flows_are_found_by_their_roots(world):
 def test_a_paused_scheduler_adds_nothing_until_it_is_resumed(world, timing):
     world.queue.schedulers.upsert("s", every=5)
     world.queue.schedulers.pause("s")
-    world.queue.schedulers.upsert("s", catch_up=True, immediately=True, **timing)
+    world.queue.schedulers.upsert("s", catch_up=False, immediately=True, **timing)
     found = world.read().schedulers.get("q", "s")
     assert (found.paused, found.next_run_at) == (True, None)
     world.advance(600)

@@ -104,7 +104,7 @@ def test_stored_schedules_are_updated_to_match_the_decorators(h):
 
     def start(tasks, *queues):
         tasks.workers(*queues).start().close()
-        return {s.id: s.every for s in h.manager.schedulers.list()}
+        return {s.id: s.every for s in h.manager.schedulers.list() if not s.suspended}
 
     tasks, other = tasks_in("shop.py", "q"), tasks_in("billing.py", "bills")
     other.periodic(every=1, name="bill")(tick)

@@ -3,11 +3,13 @@
 import itertools
 import socket
 import threading
+from datetime import timedelta
 
 import pytest
 
 from bunqueue_py import QueueManager, StorageError, Tasks
 from bunqueue_py.testing import hang
+from tests.support.dashboard import client
 from tests.support.waiting import until
 
 HOUR = {"every": 3600}
@@ -29,7 +31,8 @@ def release(h, *queues, is_global=True, manager=None, file="shop.py", **schedule
 
 
 def stored(h):
-    return {each.id.removeprefix("code:"): each.every for each in h.manager.schedulers.list()}
+    running = [each for each in h.manager.schedulers.list() if not each.suspended]
+    return {each.id.removeprefix("code:"): each.every for each in running}
 
 
 RELEASES = {
@@ -120,13 +123,61 @@ def test_workers_for_named_queues_leave_other_queues_alone(h):
     ("file", "queues", "is_kept"),
     [("shop.py", (), False), ("mailer.py", (), True), ("shop.py", ("q",), True)],
 )
-def test_a_service_with_the_same_import_path_is_told_why_a_schedule_is_removed(
+def test_a_service_with_the_same_import_path_is_told_why_a_schedule_is_suspended(
     h, caplog, file, queues, is_kept
 ):
     release(h, digest={**HOUR, "queue": "mail"}, file=file).close()
     release(h, *queues)
     assert ("digest" in stored(h)) is is_kept
-    assert ("same import path" in caplog.text) is not is_kept
+    h.advance(seconds=30)
+    assert caplog.text.count("is suspended until") == (0 if is_kept else 1)
+
+
+@pytest.mark.parametrize("is_paused", [False, True])
+def test_a_suspended_schedule_is_listed_and_makes_no_job(h, is_paused):
+    release(h, digest={**HOUR, "queue": "mail"}).close()
+    if is_paused:
+        h.manager.schedulers.pause("mail", "code:digest")
+    release(h).close()
+    h.advance(hours=3)
+    (found,) = h.manager.schedulers.list()
+    assert (found.suspended, found.paused, found.every) == (True, is_paused, 3600)
+    assert (found.next_run_at, h.manager.schedulers.preview("mail", found.id, 1)) == (None, [])
+    assert ">suspended" in client(h.manager).get("?page=schedules").text
+    h.manager.schedulers.resume("mail", found.id)
+    h.advance(hours=3)
+    assert h.added("mail") == []
+
+
+@pytest.mark.parametrize("timing", [HOUR, {"cron": "0 * * * *"}])
+@pytest.mark.parametrize(("options", "made_up"), [({}, 1), ({"catch_up": False}, 0)])
+def test_a_suspended_schedule_goes_on_as_after_downtime(h, timing, options, made_up):
+    start = h.now
+    digest = {**timing, **options, "queue": "mail"}
+    release(h, digest=digest).close()
+    release(h).close()
+    h.advance(hours=3, minutes=30)
+    release(h, digest=digest)
+    h.run_until_idle()
+    (found,) = h.manager.schedulers.list()
+    assert (found.suspended, found.next_run_at) == (False, start + timedelta(hours=4))
+    assert [job.planned_at for job in h.added("mail")] == [start + timedelta(hours=1)] * made_up
+
+
+def test_a_pause_outlasts_a_suspension(h):
+    release(h, digest={**HOUR, "queue": "mail"}).close()
+    h.manager.schedulers.pause("mail", "code:digest")
+    release(h).close()
+    release(h, digest={**HOUR, "queue": "mail"})
+    (found,) = h.manager.schedulers.list()
+    assert (found.suspended, found.paused) == (False, True)
+
+
+def test_a_worker_ends_a_suspension_although_another_release_serves_the_queue(h):
+    release(h, "mail", other={**HOUR, "queue": "mail"}, digest={**HOUR, "queue": "mail"})
+    h.manager.backend.suspend_schedule("mail", "code:digest")
+    release(h, "mail", digest={**HOUR, "queue": "mail"})
+    assert "digest" in stored(h)
 
 
 @pytest.mark.not_on("shared", reason="a connected worker stays listed after lose_worker")

@@ -8,7 +8,17 @@ from typing import Any
 
 import pytest
 
-from bunqueue_py import Ack, CronError, Deduplication, Job, JobSpec, Queue, Repeat, ValidationError
+from bunqueue_py import (
+    Ack,
+    CronError,
+    Deduplication,
+    Job,
+    JobNotFoundError,
+    JobSpec,
+    Queue,
+    Repeat,
+    ValidationError,
+)
 from bunqueue_py.engines.rules import repeats
 from tests.support.checks import check
 
@@ -85,7 +95,7 @@ def test_a_wall_clock_set_back_during_a_run_does_not_repeat_the_run(queue: Queue
 @pytest.mark.differs_on("postgres", "Clock", reason="the server has one clock")
 def test_a_cron_expression_follows_the_wall_clock(queue: Queue) -> None:
     queue.add("x", repeat=Repeat(cron="0 9 * * *", tz="Asia/Kathmandu"))
-    assert run(queue) is not None
+    assert run(queue) is None
     assert next_at(queue) == at(hours=3, minutes=15)
     clock: Any = queue.manager.backend.clock  # type: ignore[attr-defined]
     clock.set_wall_clock(at(hours=3, minutes=15))
@@ -232,6 +242,111 @@ def test_a_series_ends_before_a_time_that_no_storage_can_read(h):
         queue.promote_all()
         h.manager.ack(h.manager.pull(queue))
     assert len(queue) == 0
+
+
+@pytest.mark.parametrize(
+    ("bounds", "options", "first"),
+    [
+        ({}, {}, at(hours=9)),
+        ({"start": at(hours=33)}, {}, at(hours=33)),
+        ({"start": at(hours=10)}, {}, at(hours=33)),
+        ({"start": at(days=-3)}, {}, at(hours=9)),
+        ({}, {"delay": 36_000}, at(hours=33)),
+        ({}, {"run_at": at(days=-3)}, at(hours=9)),
+    ],
+)
+def test_the_first_run_waits_for_a_time_of_its_cron_expression(h, caplog, bounds, options, first):
+    planned = []
+    h.worker("q", lambda job: planned.append((job.planned_at, job.now)))
+    h.queue("q").add("x", repeat=Repeat(cron="0 9 * * *", limit=2, **bounds), ttl=60, **options)
+    h.advance(days=5)
+    assert planned == [(time, time) for time in (first, first + timedelta(days=1))]
+    assert "will expire" not in caplog.text
+
+
+def test_the_ttl_of_the_first_run_counts_from_its_cron_time(h):
+    job = h.queue("q").add("x", repeat=Repeat(cron="0 9 * * *"), ttl=60)
+    h.advance(hours=9, seconds=59)
+    assert job.refresh().state == "waiting"
+    h.advance(seconds=3)
+    assert job.refresh().state == "failed"
+
+
+def test_a_series_that_ends_before_its_first_cron_time_is_refused(queue: Queue) -> None:
+    with pytest.raises(ValidationError, match="end must not be before the first run"):
+        queue.add("x", repeat=Repeat(cron="0 9 * * *", end=at(hours=8)))
+
+
+# -- replacing and removing a series ---------------------------------------------------------------
+
+
+@pytest.mark.parametrize("key_ttl", [None, 600])
+@pytest.mark.parametrize("is_replacement_gone", [False, True])
+def test_a_series_that_is_replaced_during_a_run_ends(h, key_ttl, is_replacement_gone):
+    queue = h.queue("q")
+    options = {"repeat": Repeat(every=60), "deduplication": Deduplication("k", key_ttl, "replace")}
+    queue.add("old", **options)
+    running = h.manager.pull(queue)
+    new = queue.add("new", **options)
+    if is_replacement_gone:
+        new.remove()
+    assert h.manager.ack(running).applied
+    left = [job.name for job in queue.get_jobs(("waiting", "delayed"))]
+    assert left == ([] if is_replacement_gone else ["new"])
+
+
+@pytest.mark.parametrize("is_replaced", [False, True])
+def test_a_series_whose_key_has_expired_ends_only_if_another_job_has_the_key(h, is_replaced):
+    queue = h.queue("q")
+    options = {"repeat": Repeat(every=60), "deduplication": Deduplication("k", 10, "replace")}
+    queue.add("old", **options)
+    h.advance(seconds=20)
+    running = h.manager.pull(queue)
+    if is_replaced:
+        queue.add("new", **options)
+    h.manager.ack(running)
+    left = [job.name for job in queue.get_jobs(("waiting", "delayed"))]
+    assert left == ["new" if is_replaced else "old"]
+
+
+@pytest.mark.parametrize("by_id", [False, True])
+def test_removing_the_first_run_ends_only_its_series(h, by_id):
+    queue, runs = hourly_series(h)
+    other = queue.add("other", repeat=Repeat(every=3600))
+    h.run_until_idle()
+    assert h.manager.remove(runs[0].id) if by_id else runs[0].remove()
+    assert [job.name for job in queue.get_jobs("delayed")] == [other.name]
+    assert queue.counts().failed == 0
+
+
+@pytest.mark.parametrize("options", [{"custom_id": "c"}, {"remove_on_complete": True}])
+def test_the_job_that_add_returned_ends_its_series_although_it_is_deleted(queue, options):
+    first = queue.add("x", repeat=Repeat(every=60), **options)
+    run(queue)
+    assert first.remove()
+    assert len(queue) == 0
+    with pytest.raises(JobNotFoundError):
+        first.remove()
+
+
+def test_removing_a_series_cancels_its_active_run(queue):
+    first = queue.add("x", repeat=Repeat(every=60))
+    run(queue)
+    wait(queue, seconds=60)
+    running = queue.manager.pull(queue)
+    assert first.remove()
+    assert not queue.manager.ack(running).applied
+    assert len(queue) == 0
+
+
+def test_deleting_the_history_of_a_series_does_not_end_it(h):
+    queue, runs = hourly_series(h)
+    runs[1].remove()
+    for first in (runs[0], runs[0].id):
+        with pytest.raises(JobNotFoundError):
+            h.queue("another").remove(first)
+    assert len(queue.clean(0, state="completed")) == 3
+    assert len(queue) == 1
 
 
 # -- retrying an earlier run ---------------------------------------------------------------------

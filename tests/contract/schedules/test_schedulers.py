@@ -176,27 +176,13 @@ def test_the_immediately_option_runs_at_once_and_then_a_period_later(queue: Queu
     assert finish(queue) == 0
 
 
-@pytest.mark.parametrize(("ahead", "then"), [(0.5, 120), (29.9, 120), (30.1, 60), (59, 60)])
-def test_an_immediate_run_replaces_an_imminent_regular_run(
-    queue: Queue, ahead: float, then: int
-) -> None:
-    """The regular run is dropped if it is less than half a period away."""
+@pytest.mark.parametrize("ahead", [0.5, 29.9, 59])
+def test_an_immediate_run_replaces_no_regular_run(queue: Queue, ahead: float) -> None:
     step(queue, seconds=60 - ahead)
     queue.schedulers.upsert("s", cron="* * * * *", immediately=True)
     step(queue)
     assert finish(queue) == 1
-    assert got(queue).next_run_at == at(seconds=then)
-    preview = queue.schedulers.preview("s", 2)
-    assert preview == [at(seconds=then), at(seconds=then + 60)]
-
-
-@pytest.mark.parametrize(("hour", "day"), [(10, 3), (21, 3), (22, 6)])
-def test_the_weekend_does_not_count_as_the_period_of_friday(
-    queue: Queue, hour: int, day: int
-) -> None:
-    step(queue, days=2, hours=hour)  # Thursday
-    queue.schedulers.upsert("s", cron="0 9 * * MON-FRI", immediately=True)
-    assert queue.schedulers.preview("s", 2)[1] == at(days=day, hours=9)
+    assert queue.schedulers.preview("s", 2) == [at(seconds=60), at(seconds=120)]
 
 
 def test_a_preview_shows_the_actual_next_runs(queue: Queue) -> None:
@@ -219,60 +205,7 @@ def test_a_preview_shows_the_actual_next_runs(queue: Queue) -> None:
             queue.schedulers.preview("s", bad)  # type: ignore[arg-type]
 
 
-def test_a_warning_names_a_run_that_a_new_definition_drops(
-    queue: Queue, caplog: pytest.LogCaptureFixture
-) -> None:
-    queue.schedulers.upsert("s", cron="0 3 * * *")
-    manager: Any = queue.manager
-    manager.backend.clock.advance(days=19, minutes=50)
-    queue.schedulers.upsert("s", cron="0 4 * * *")
-    queue.schedulers.upsert("hourly", cron="0 * * * *", immediately=True)
-    for _ in range(2):
-        queue.schedulers.upsert("monthly", cron="0 0 1 * *", immediately=True)
-    (warning,) = caplog.messages
-    assert "skips its overdue run of 2030-01-01 03:00:00 UTC" in warning
-
-
 # -- conditions ------------------------------------------------------------------------------------
-
-
-@pytest.mark.parametrize(("hour", "made_up"), [(4, 1), (9, 0)])
-def test_an_edit_keeps_an_overdue_run_unless_its_period_gets_another(
-    queue: Queue, hour: int, made_up: int
-) -> None:
-    queue.schedulers.upsert("s", cron="0 3 * * *", catch_up=True)
-    manager: Any = queue.manager
-    manager.backend.clock.advance(hours=8)
-    queue.schedulers.upsert("s", cron=f"0 {hour} * * *", catch_up=True)
-    step(queue)
-    assert (finish(queue), got(queue).next_run_at) == (made_up, at(days=made_up, hours=hour))
-
-
-@pytest.mark.parametrize(
-    ("old", "new", "planned", "then"),
-    [
-        ({"every": 3600}, {"every": 86_400}, at(days=1), at(days=2)),
-        ({"cron": "0 9 * * *"}, {"cron": "0 9 * * WED-FRI"}, at(hours=33), at(hours=57)),
-    ],
-)
-def test_the_run_that_is_made_up_after_an_edit_has_a_time_of_the_new_schedule(
-    queue, old, new, planned, then
-):
-    queue.schedulers.upsert("s", **old, catch_up=True)
-    queue.manager.backend.clock.advance(hours=34.9)
-    queue.schedulers.upsert("s", **new, catch_up=True)
-    step(queue)
-    assert [job.planned_at for job in queue.get_jobs()] == [planned]
-    assert got(queue).next_run_at == then
-
-
-def test_an_edit_does_not_make_up_a_time_that_it_removes(queue: Queue) -> None:
-    queue.schedulers.upsert("s", cron="0 3,15 * * *", catch_up=True)
-    manager: Any = queue.manager
-    manager.backend.clock.advance(hours=4)
-    queue.schedulers.upsert("s", cron="0 15 * * *", catch_up=True)
-    step(queue)
-    assert (finish(queue), got(queue).next_run_at) == (0, at(hours=15))
 
 
 def test_prevent_overlap_skips_and_counts_runs_while_a_job_is_unfinished(
@@ -555,7 +488,7 @@ def test_one_warning_names_the_schedulers_that_have_missed_runs(
     queue: Queue, clock: VirtualClock, caplog: pytest.LogCaptureFixture
 ) -> None:
     for n in range(22):
-        queue.schedulers.upsert(f"s{n}", cron="0 9 * * *")
+        queue.schedulers.upsert(f"s{n}", cron="0 9 * * *", catch_up=False)
     clock.set_wall_clock(at(hours=10))
     step(queue, seconds=1)
     (warning,) = caplog.messages
@@ -850,7 +783,7 @@ def test_a_wall_clock_jump_in_the_harness_moves_cron_runs() -> None:
         queue = h.queue("q")
         ran: list[datetime] = []
         h.worker(queue, lambda job: ran.append(h.now))
-        queue.schedulers.upsert("s", cron="0 12 * * *")
+        queue.schedulers.upsert("s", cron="0 12 * * *", catch_up=False)
         h.set_wall_clock(at(hours=11, minutes=59, seconds=30))
         h.advance(minutes=1)
         assert ran == [at(seconds=30)]

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from bunqueue_py._util.durations import ms_to_datetime
 from bunqueue_py._util.loggers import get_logger
 from bunqueue_py.engines.postgres.ops.push import Units
-from bunqueue_py.engines.rules.missed_runs import MissedRuns, warn_of_dropped_run
+from bunqueue_py.engines.rules.missed_runs import MissedRuns
 from bunqueue_py.engines.rules.schedules import (
     MAX_COUNTED,
     Firing,
@@ -73,7 +73,7 @@ class Stored(NamedTuple):
     def store(self, engine: PostgresEngine) -> bool:
         """Writes the scheduler. Returns False instead if its row has changed since it was read."""
         body = definition_body(self.definition)
-        scheduled_ms = self.progress.planned_ms
+        scheduled_ms = self.progress.due_ms
         stored = engine.db.change(
             "put_schedule", self.queue, self.id, self.version, body, self.progress._asdict()
         )
@@ -116,14 +116,12 @@ def upsert_schedule(
         if old is None:
             now = engine.db.read("_now")
             new = Stored(queue, schedule_id, None, definition, first_progress(definition, now), now)
-        elif old.definition == definition:
+        elif old.definition == definition and not old.progress.suspended:
             return old.view(engine)
         else:
-            progress = changed_progress(old.definition, old.progress, definition, old.now)
+            progress = changed_progress(old.definition, old.progress, definition, old.now, old.now)
             new = old._replace(definition=definition, progress=progress)
         if new.store(engine):
-            if old is not None:
-                warn_of_dropped_run(queue, schedule_id, old.progress, new.progress, new.now)
             return new.view(engine)
 
 
@@ -137,6 +135,13 @@ def set_schedule_paused(
         if old._replace(progress=progress).store(engine):
             return True
     return None
+
+
+def suspend_schedule(engine: PostgresEngine, queue: str, schedule_id: str) -> bool:
+    while (old := _find(engine, queue, schedule_id)) is not None and not old.progress.suspended:
+        if old._replace(progress=old.progress._replace(suspended=True)).store(engine):
+            return True
+    return False
 
 
 def run_schedule_now(engine: PostgresEngine, queue: str, schedule_id: str) -> Job | None:

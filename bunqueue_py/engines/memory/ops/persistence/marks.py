@@ -291,5 +291,5 @@ def rebuild_schedules(state: State, queue: QueueState) -> None:
     """Sets the next firing of each scheduler of the queue again, and marks the schedulers to be
     written to the file. Used after an interrupted operation."""
     for schedule in state.schedules.of(queue.name):
-        arm_schedule(state, schedule, schedule.progress.planned_ms)
+        arm_schedule(state, schedule, schedule.progress.due_ms)
         mark_schedule(state, queue, schedule)

@@ -34,6 +34,17 @@ begin
   values (queue_name, terms->>0, job_id, (terms->>1)::bigint, _now() + (terms->>1)::bigint, (terms->3)::boolean);
 end $$;
 
+-- Whether another job has taken the job's deduplication key, or the key was released. A key that had
+-- expired in the `waited_ms` before the run is lost only while another job has it. Locks the key.
+create or replace function _has_lost_key(job_id text, queue_name text, terms jsonb, waited_ms bigint)
+returns boolean language plpgsql as $$
+declare
+  owner_id text;
+begin
+  select job into owner_id from unique_key where queue = queue_name and key = terms->>0 for update;
+  return coalesce(owner_id <> job_id, (terms->>1)::bigint > waited_ms, true);
+end $$;
+
 create or replace function key_owner(queue_name text, wanted text) returns text language plpgsql strict as $$
 begin
   return (select job from unique_key where queue = queue_name and key = wanted and _is_taken(unique_key));

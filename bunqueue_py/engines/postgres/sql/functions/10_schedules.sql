@@ -6,7 +6,9 @@
 create or replace function put_schedule(queue_name text, schedule_id text, seen bigint, defined text, reached jsonb)
 returns boolean language plpgsql as $$
 declare
-  planned bigint := reached->>'planned_ms';
+  -- The column has `Progress.due_ms`, so a paused or suspended scheduler is never due.
+  planned bigint := case when not (reached @> '{"paused": true}' or reached @> '{"suspended": true}')
+    then reached->>'planned_ms' end;
 begin
   if seen is null then
     perform _lock_settings(queue_name);

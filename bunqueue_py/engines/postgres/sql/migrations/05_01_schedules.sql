@@ -1,0 +1,2 @@
+-- The progress of a scheduler has the field `suspended`, and keeps its next time during a pause.
+-- Earlier releases cannot read that. No stored row changes.
