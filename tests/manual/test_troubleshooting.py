@@ -173,13 +173,6 @@ def test_the_log_shows_where_a_job_hangs(caplog):
             wait_for_the_log_of("A job hangs", caplog)
 
 
-def test_the_log_names_a_missed_schedule(tmp_path, monkeypatch, caplog):
-    monkeypatch.chdir(tmp_path)
-    for _ in dead_service(QueueManager("jobs.db")):
-        with QueueManager("jobs.db"):
-            wait_for_the_log_of("A schedule was missed", caplog)
-
-
 def test_the_query_lists_the_largest_table_first(sql, schema, address):
     (query,) = (b.code for b in blocks_of(SECTIONS["The disk is filling"]) if b.language == "sql")
     with QueueManager(PostgresStorage(address, schema=schema)) as manager:

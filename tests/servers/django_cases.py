@@ -380,7 +380,9 @@ class OnTheHarness(TestCase):
         assert stored_after_start("default", a=a, b=b) == others | {"a"}
         assert stored_after_start(a=a, b=b) == others | {"a", "b"}
         assert stored_after_start("default") == others | {"b"}
-        assert stored_after_start(known=["default"]) == others
+        assert stored_after_start(known=["default"]) == others | {"b"}
+        left = h.manager.schedulers.get("emails", "django:default:b")
+        assert (left.suspended, left.catch_up) == (True, True)
 
     def test_the_schedules_of_the_release_that_remains_are_stored(self):
         def start(**schedules):

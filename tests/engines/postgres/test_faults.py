@@ -173,7 +173,7 @@ def test_a_scheduled_time_counts_as_missed_only_if_no_process_was_running(
 
     clock = SkippingClock()
     with QueueManager(storage, clock=clock) as manager:
-        manager.schedulers.upsert("q", "s", every=3600)
+        manager.schedulers.upsert("q", "s", every=3600, catch_up=False)
         for seconds in steps:
             clock.skipped_ms += seconds * 1000
             until(lambda least=pulses() + 1: pulses() >= least, "it has run")  # noqa: B008

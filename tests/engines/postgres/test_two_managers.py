@@ -93,7 +93,7 @@ def test_each_scheduled_time_creates_one_job(machine, clock):
 
 def test_a_missed_scheduled_time_runs_only_with_catch_up(machine, clock, caplog):
     first = machine()
-    Queue("plain", first).schedulers.upsert("s", every=3600)
+    Queue("plain", first).schedulers.upsert("s", every=3600, catch_up=False)
     Queue("eager", first).schedulers.upsert("s", every=3600, catch_up=True)
     clock.advance(hours=3, minutes=5)
     machine().run_pending()
