@@ -69,6 +69,7 @@ class Base(RuleBasedStateMachine):
         STATISTICS["runs"] += 1
         self.clock = VirtualClock()
         self.model = self.new_model()
+        self.model.holds_results = not self.on_disk
         self.seeded = SeededIds(seed)
         self.seeded.random = lambda: self.model.die
         self.listens = listens

@@ -166,7 +166,7 @@ def _compare_limits(manager: QueueManager, model: Model, queue: ModelQueue) -> N
         assert paused == queue.group(group).paused, f"pause of group {group}"
 
 
-def compare_result(manager: QueueManager, model: Model, job_id: str, on_disk: bool) -> None:
+def compare_result(manager: QueueManager, model: Model, job_id: str) -> None:
     """Compares the job's result. Reading a result also marks it as recently used."""
     job = model.find(job_id)
     if job is None:
@@ -180,7 +180,7 @@ def compare_result(manager: QueueManager, model: Model, job_id: str, on_disk: bo
         model.results.append(kept[0])
         expected = kept[0][1]
     elif has:
-        expected = job.result if on_disk and job is not None else ResultExpiredError
+        expected = ResultExpiredError if job is None else job.result
     try:
         found = manager.get_result(job_id)
     except ResultExpiredError as error:

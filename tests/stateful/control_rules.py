@@ -108,7 +108,7 @@ class QueueControlRules(Base):
         went = [job.since(now, wall) for job in set(old) & set(gone)]
         assert max(went, default=0) <= min(stay, default=now), "the oldest jobs must go first"
         for job in gone:
-            model.forget(job, remember=True)
+            model.forget(job, remember=True, erase=True)
 
 
 class LookRules(Base):
@@ -152,7 +152,7 @@ class LookRules(Base):
         mine = self.model.by_custom_id(queue, custom_id)
         assert (found and found.id) == (mine and mine.id)
         for job_id in {self.ids[pick % len(self.ids)], self.some_id(pick)}:
-            compare_result(self.manager, self.model, job_id, self.on_disk)
+            compare_result(self.manager, self.model, job_id)
 
     @needs(3)
     @rule(pick=PICK)
@@ -173,12 +173,9 @@ class LookRules(Base):
         if job is None:
             assert answer != "WaitTimeoutError", "its outcome will never be known"
         elif job.state == "completed":
-            is_cached = any(entry[0] == job_id for entry in self.model.results)
-            is_kept = job.result is None or is_cached or self.on_disk
-            assert answer == ("completed" if is_kept else "ResultExpiredError")
-            if answer == "completed":
-                # The engine has marked the result as recently used, so the model must do so too.
-                compare_result(self.manager, self.model, job_id, self.on_disk)
+            assert answer == "completed"
+            # The engine has marked the result as recently used, so the model must do so too.
+            compare_result(self.manager, self.model, job_id)
         elif job.state == "failed":
             assert (answer, reason) == ("failed", job.reason)
         else:

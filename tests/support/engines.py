@@ -212,7 +212,8 @@ class Schemas:
                 + f"select setval('{name}.worker_numbers', 1, false)"
             )
             self._sql(
-                f"update {name}.bunqueue_schema set serializer = %s, virtual_clock = %s",
+                f"update {name}.bunqueue_schema "
+                "set serializer = %s, virtual_clock = %s, retention = default",
                 [serializer, virtual_clock],
             )
         return name

@@ -23,6 +23,7 @@ from bunqueue_py.config import ManagerConfig
 from bunqueue_py.engines.memory.ops.counters import totals_of
 from bunqueue_py.engines.memory.ops.persistence.outbox import take_row
 from bunqueue_py.engines.memory.ops.persistence.restore import restore
+from bunqueue_py.engines.memory.ops.persistence.retention import stored_retention
 from bunqueue_py.engines.memory.ops.workflows.dependencies import apply_effects
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.ready_queue import seq_of
@@ -34,6 +35,7 @@ from bunqueue_py.engines.postgres.database import BEGIN
 from bunqueue_py.engines.postgres.maintenance import ServerClock
 from bunqueue_py.engines.postgres.schema import prepare
 from bunqueue_py.engines.postgres.upgrade import SchemaConnection
+from bunqueue_py.engines.runtime.retention import KEEP_ALL, NamedRetention
 from bunqueue_py.errors import BunqueueError, StorageError, StorageLockedError
 from bunqueue_py.model.codec import extras_parts, options_text
 from bunqueue_py.model.job_record import extras_row, links_of
@@ -65,14 +67,7 @@ _BLOCK = 131_072
 """The step of the sequence `positions`."""
 
 _DEFAULTS = ManagerConfig()
-_KEEP_ALL = ManagerConfig(
-    keep_completed=None,
-    max_completed_bytes=1 << 50,
-    keep_logs_jobs=1_000_000,
-    completed_metrics_days=366,
-    max_timeline=1_000,
-    shards=1,
-)
+_KEEP_ALL = ManagerConfig(max_completed_bytes=1 << 50, shards=1, **KEEP_ALL)  # type: ignore[arg-type]
 
 Row = dict[str, Any]
 
@@ -157,6 +152,8 @@ class _Copy:
         self._path = path
         self._connection = connection
         self.serializer = str(read_meta(connection, "serializer") or _DEFAULTS.serializer.name)
+        #: The file's retention settings, which `restore` reads.
+        self.retention: NamedRetention = {}
         connection.execute("BEGIN")
         journal.apply_unsaved_changes(connection, UnflushedPaths(path))
         run_steps(connection)
@@ -169,7 +166,9 @@ class _Copy:
         state.dependencies.apply_effects = partial(apply_effects, state)
         metadata = stored_metadata(connection, path)
         with closing(stored_jobs(connection, RowDecoder(state.options.default), path)) as jobs:
-            restore(state, Recovered(self._clean, jobs, metadata))
+            recovered = Recovered(self._clean, jobs, metadata)
+            self.retention = stored_retention(recovered)
+            restore(state, recovered)
         for (job_id,) in connection.execute("SELECT id FROM jobs"):
             # recovery deletes a job whose last run was lost, if failed jobs are not kept
             if job_id not in state.index and state.tombstones.get(job_id) is None:
@@ -242,6 +241,7 @@ def _send_all(target: _Target, state: State, file: _Copy) -> None:
             f"nothing was moved, since in that schema {collision}. To move the file anyway, name "
             "another schema with ?schema=... in the address"
         )
+    target.call("move_retention", file.retention)
     blocks = target.call(
         "take_positions", max(len(state.index), len(state.schedules)) // _BLOCK + 1
     )
@@ -341,7 +341,7 @@ def _job(record: JobRecord, now: int) -> Row:
         "run_at_ms": record.run_at_ms,
         "started_ms": record.started_ms,
         "attempts_made": record.attempts_made,
-        # The file lacks the application's `max_timeline`, so allow at least the existing entries.
+        # A job may have been added with a higher `max_timeline`, so allow its existing entries.
         "max_timeline": max(
             _DEFAULTS.max_timeline, len(timeline) if isinstance(timeline, tuple) else 0
         ),

@@ -219,13 +219,15 @@ class Upgrade:
         if level.version and not self._virtual_clock:  # On a virtual clock, no lock would expire.
             self._refuse_older_work()
         self._change_tables(*_scripts_after(level))
-        db.run("delete from bunqueue_schema")
-        db.run(
-            "insert into bunqueue_schema values ($1, $2, $3)",
-            CURRENT.version,
-            self._serializer,
-            self._virtual_clock,
-        )
+        if level.version:
+            db.run("update bunqueue_schema set version = $1", CURRENT.version)
+        else:
+            db.run(
+                "insert into bunqueue_schema values ($1, $2, $3)",
+                CURRENT.version,
+                self._serializer,
+                self._virtual_clock,
+            )
         self._replace_functions()
 
     def _refuse_older_work(self) -> None:

@@ -48,7 +48,8 @@ class MapJobs:
         self._manager = manager
         self._reports_ends = reports_ends
         # Half of `keep_results` is left to other jobs, so that the map's results do not expire.
-        self.size = min(size, max(1, manager._config.keep_results // 2))
+        self.size = min(size, max(1, manager._engine.retention.keep_results // 2))
+        self._most_bytes = manager._engine.retention.max_completed_bytes // 2
         self.added: OrderedDict[int, Job] = OrderedDict()
         #: the calls that were read, but did not fit into the backlog yet
         self.unadded: list[tuple[int, RowSpec]] = []
@@ -69,7 +70,7 @@ class MapJobs:
 
     def room(self) -> int:
         """How many inputs to read now. Adding half a window at once is faster than single adds."""
-        fitting = self._manager._config.max_completed_bytes // 2 // self._largest_result
+        fitting = self._most_bytes // self._largest_result
         size = max(1, min(self.size, fitting))
         count = len(self.added)
         return size - count if count <= size // 2 and not self.unadded else 0

@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from bunqueue_py.engines.postgres.rows import jobs_from, record_of
-from bunqueue_py.engines.rules.errors import expired_dependency_error
+from bunqueue_py.engines.rules.errors import expired_dependency_error, expired_result_error
 from bunqueue_py.engines.runtime.context import decode
 from bunqueue_py.engines.values import DeadLetterStats, Found, GroupView, LimitsView
 from bunqueue_py.job import Job
@@ -86,6 +86,8 @@ def get_state(engine: PostgresEngine, job_id: str) -> JobState:
 
 def get_result(engine: PostgresEngine, job_id: str) -> Any:
     rows = engine.db.rows("get_outcome", job_id)
+    if rows and rows[0][1] == b"erased":
+        raise expired_result_error(job_id)
     return decoded_result(engine, job_id, rows[0][2] if rows else None)
 
 

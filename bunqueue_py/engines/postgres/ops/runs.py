@@ -374,5 +374,5 @@ def announce_closing(engine: PostgresEngine, job_id: str, token: str | None) -> 
 
 
 def add_log(engine: PostgresEngine, job_id: str, token: str | None, line: str, level: str) -> None:
-    is_kept = engine.context.config.keep_logs_jobs > 0
+    is_kept = engine.context.retention.keep_logs_jobs > 0
     engine.db.change("add_log", job_id, token, line, level, is_kept)

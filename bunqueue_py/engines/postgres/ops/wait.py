@@ -15,7 +15,7 @@ from bunqueue_py.engines.postgres.ops import query, wait_reasons
 from bunqueue_py.engines.postgres.ops.runs import release_unstarted
 from bunqueue_py.engines.postgres.signals import Signal
 from bunqueue_py.engines.rules import explain
-from bunqueue_py.engines.rules.errors import not_visible_error
+from bunqueue_py.engines.rules.errors import expired_result_error, not_visible_error
 from bunqueue_py.engines.runtime.waiters import LoopWaiter, Waiter
 from bunqueue_py.errors import BunqueueError, JobFailedError, WaitTimeoutError
 from bunqueue_py.job import Job
@@ -181,6 +181,8 @@ class _OutcomeWait:
         _, tag, data, failure = rows[0]
         if tag == b"failed":
             raise JobFailedError(job_id, *json.loads(failure))
+        if tag == b"erased":
+            raise expired_result_error(job_id)
         if tag == b"completed":
             return [query.decoded_result(engine, job_id, data)], None
         may_warn = not self._has_existed and wait_reasons.may_hold_up(engine, self._caller, job_id)

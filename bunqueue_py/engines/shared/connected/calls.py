@@ -214,7 +214,6 @@ class OwnerCalls:
     def use(self, link: Link) -> None:
         """Switches to that owner: reports the runs, resends the unanswered calls, then lets new
         calls through. Raises `Disconnected` if the owner has exited meanwhile."""
-        self.codec.max_timeline = link.handshake.max_timeline
         with self._lock:
             is_awaited = self._reported_to is not None
             self._reported_to = link

@@ -48,7 +48,7 @@ class KeeperChoice:
 
     def __init__(self, storage: SqliteStorage, config: ManagerConfig, clock: Clock) -> None:
         self._storage = storage
-        self._config = config
+        self.config = config
         self._path = storage.real_path
         self._lock_timeout_ms = storage.lock_timeout_ms
         setting = _setting()
@@ -140,7 +140,7 @@ class KeeperChoice:
             self._keeper = Keeper(
                 self._storage._path,
                 settings,
-                self._config,
+                self.config,
                 release,
                 secure_delete=self._storage._secure_delete,
             )

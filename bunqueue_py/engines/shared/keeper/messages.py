@@ -32,10 +32,6 @@ def release() -> str:
 # -- to the keeper ---------------------------------------------------------------------------------
 
 
-class DeleteSecurely(NamedTuple):
-    """Precedes `Open` if the storage has `secure_delete=True`."""
-
-
 class Open(NamedTuple):
     """Tells the keeper to open the file, or to connect to its owner. `parent` is the parent's
     `Greeting.process`. `config` has the fields of the `ManagerConfig`, except for the serializer
@@ -46,6 +42,7 @@ class Open(NamedTuple):
     settings: StorageSettings
     serializer_name: str
     config: dict[str, Any]
+    secure_delete: bool | None
 
 
 class Pulse(NamedTuple):

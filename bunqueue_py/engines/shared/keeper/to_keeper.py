@@ -58,7 +58,7 @@ class Keeper:
         config: ManagerConfig,
         on_started: Callable[[], None],
         *,
-        secure_delete: bool,
+        secure_delete: bool | None,
     ) -> None:
         self._path = path
         self._serializer = config.serializer
@@ -73,11 +73,8 @@ class Keeper:
         self._unsent: queue.Queue[object] = queue.Queue()
         names = {field.name for field in fields(ManagerConfig)} - {"serializer", "tracing"}
         values = {name: getattr(config, name) for name in names}
-        if secure_delete:
-            self._unsent.put(messages.DeleteSecurely())
-        self._unsent.put(
-            messages.Open(this_process(), path, settings, self._serializer.name, values)
-        )
+        name = self._serializer.name
+        self._unsent.put(messages.Open(this_process(), path, settings, name, values, secure_delete))
         # A child that was forked in between would keep the keeper's end of the pipes open.
         with forks.barrier:
             self._process = _start_process(path)

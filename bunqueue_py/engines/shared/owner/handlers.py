@@ -20,12 +20,14 @@ from bunqueue_py.engines.memory.engine import MemoryEngine
 from bunqueue_py.engines.memory.operations import MemoryOperations
 from bunqueue_py.engines.memory.ops import ack, locking, pull, push, start, workers
 from bunqueue_py.engines.memory.ops.control import queue_changes
+from bunqueue_py.engines.memory.ops.persistence import retention
 from bunqueue_py.engines.memory.ops.queries import query, wait
 from bunqueue_py.engines.memory.ops.workflows.dependencies import dependency_status
 from bunqueue_py.engines.memory.registries.dependencies import DEAD
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.operations import RESULT_IF_ENDED, Operations
 from bunqueue_py.engines.rules.lost_jobs import needs_isolation
+from bunqueue_py.engines.runtime.retention import NamedRetention
 from bunqueue_py.engines.runtime.waiters import Waiter
 from bunqueue_py.engines.runtime.worker_registry import RunningHandler, WorkerEntry
 from bunqueue_py.engines.shared.owner.notices import Forwarder, Notices
@@ -89,6 +91,11 @@ class PeerChanges:
     @message
     def ping(self) -> None:
         """Shows that the owner is alive."""
+
+    @message
+    def change_retention(self, named: NamedRetention) -> NamedRetention:
+        """Stores the retention settings that the process names, and returns all stored ones."""
+        return retention.change_retention(self._state, named)
 
     def add(self, job_id: str, queue: str, name: str, data: bytes, options: dict[str, Any]) -> Job:
         """Adds one job with the given id, and journals it. See `add_request.py`."""

@@ -14,7 +14,7 @@ from typing import Any
 from bunqueue_py._util.loggers import get_logger
 from bunqueue_py._util.reprs import shown
 from bunqueue_py._util.version import VERSION
-from bunqueue_py.config import ManagerConfig
+from bunqueue_py.config import RETENTION_DEFAULTS, ManagerConfig
 from bunqueue_py.engines.memory.engine import MemoryEngine
 from bunqueue_py.engines.memory.operations import MemoryOperations
 from bunqueue_py.engines.memory.ops import locking, stall_detection
@@ -60,11 +60,11 @@ _STARTS_JOBS = _CLAIM, _ACK_AND_CLAIM, PeerRuns.begin.__name__
 
 
 def settings_of(config: ManagerConfig) -> dict[str, str]:
-    """The owner's settings that also apply to connected processes."""
+    """The owner's settings that also apply to connected processes, and that are not stored."""
     return {
         field.name: shown(getattr(config, field.name))
         for field in fields(config)
-        if field.name not in ("serializer", "tracing")
+        if field.name not in ("serializer", "tracing", *RETENTION_DEFAULTS)
     }
 
 
@@ -87,7 +87,7 @@ class Peer:
         config = engine.state.config
         limit = engine.state.max_data_bytes
         self.handshake = Handshake(
-            number, os.getpid(), limit, config.max_timeline, settings_of(config)
+            number, os.getpid(), limit, engine.state.retention.named, settings_of(config)
         )
         self.connections: set[Connection] = set()
         self._is_disconnected = False

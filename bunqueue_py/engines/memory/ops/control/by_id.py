@@ -60,7 +60,7 @@ def remove_jobs(
             if not quietly:
                 remove_job(state, queue, record, now)
                 continue
-            delete_record(state, queue, record, remember=not is_unfinished)
+            delete_record(state, queue, record, remember=not is_unfinished, erase=True)
             if record.id in watched:
                 notify_watchers(queue, record.id, "removed", None)
         if were_unfinished and not quietly:

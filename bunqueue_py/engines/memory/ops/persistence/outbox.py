@@ -64,7 +64,7 @@ def _read_jobs(state: State, body: str) -> tuple[list[tuple[JobRecord, PerJobOpt
 
 
 def _read_job(state: State, job: dict[str, Any]) -> tuple[JobRecord, PerJobOptions]:
-    row = row_from_parts(job["job"], b64decode(job["data"]), state.config.max_timeline)
+    row = row_from_parts(job["job"], b64decode(job["data"]), state.retention.max_timeline)
     record = record_from(row, get_or_create_queue(state, row[QUEUE]))
     per_job = PerJobOptions(**job["options"])
     # If a dependency has turned out to be a duplicate, depend on the existing job instead.

@@ -15,6 +15,7 @@ from bunqueue_py.engines.memory.ops.persistence.payloads import with_payload, wi
 from bunqueue_py.engines.memory.ops.queues import get_or_create_queue
 from bunqueue_py.engines.memory.shard.records import JobRecord
 from bunqueue_py.engines.memory.state import State
+from bunqueue_py.engines.rules.errors import expired_result_error
 from bunqueue_py.engines.runtime.context import decode
 from bunqueue_py.errors import ResultExpiredError
 from bunqueue_py.job import Job
@@ -156,11 +157,7 @@ def decode_result(state: State, job_id: str) -> Any:
     longer kept. Called without a lock."""
     data = archive.find_result(state, job_id)
     if data is None:
-        raise ResultExpiredError(
-            f"job {job_id} completed, but its result was evicted: only the "
-            f"{state.config.keep_results:,} most recently used results (keep_results) are kept, "
-            f"up to {state.config.max_completed_bytes:,} bytes (max_completed_bytes)"
-        )
+        raise expired_result_error(job_id)
     return decode(state.loads, data, f"the result of job {job_id}")
 
 

@@ -71,10 +71,8 @@ def note_end(
 
 def _pin_for_dependents(state: State, record: JobRecord, result: bytes) -> None:
     """Protects a completed job's result from eviction for as long as the job has dependents."""
-    # Pass the result, because a job of another shard may have evicted it already. With
-    # `keep_results=0`, the program saves memory by reading results from the file.
-    in_file = state.storage is not None and not record.options.remove_on_complete
-    state.results.pin(record.id, None if in_file and not state.config.keep_results else result)
+    # Pass the result, because a job of another shard may have evicted it already.
+    state.results.pin(record.id, result)
     if record.id not in state.dependencies.dependents:  # The last dependent has left meanwhile.
         state.results.unpin(record.id)
 

@@ -124,15 +124,17 @@ create or replace function count_by_minute(queue_name text, since bigint) return
     ) parts group by queue, at_ms order by at_ms)
 $$;
 
--- The row's `tag` is 'completed' (`data` is the result), 'failed' (`fields` is the failure) or 'live'.
+-- The row's `tag` is 'completed' (`data` is the result), 'erased' (completed, but the result is gone),
+-- 'failed' (`fields` is the failure) or 'live'.
 create or replace function get_outcome(job_id text) returns setof sent_job language plpgsql stable as $$
 begin
   return query
   select job_id, case when state > 'active' then state::text else 'live' end, result, (extras->'failure')::text
   from job where id = job_id
   union all
-  select job_id, case when failure is null then 'completed' else 'failed' end, result, failure::text
-  from outcome where id = job_id;
+  select job_id, case when is_gone then 'erased' when failure is null then 'completed' else 'failed' end,
+    case when not is_gone then result end, failure::text
+  from outcome, lateral (select is_erased and (result is null or not _is_needed(id)) is_gone) erasure where id = job_id;
 end $$;
 
 -- Like `get_outcome`, but also marks an unfinished job as awaited, so that its end sends a
@@ -153,6 +155,7 @@ begin
 end $$;
 
 -- In each row, the tag is the dependency's `kind` from `_standing`, and the data is its result.
+-- With `with_results`, a dependency whose result was erased is 'gone'.
 create or replace function list_dependencies(job_id text, with_results boolean, skipped bigint, most bigint)
 returns setof sent_job language plpgsql stable as $$
 begin
@@ -160,11 +163,12 @@ begin
     perform _find(job_id);
   end if;
   return query
-  select other::text, seen.kind, case when with_results then (select data from get_outcome(other)) end,
+  select other::text, case when ended.tag = 'erased' then 'gone' else seen.kind end, ended.data,
     json_build_array(status, is_child, coalesce(seen.error, ''))::text
   from (
     select * from listed_edge where job = job_id and status <> 'unlinked' order by number offset skipped limit most
-  ) e, _standing(other) seen;
+  ) e cross join _standing(other) seen
+  left join lateral (select tag, data from get_outcome(other) where with_results offset 0) ended on true;
 end $$;
 
 -- Returns a sentence for each inconsistency in the tables. The function is stable, so it reads

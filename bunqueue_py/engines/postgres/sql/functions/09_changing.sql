@@ -73,7 +73,20 @@ begin
   else
     perform _remove(chosen.ids);
   end if;
+  perform _erase_results(chosen.ids);
   return chosen.refused;
+end $$;
+
+-- Erases the results of deleted jobs. `delete_expired` later erases those that a dependent needs now.
+create or replace function _erase_results(ids text[]) returns void language plpgsql as $$
+begin
+  update outcome set is_erased = true, result = case when _is_needed(id) then result end
+  where id = any(array(select id from outcome where id = any(ids) and result is not null order by id for update));
+end $$;
+
+create or replace function erase_results_of_queue(queue_name text) returns void language plpgsql as $$
+begin
+  perform _erase_results(array(select id from outcome where queue = queue_name and result is not null));
 end $$;
 
 -- Deletes the listed jobs in any state, keeps no outcomes, and returns how many there were.

@@ -85,6 +85,7 @@ begin
     'leads', found,
     'now', _now(),
     'version', (select version from bunqueue_schema),
+    'retention', (select retention from bunqueue_schema),
     'uptime_ms', floor(date_part('epoch', clock_timestamp() - pg_postmaster_start_time()) * 1000),
     'deadline', (select min(due_ms) from job),
     'firing', (select min(planned_ms) from schedule),

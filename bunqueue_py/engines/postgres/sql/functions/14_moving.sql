@@ -20,6 +20,11 @@ begin
   return problem;
 end $$;
 
+-- Stores the file's retention settings, except for those that the schema has already.
+create or replace function move_retention(named jsonb) returns void language sql as $$
+  update bunqueue_schema set retention = named || retention where named <> '{}'
+$$;
+
 create or replace function take_positions(blocks int) returns bigint[] language sql as $$
   select array(select nextval('positions') from generate_series(1, blocks))
 $$;
