@@ -271,7 +271,7 @@ def test_the_locks_of_a_batch_expire_after_their_duration(
 def test_results_of_a_batch_respect_the_limits_on_results() -> None:
     config = ManagerConfig(keep_results=10)
     with QueueManager(config=config, clock=VirtualClock(), background=False) as manager:
-        manager.push_batch("q", [("n", n) for n in range(30)])
+        manager.push_batch("q", [JobSpec("n", n, remove_on_complete=True) for n in range(30)])
         jobs = manager.pull_batch("q", 30)
         manager.ack_batch([Ack(job, "r") for job in jobs])
         assert [job.result() for job in jobs[-10:]] == ["r"] * 10

@@ -94,13 +94,11 @@ def test_a_result_evicted_from_memory_is_read_from_the_file(
 
 
 @pytest.mark.parametrize("read", READS.values(), ids=READS)
-def test_without_a_file_an_evicted_result_has_expired(
+def test_without_a_file_a_kept_job_has_its_result(
     read: Callable[[QueueManager, Job], Any],
 ) -> None:
     with opened(None, keep_results=0) as manager:
-        job = finish(manager, result=1)
-        with pytest.raises(ResultExpiredError):
-            read(manager, job)
+        assert read(manager, finish(manager, result=1)) == 1
 
 
 @pytest.mark.parametrize("result", [None, 7, LONG])
@@ -200,7 +198,7 @@ def test_lowering_keep_completed_deletes_surplus_jobs_from_the_file(path: str) -
             manager.flush()
         assert len(memory_engine(manager).state.index) < 20
     assert len(on_disk(path)) == 20
-    with opened(path, keep_completed=5) as manager:
+    with opened(path, keep_completed=5, max_completed_bytes=1 << 20) as manager:
         manager.flush()
         assert len(on_disk(path)) == 5
 

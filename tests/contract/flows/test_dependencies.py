@@ -547,7 +547,8 @@ def test_a_deleted_dependency_stays_completed_and_its_result_readable(
     run(other)
     memory = manager.stats().memory
     assert (memory["depended_on_jobs"], memory["pinned_results"]) == (0, 0)
-    assert first[0].result() == 0  # The result is no longer pinned, but is still readable.
+    with pytest.raises(ResultExpiredError):  # `obliterate` has erased it, and nothing needs it now.
+        first[0].result()
 
 
 @pytest.mark.differs_on("postgres", "Results", reason="a result lasts as long as its job")
@@ -570,16 +571,15 @@ def test_results_that_a_live_dependent_may_read_are_never_evicted(clock: Virtual
         check(manager)
 
 
+@pytest.mark.differs_on("postgres", "Results", reason="an outcome stays for at least a minute")
 def test_a_dependent_added_after_a_result_was_evicted_raises_result_expired_error(
     clock: VirtualClock,
 ) -> None:
     with QueueManager(
         clock=clock, background=False, config=ManagerConfig(keep_results=1)
     ) as manager:
-        if manager.stats().storage is not None:
-            return  # A file would still have the result.
         queue = Queue("a", manager)
-        first, second = queue.add("first"), queue.add("second")
+        first, second = (queue.add(name, remove_on_complete=True) for name in ("first", "second"))
         run(queue, 1), run(queue, 2)
         job = queue.add("job", depends_on=[first, second])
         assert job.children_values(offset=1) == {second.id: 2}

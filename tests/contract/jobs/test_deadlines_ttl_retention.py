@@ -577,7 +577,8 @@ def test_a_finished_job_removed_by_hand_leaves_its_tombstone(manager: QueueManag
     done, dead = completed(manager, "r"), failed(manager)
     assert manager.remove(done)
     assert manager.remove(dead)
-    assert done.result(timeout=0) == "r"
+    with pytest.raises(ResultExpiredError):
+        done.result(timeout=0)
     with pytest.raises(JobFailedError):
         dead.result(timeout=0)
 
@@ -929,37 +930,30 @@ def test_results_of_an_obliterated_queue_do_not_count_toward_the_limit(clock: Vi
         assert [manager.get_result(job) for job in (first, second)] == ["first", "second"]
 
 
+@pytest.mark.differs_on("postgres", "Results", reason="an outcome stays for at least a minute")
 def test_keep_results_deletes_the_least_recently_used_result(clock: VirtualClock) -> None:
     with opened(clock, keep_results=2) as manager:
-        first, second = completed(manager, 1), completed(manager, 2)
+        first, second = (completed(manager, n, remove_on_complete=True) for n in (1, 2))
         assert manager.get_result(first) == 1, "now the second is the least recently used"
-        third = completed(manager, 3)
+        third = completed(manager, 3, remove_on_complete=True)
         assert manager.get_result(first) == 1
         assert manager.get_result(third) == 3
         for ask in (
             lambda: manager.get_result(second),
             lambda: manager.wait_for(second, timeout=0),
             lambda: second.result(timeout=0),
-            lambda: second.refresh().return_value,
         ):
-            if manager.stats().storage is not None:
-                assert ask() == 2, "the result must be read from the file"
-                continue
             with pytest.raises(ResultExpiredError, match="keep_results"):
                 ask()
-        assert second.refresh().state is JobState.COMPLETED
 
 
 def test_a_job_without_a_result_is_not_reported_as_expired(clock: VirtualClock) -> None:
     with opened(clock, keep_results=0) as manager:
-        nothing, something = completed(manager), completed(manager, 1)
+        nothing = completed(manager)
+        assert manager.get_result(nothing) is None
+        nothing.remove()
         assert manager.get_result(nothing) is None
         assert nothing.result(timeout=0) is None
-        if manager.stats().storage is not None:
-            assert manager.get_result(something) == 1, "the result must be read from the file"
-            return
-        with pytest.raises(ResultExpiredError):
-            manager.get_result(something)
 
 
 @pytest.mark.differs_on("postgres", "Results", reason="a result lasts as long as its job")

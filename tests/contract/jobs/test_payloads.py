@@ -585,11 +585,10 @@ def test_to_dict_has_the_result_of_a_completed_job(manager: QueueManager, result
     assert manager.push("q").to_dict()["return_value"] is None
 
 
-def test_to_dict_has_none_for_an_expired_result(engine: str) -> None:
-    with opened(keep_results=0) as manager:
-        fields = completed_with(manager, 42).to_dict()
-    # A file or database keeps each result as long as its job.
-    assert fields["return_value"] == (None if engine == "memory" else 42)
+def test_to_dict_has_none_for_an_expired_result(manager: QueueManager) -> None:
+    job = completed_with(manager, 42)
+    manager.remove(job.id)
+    assert job.to_dict()["return_value"] is None
 
 
 class Unreadable:

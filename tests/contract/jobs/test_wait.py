@@ -260,12 +260,10 @@ def test_result_raises_the_failure_of_a_job_deleted_on_failure(manager: QueueMan
             raising()
 
 
-@pytest.mark.differs_on(
-    "file shared postgres", "Results", reason="the storage still has the result"
-)
+@pytest.mark.differs_on("postgres", "Results", reason="an outcome stays for at least a minute")
 def test_a_waiting_caller_gets_a_result_that_is_evicted_at_once() -> None:
     with QueueManager(config=ManagerConfig(keep_results=0)) as manager:
-        job = manager.push("q")
+        job = manager.push("q", remove_on_complete=True)
         call = Call(lambda: job.result(timeout=TIMEOUT))
         watched(manager, job)
         manager.ack(pulled(manager), "fleeting")

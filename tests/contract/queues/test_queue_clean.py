@@ -5,7 +5,14 @@ from typing import Any
 
 import pytest
 
-from bunqueue_py import JobEvent, JobNotFoundError, Queue, QueueManager, ValidationError
+from bunqueue_py import (
+    JobEvent,
+    JobNotFoundError,
+    Queue,
+    QueueManager,
+    ResultExpiredError,
+    ValidationError,
+)
 from bunqueue_py.testing import VirtualClock
 
 START = datetime(2030, 1, 1, tzinfo=timezone.utc)
@@ -117,7 +124,8 @@ def test_clean_leaves_a_tombstone_for_a_completed_job_but_not_for_a_waiting_job(
     (waiting,) = enter(queue, "waiting", 1)
     queue.clean(0, state="completed")
     queue.clean(0, state="waiting")
-    assert manager.wait_for(done, timeout=0) == "done"
+    with pytest.raises(ResultExpiredError):
+        manager.wait_for(done, timeout=0)
     with pytest.raises(JobNotFoundError):
         manager.wait_for(waiting, timeout=0)
 

@@ -22,6 +22,7 @@ from bunqueue_py import (
     ManagerClosedError,
     Queue,
     QueueManager,
+    ResultExpiredError,
     ValidationError,
     WaitTimeoutError,
 )
@@ -587,6 +588,12 @@ ALL = (*PENDING, "active", "completed", "failed", *GONE)
 FOUND = tuple(state for state in ALL if state not in GONE)
 
 
+def seen(queue: Queue, job: Job) -> tuple[object, ...]:
+    """The queue's counts, and the job's state and result."""
+    manager = queue.manager
+    return queue.counts(), manager.get_state(job), outcome(lambda: manager.get_result(job))
+
+
 def outcome(act: Callable[[], Any]) -> object:
     """The outcome of a call: its value, the reason why it was not applied, or the type of its
     error."""
@@ -641,9 +648,10 @@ OUTSIDE_TABLE = table(
     dlq_retry={"failed": True, NOT_FAILED: JobStateError, GONE: JobNotFoundError},
     dlq_remove={"failed": True, NOT_FAILED: JobStateError, GONE: JobNotFoundError},
     get_result={(*PENDING, "active", "failed", "removed"): None,
-                ("completed", "finished and removed"): "done"},
+                "completed": "done", "finished and removed": ResultExpiredError},
     wait_for={(*PENDING, "active"): WaitTimeoutError, "failed": JobFailedError,
-              ("completed", "finished and removed"): "done", "removed": JobNotFoundError},
+              "completed": "done", "finished and removed": ResultExpiredError,
+              "removed": JobNotFoundError},
     state={("waiting", "released"): "waiting", ("prioritized", "released prioritized"):
            "prioritized", ("delayed", "retrying"): "delayed", "active": "active",
            "completed": "completed", "failed": "failed", GONE: "unknown"},
@@ -717,11 +725,11 @@ def test_a_call_with_a_valid_token_has_the_right_outcome_in_each_state(
 ) -> None:
     job, token = in_state(queue, state)
     assert token is not None
-    before = queue.counts(), manager.get_state(job), manager.get_result(job)
+    before = seen(queue, job)
     assert outcome(lambda: HELD[verb](manager, job, token)) == right
     check(manager)
     if state != "active":
-        assert (queue.counts(), manager.get_state(job), manager.get_result(job)) == before
+        assert seen(queue, job) == before
 
 
 @pytest.mark.parametrize("token", [None, "", "never issued"])
@@ -730,10 +738,10 @@ def test_a_call_with_a_missing_or_wrong_token_has_the_right_outcome_in_each_stat
     queue: Queue, manager: QueueManager, verb: str, state: str, right: object, token: str | None
 ) -> None:
     job, _ = in_state(queue, state)
-    before = queue.counts(), manager.get_state(job), manager.get_result(job)
+    before = seen(queue, job)
     assert outcome(lambda: HELD[verb](manager, job, token)) == right
     check(manager)
-    assert (queue.counts(), manager.get_state(job), manager.get_result(job)) == before
+    assert seen(queue, job) == before
 
 
 @pytest.mark.parametrize(

@@ -112,7 +112,7 @@ def test_every_long_background_pass_pauses_for_other_threads(what: str) -> None:
         else:
             for job in held:
                 manager.ack(job)
-            object.__setattr__(config, "keep_completed", keep)
+            memory_engine(manager).state.follow_retention({"keep_completed": keep})
             pass_time(manager, clock, 60)
             assert queue.counts().completed == min(n, keep)
         assert len(rests) >= 2
