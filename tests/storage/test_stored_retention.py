@@ -150,3 +150,28 @@ def test_secure_delete_stays_until_a_process_names_it(path):
         with QueueManager(storage, background=False):
             connection = storage._session._committer.connection
             assert (connection.execute("PRAGMA secure_delete").fetchone() == (1,)) == expected
+
+
+def test_a_command_keeps_everything_only_in_a_file_that_stores_no_setting(path):
+    def limit_of_command():
+        storage = SqliteStorage(path)
+        storage._is_for_command = True
+        with QueueManager(storage) as command:
+            return settings(command)["keep_completed"]
+
+    assert limit_of_command() is None
+    with QueueManager(path, config=ManagerConfig(max_timeline=5)) as application:
+        assert settings(application)["keep_completed"] == 50_000
+    assert limit_of_command() == 50_000
+
+
+@pytest.mark.slow
+def test_a_move_takes_along_the_settings_that_the_schema_lacks(path, address, schema):
+    from bunqueue_py.engines.postgres.move import move  # It cannot be imported without libpq.
+
+    storage = PostgresStorage(address, schema=schema)
+    QueueManager(path, config=ManagerConfig(**NAMED)).close()
+    QueueManager(storage, config=ManagerConfig(max_timeline=5)).close()
+    move(path, storage)
+    with QueueManager(storage) as script:
+        assert settings(script) == NAMED | {"max_timeline": 5}
