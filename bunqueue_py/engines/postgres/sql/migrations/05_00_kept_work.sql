@@ -26,3 +26,12 @@ where state = 'failed' and extras#>'{letter,2}' <> 'null'
   and extras#>>'{failure,0}' in ('unrecoverable', 'ttl_expired', 'dependency_timeout', 'dependency_removed');
 
 drop function if exists _keep_newest, _with_letter, _trim_dead_letters;
+
+-- The retention settings that a process has named, as an object with the names of `ManagerConfig`.
+alter table bunqueue_schema add column if not exists retention jsonb not null default '{}';
+
+-- The user has removed the job, so its result stays only while a dependent needs it.
+alter table outcome add column if not exists is_erased boolean not null default false;
+create index if not exists outcome_to_erase on outcome (id) where is_erased and result is not null;
+
+-- The progress of a scheduler has the field `suspended`, which changes no stored row.
