@@ -128,7 +128,8 @@ def test_a_filter_that_does_not_exist_is_a_type_error(queue: Queue, call: str) -
 
 
 def test_entries_are_found_by_reason(manager: QueueManager, queue: Queue) -> None:
-    dead(queue, "broken")
+    queue.add("broken")
+    manager.fail(pulled_from(queue), "boom", unrecoverable=True)
     queue.add("once", attempts=1)
     manager.fail(pulled_from(queue), "boom")
     assert names(queue, reason="unrecoverable") == ["broken"]
@@ -184,12 +185,12 @@ def test_stats_have_the_number_of_entries_their_reasons_and_the_oldest(
     first = clock.now
     dead(queue)
     clock.advance(hours=1)
-    queue.add("once", attempts=1)
-    manager.fail(pulled_from(queue), "boom")
+    queue.add("broken")
+    manager.fail(pulled_from(queue), "boom", unrecoverable=True)
     clock.advance(hours=1)
     queue.dlq.retry(dead(queue))
     dies_again(queue)
-    expected = DlqStats(3, {"unrecoverable": 2, "max_attempts_exceeded": 1}, 0, 1, first, clock.now)
+    expected = DlqStats(3, {"unrecoverable": 1, "max_attempts_exceeded": 2}, 0, 1, first, clock.now)
     assert queue.dlq.stats() == expected
 
 

@@ -2,7 +2,16 @@
 
 import pytest
 
-from bunqueue_py import JobFailedError, JobSpec, KeepJobs, ManagerConfig, Tasks, ValidationError
+from bunqueue_py import (
+    FlowNode,
+    FlowProducer,
+    JobFailedError,
+    JobSpec,
+    KeepJobs,
+    ManagerConfig,
+    Tasks,
+    ValidationError,
+)
 from bunqueue_py.testing import Harness
 from tests.support.failing import dead_letter
 
@@ -167,3 +176,27 @@ def test_a_job_follows_a_dependency_that_was_retried_before_automatic_retries_we
     h.queue("other").dlq.configure(auto_retry=True)
     h.advance(seconds=1)
     assert second.refresh().state == "waiting-children"
+
+
+ADDS = {
+    "add": lambda h, **options: h.queue("q").add("job", **options),
+    "delayed": lambda h, **options: h.queue("q").add("job", delay=5, **options),
+    "bulk": lambda h, **options: h.queue("q").add_bulk([JobSpec("a"), JobSpec("b", **options)]),
+    "flow": lambda h, **options: FlowProducer(h.manager).add(
+        FlowNode("q", "parent", children=[FlowNode("q", "child", **options)])
+    ),
+}
+
+
+@pytest.mark.parametrize("how", ADDS)
+def test_an_add_raises_if_it_asks_to_keep_more_than_the_queue_does(h, how):
+    queue = h.queue("q")
+    queue.dlq.configure(max_age=DAY, max_entries=10)
+    for keep, cause in ((KeepJobs(age=DAY + 1), "max_age"), (KeepJobs(count=11), "max_entries")):
+        with pytest.raises(ValidationError, match=f"exceeds the {cause} of .* queue 'q'"):
+            ADDS[how](h, remove_on_fail=keep)
+    assert queue.counts().total == 0
+    ADDS[how](h, remove_on_fail=KeepJobs(age=DAY, count=10))
+    ADDS[how](h, remove_on_fail=True)
+    queue.dlq.configure()
+    ADDS[how](h, remove_on_fail=KeepJobs(age=30 * DAY, count=20_000))

@@ -8,6 +8,7 @@ differ only in id, name and data, and that one statement inserts. A unit is a JS
 | jobs | [[id, name, start and length of its data among the payloads], ...] |
 | queue, priority, options, max_timeline, extras, custom_id, terms | as the columns of `job` |
 | delay or run_at, group_limit | as given |
+| keep | [count, age] of `remove_on_fail` |
 | edges | [[id, code], ...] |
 | review, outside | whether a dependency may have ended; those that this call does not add |
 | needed | whether a later unit depends on it |
@@ -42,7 +43,7 @@ from bunqueue_py.model.failure import Failure
 from bunqueue_py.model.flow_node import FlowPlan
 from bunqueue_py.model.job_record import JobRecord, extras_row, links_of, named_queue
 from bunqueue_py.model.links import checked_policy, edge
-from bunqueue_py.model.options import JobSpec, PerJobOptions
+from bunqueue_py.model.options import JobSpec, Keep, PerJobOptions
 from bunqueue_py.model.payloads import in_memory
 from bunqueue_py.model.row_spec import BatchTooLargeError
 from bunqueue_py.model.rows import dedup_row, row_of
@@ -126,6 +127,8 @@ def _unit_of(queue: str, record: JobRecord, per_job: PerJobOptions | None) -> Un
         "options": _options_text(record.options) or "{}",
         "max_timeline": record.options.max_timeline,
     }
+    if isinstance(keep := record.options.remove_on_fail, Keep):
+        unit["keep"] = keep.count, keep.age_ms
     if per_job is None:
         return unit
     record.set_own_values(per_job)

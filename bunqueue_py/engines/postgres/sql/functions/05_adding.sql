@@ -130,6 +130,18 @@ begin
   return null;
 end $$;
 
+-- Raises an error if `keep`, the [count, age] of a new job's `remove_on_fail`, asks for more than the
+-- limits of the queue's dead letters allow.
+create or replace function _refuse_longer_keeping(queue_name text, keep jsonb) returns void language sql as $$
+  select _raise(_error('ValidationError', format(
+    'the %1$s of remove_on_fail exceeds the %2$s of the dead letters of queue %3$L, which would delete the job sooner: '
+    'lower the %1$s, or raise the limit with dlq.configure', part, setting, queue_name)))
+  from queue, lateral (values
+    ('count', keep->>0, 'max_entries', dlq->>'max_entries'),
+    ('age', keep->>1, 'max_age', dlq->>'max_age_ms')) limits (part, wanted, setting, most)
+  where name = queue_name and wanted::bigint > most::bigint
+$$;
+
 -- Inserts the jobs of a unit, and emits their events.
 create or replace function _insert(unit jsonb, payloads bytea, waits boolean, to_review boolean)
 returns void language plpgsql as $$
@@ -291,6 +303,9 @@ begin
       select distinct _lock_id('keys', u->>'queue') id from jsonb_array_elements(units) u
       where u ?| '{custom_id,terms}' order by 1) locks;
   end if;
+  if units @? '$[*].keep' then
+    perform _refuse_longer_keeping(u->>'queue', u->'keep') from jsonb_array_elements(units) u where u ? 'keep';
+  end if;
   if units @? '$[*].group_limit' then
     perform pg_advisory_xact_lock(id)
     from (select distinct _group_lock_id(u) id from jsonb_array_elements(units) u where u ? 'group_limit' order by 1) locks;
@@ -370,6 +385,9 @@ begin
     perform _need_queue(queue_name), _commit_durably();
     heard := _is_heard(queue_name, 'pushed');
   end if;
+  if jsonb_typeof(settings->'remove_on_fail') = 'array' then
+    perform _refuse_longer_keeping(queue_name, settings->'remove_on_fail');
+  end if;
   insert into receipt values (sent, call_id, to_jsonb(now));
   insert into tally values (queue_name, now, 1, 0, 0);
   insert into job (
@@ -411,7 +429,7 @@ declare
 begin
   perform set_config('bunqueue.notes', '', true), set_config('bunqueue.now', virtual_now, true);
   if flow->'parent' is null and not exists (
-      select from jsonb_array_elements(units) u where u ?| '{custom_id,terms,group_limit,edges}') then
+      select from jsonb_array_elements(units) u where u ?| '{custom_id,terms,group_limit,edges,keep}') then
     -- Nothing can refuse these jobs, so skip the exception block below. That block is a subtransaction,
     -- and more than 64 subtransactions in one transaction slow down all sessions of the server.
     return _add_and_notify(units, payloads, flow, channel);
