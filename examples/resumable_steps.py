@@ -48,7 +48,7 @@ def main() -> None:
     with QueueManager("summaries.db", config=config) as manager:
         documents = Queue("documents", manager)
         # A retry does not repeat the finished steps.
-        documents.dlq.retry_all(skip_cancelled=True)
+        documents.dlq.retry_all()
         known = {job.data for job in documents.iter_jobs()}
         for document in PAGES:
             if document not in known:
