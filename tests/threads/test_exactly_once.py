@@ -22,6 +22,7 @@ from bunqueue_py import (
     ManagerConfig,
     Queue,
     QueueManager,
+    ResultExpiredError,
     WaitTimeoutError,
     Worker,
 )
@@ -338,10 +339,10 @@ class Everything:
         for job in jobs:
             self.queue.get_job(job.id)
             self.manager.get_state(job)
-            self.manager.get_result(job)
             try:
+                self.manager.get_result(job)
                 job.refresh().to_dict()
-            except JobNotFoundError:
+            except (JobNotFoundError, ResultExpiredError):  # Another thread has removed the job.
                 pass
         self.queue.get_job(custom_id=f"c{i % 4}")
         self.queue.get_jobs(["active", "failed"], with_data=False)
@@ -382,7 +383,7 @@ class Everything:
         for job in self.queue.get_jobs("active", limit=1):
             try:
                 job.result(timeout=0.001)
-            except (WaitTimeoutError, JobNotFoundError, JobFailedError):
+            except (WaitTimeoutError, JobNotFoundError, JobFailedError, ResultExpiredError):
                 pass
         try:
             self.queue.wait_until_empty(timeout=0.001)
