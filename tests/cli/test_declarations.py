@@ -46,18 +46,18 @@ def test_only_undeclared_schedules_are_removed(run, owner):
 @pytest.mark.parametrize("flag", [None, "--yes", "--one"])
 def test_retry_says_how_to_replace_a_job_with_older_options(run, owner, flag):
     def retry(job):
-        job.change_priority(1)
         owner.fail(owner.pull("q"), "down", unrecoverable=True)
-        owner.drain("q")
         return run("retry", *(["--all", "q", flag] if flag else [job.id]))[2]
 
-    err = retry(owner.push("q", {"region": "eu"}, name="report", timeout=1))
+    old = owner.push("q", {"region": "eu"}, name="report", timeout=1)
+    err = retry(old)
     assert "timeout=1 (its task now has 60) and attempts=3 (its task now has 5)" in err
     assert "may be done twice" in err
     show, add = err.split("retrying it: ")[1].splitlines()[0].split(" | jq .data | ")
     data = json.loads(run(*shlex.split(show)[1:])[1])["data"]
     new = owner.get_job(run(*shlex.split(add)[1:-1], json.dumps(data))[1].strip())
     assert (new.data, new.max_attempts) == ({"region": "eu"}, 5)
+    old.remove()
     assert "keeps" not in retry(new)
 
 

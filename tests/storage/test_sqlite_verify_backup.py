@@ -423,7 +423,7 @@ ORPHANS = {
         "INSERT INTO results VALUES (:id, x'00')"
     ),
     "1 jobs in a state that does not exist, for example :id": (
-        "UPDATE jobs SET state = 5 WHERE id = :id"
+        "UPDATE jobs SET state = 6 WHERE id = :id"
     ),
     "there is no table rest": "DROP TABLE rest",
 }
