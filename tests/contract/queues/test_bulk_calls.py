@@ -9,6 +9,7 @@ import pytest
 
 from bunqueue_py import JobSpec, QueueManager, Repeat
 from bunqueue_py.engines.memory.ops.control import by_id, queue_changes
+from bunqueue_py.engines.memory.ops.queries import selection
 from bunqueue_py.model.search import ALL_JOBS
 from tests.support.checks import break_off, check, peak_bytes, watch_lock
 from tests.support.internals import postgres_engine
@@ -144,6 +145,22 @@ def test_drain_treats_a_job_that_becomes_due_meanwhile_as_delayed(
     with between_pages(make_due):
         queue.drain(delayed=delayed)
     assert set(states(queue)) == (set() if delayed else {job.id for job in later})
+
+
+@pytest.mark.not_on("postgres", reason="one statement collects the ids")
+def test_drain_deletes_the_jobs_that_become_due_while_it_collects_them(queue, clock, monkeypatch):
+    for seconds in range(1, 10):
+        queue.add("later", delay=seconds, priority=seconds % 2)
+    read = selection.read
+
+    def slow_read(*args):
+        result = read(*args)
+        clock.advance(seconds=2)
+        return result
+
+    with monkeypatch.context() as patch:
+        patch.setattr(selection, "read", slow_read)
+        assert queue.drain() == 9
 
 
 @pytest.mark.parametrize("backoff", [10, 1000], ids=["before the others", "behind the others"])

@@ -155,12 +155,15 @@ def _copies(state: State, scope: Scope, copy: _Copy) -> list[Iterator[Stamped]]:
             copy(queue, job_state, now, wall) if queue.count_listed(job_state, now, wall) else ()
         )
 
-    return [
-        stream
-        for queue in chosen_queues(state, scope.queue)
-        for each in scope.states
-        for stream in read(state, queue.shard, partial(look, queue, each))
-    ]
+    # Copy the delayed jobs first. A job that becomes due between two copies is otherwise missed.
+    delayed_first = sorted(scope.states, key=lambda each: each is not JobState.DELAYED)
+    streams: list[Iterator[Stamped]] = []
+    for queue in chosen_queues(state, scope.queue):
+        copied = {
+            each: read(state, queue.shard, partial(look, queue, each)) for each in delayed_first
+        }
+        streams += chain.from_iterable(copied[each] for each in scope.states)
+    return streams
 
 
 def _first(state: State, scope: Scope, order: Order, needed: int) -> Iterator[JobRecord]:
