@@ -264,6 +264,30 @@ def test_promoting_a_few_jobs_does_not_read_the_backlog(manager, queue):
     assert peak_bytes(lambda: queue.promote_all(1)) < few_bytes + 4 * 5000
 
 
+@pytest.mark.not_on("file shared", reason="other threads do a part of the work")
+def test_a_sleeping_job_does_not_make_promote_all_read_the_backlog(manager, queue):
+    queue.add("sleeper")
+    job = manager.pull(queue)
+    manager.backend.suspend(job.id, job.token, "sleep", "nap", 60_000)
+    add(manager, queue, "delayed", 100)
+    assert queue.promote_all(1) == 1
+    assert manager.get_state(job.id) == "delayed"
+    few_bytes = peak_bytes(lambda: queue.promote_all(1))
+    add(manager, queue, "delayed", 5000)
+    assert peak_bytes(lambda: queue.promote_all(1)) < few_bytes + 4 * 5000
+
+
+@pytest.mark.not_on("file shared", reason="other threads do a part of the work")
+@pytest.mark.parametrize("state", ["waiting", "delayed"])
+def test_clean_with_a_high_limit_does_not_read_newer_jobs(manager, queue, state):
+    clean = partial(queue.clean, DAY, state=state, limit=100_000)
+    add(manager, queue, state, 100)
+    clean()
+    few_bytes = peak_bytes(clean)
+    add(manager, queue, state, 5000)
+    assert peak_bytes(clean) < few_bytes + 4 * 5000
+
+
 @pytest.mark.parametrize("outcome", ["fails", "repeats"])
 def test_obliterate_deletes_the_jobs_that_fail_or_repeat_meanwhile(
     manager, queue, clock, between_pages, outcome

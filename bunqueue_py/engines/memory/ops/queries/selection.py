@@ -123,12 +123,15 @@ def _candidates(
     if is_oldest_first and scope.queue is not None and tuple(scope.states) in _IN_ONE_LIST:
         return filter(keep, _finished(state, scope, needed if keep is None else NO_LIMIT))
     is_from_start = window.cursor is None and (is_oldest_first or scope.until_ms is None)
-    if is_from_start and not has_labels and needed <= LARGE + 1:
-        # Most calls need only the first jobs, and must not pay for a copy of the whole backlog.
-        first = list(islice(_first(state, scope, window.order, needed), needed))
+    # Most calls need only the first jobs, and must not pay for a copy of the whole backlog. Few
+    # jobs may be old enough for `until_ms`, however many the caller would take.
+    size = needed if scope.until_ms is None else min(needed, LARGE + 1)
+    while is_from_start and not has_labels and size <= LARGE + 1:
+        first = list(islice(_first(state, scope, window.order, size), size))
         kept = list(dict.fromkeys(filter(keep, first)))
-        if len(first) < needed or len(kept) == needed:
+        if len(first) < size or len(kept) >= needed:
             return kept
+        size *= 3
     return _all(state, scope, window, keep)
 
 
