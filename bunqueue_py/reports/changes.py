@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 
 from bunqueue_py._util.display import counted
 from bunqueue_py.engines.operations import Operations
@@ -94,7 +94,7 @@ class Changes:
                 page, self._engine.cancel_jobs(page, scope, cancellation(reason))
             ),
             queue_by_id,
-            self._unfinished_in(set(queue_by_id.values())),
+            self._unfinished_around(queue_by_id),
         )
 
     def remove_unfinished(self, queue_by_id: Mapping[str, str]) -> None:
@@ -104,7 +104,7 @@ class Changes:
         cancel_all(
             lambda page: self._count(page, self._engine.remove_jobs(page, scope), "running"),
             queue_by_id,
-            self._unfinished_in(set(queue_by_id.values())),
+            self._unfinished_around(queue_by_id),
             may_copy_data=False,
         )
 
@@ -128,14 +128,16 @@ class Changes:
         )
         return refused
 
-    def _unfinished_in(self, queues: Collection[str]) -> Unfinished:
+    def _unfinished_around(self, queue_by_id: Mapping[str, str]) -> Unfinished:
         """Returns what `cancel_all` needs in order to take dependents first and running jobs last:
-        the dependencies of each `waiting-children` job in `queues`, and the running jobs."""
+        the dependencies of each `waiting-children` job in their queues, and the running jobs."""
+        if len(queue_by_id) == 1:
+            return Unfinished({}, ())  # One job needs no order, and the queue may be large.
         dependencies: dict[str, list[str]] = {}
         running: set[str] = set()
         select = self._engine.select
         window = Window(Order.OLDEST, Load.IDS)
-        for queue in sorted(queues):
+        for queue in sorted(set(queue_by_id.values())):
             blocked = select(Scope(queue, [JobState.WAITING_CHILDREN]), ALL_JOBS, window)
             dependencies |= {job_id: each.dependencies for job_id, each in blocked.linked.items()}
             running.update(select(Scope(queue, [JobState.ACTIVE]), ALL_JOBS, window).ids)

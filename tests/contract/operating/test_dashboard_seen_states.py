@@ -211,3 +211,14 @@ def test_remove_all_says_that_a_job_has_started(h):
     h.manager.pull("q")
     assert "Removed 1 job. Skipped 1 job that had started to run." in post(web, button)
     assert states(h.manager, jobs) == ["active", "unknown"]
+
+
+@pytest.mark.parametrize("action", ["cancel", "remove"])
+def test_an_action_on_one_job_does_not_list_the_other_jobs(manager, monkeypatch, action):
+    job = manager.push("mail")
+    web = client(manager)
+    button = button_of(web, f"?page=confirm&do={action}&id={job.id}")
+    with monkeypatch.context() as patch:
+        patch.setattr(type(manager.backend), "select", None)
+        web.post(button, headers=OWN)
+    assert manager.get_state(job.id) == ("failed" if action == "cancel" else "unknown")
