@@ -115,8 +115,10 @@ class JobCalls(Operations):
         """Deletes the ready jobs, and with `delayed` also the delayed jobs. Returns how many."""
         scope = Scope(queue, PENDING_STATES if delayed else READY)
         found = self._select_ids(scope, ALL_JOBS, Order.OLDEST)
-        ids = bulk.in_removal_order(found.ids, found.linked)
-        return len(self._remove_all(ids, scope._replace(skips=_KEPT_BY_DRAIN), "drained"))
+        first, last = bulk.in_removal_order(found.ids, found.linked)
+        drained = scope._replace(skips=_KEPT_BY_DRAIN)
+        removed = _in_pages(first, lambda page: self.remove_jobs(page, drained, quietly=True))
+        return len(self._remove_all(last, drained, "drained", earlier=removed))
 
     @once
     def clean(self, queue: str, age_ms: int, state: JobState, limit: int, /) -> list[str]:

@@ -40,11 +40,14 @@ def change_all(change: Change, pages: Iterable[Sequence[str]]) -> int:
     return sum(len(page) - len(change(page)) for page in pages)
 
 
-def in_removal_order(ids: Sequence[str], linked: Mapping[str, Linked]) -> Sequence[str]:
-    """Moves the children with `continue_parent` to the end. Deleting one lets its parent run, and a
-    parent that also loses a required child must fail instead."""
-    last = {job_id for job_id, each in linked.items() if each.continues_parent}
-    return sorted(ids, key=last.__contains__) if last else ids
+def in_removal_order(
+    ids: Sequence[str], linked: Mapping[str, Linked]
+) -> tuple[Sequence[str], Sequence[str]]:
+    """Returns the jobs to delete first, and the children with `continue_parent`. Deleting such a
+    child lets its parent run, and a parent that also loses a required child must fail instead. The
+    two parts must not share a page, because PostgreSQL deletes a page's jobs in any order."""
+    last = {job_id: None for job_id, each in linked.items() if each.continues_parent}
+    return [job_id for job_id in ids if job_id not in last] if last else ids, list(last)
 
 
 def retry_batches(ids: Iterable[str], dependencies: Dependencies) -> list[list[str]]:

@@ -734,6 +734,17 @@ def test_a_job_fails_if_one_call_removes_its_dependency_and_an_optional_child(
     assert (state(job), job.failed_reason) == ("failed", "dependency_removed")
 
 
+@pytest.mark.parametrize("way", ["drain", "obliterate"])
+def test_a_job_fails_if_one_call_removes_an_optional_child_and_a_newer_required_one(
+    queue: Queue, other: Queue, way: str
+) -> None:
+    job = other.add("ship", depends_on=[other.add("pay")])
+    job.add_child(FlowNode("a", "optional", on_failure="continue_parent"))
+    job.add_child(FlowNode("a", "required"))
+    assert getattr(queue, way)() == 2
+    assert (state(job), job.failed_reason) == ("failed", "dependency_removed")
+
+
 def test_drain_fails_a_job_if_its_dependency_and_optional_child_are_in_separate_batches(
     queue: Queue, other: Queue
 ) -> None:
