@@ -9,6 +9,7 @@ import pytest
 
 from bunqueue_py import JobSpec, QueueManager, Repeat
 from bunqueue_py.engines.memory.ops.control import by_id, queue_changes
+from bunqueue_py.engines.memory.ops.queries import selection
 from bunqueue_py.model.search import ALL_JOBS
 from tests.support.checks import break_off, check, peak_bytes, watch_lock
 from tests.support.internals import postgres_engine
@@ -146,6 +147,22 @@ def test_drain_treats_a_job_that_becomes_due_meanwhile_as_delayed(
     assert set(states(queue)) == (set() if delayed else {job.id for job in later})
 
 
+@pytest.mark.not_on("postgres", reason="one statement collects the ids")
+def test_drain_deletes_the_jobs_that_become_due_while_it_collects_them(queue, clock, monkeypatch):
+    for seconds in range(1, 10):
+        queue.add("later", delay=seconds, priority=seconds % 2)
+    read = selection.read
+
+    def slow_read(*args):
+        result = read(*args)
+        clock.advance(seconds=2)
+        return result
+
+    with monkeypatch.context() as patch:
+        patch.setattr(selection, "read", slow_read)
+        assert queue.drain() == 9
+
+
 @pytest.mark.parametrize("backoff", [10, 1000], ids=["before the others", "behind the others"])
 @pytest.mark.parametrize("limit", [None, JOBS - 1, JOBS + 1])
 def test_a_promoted_job_that_fails_keeps_its_back_off(
@@ -241,6 +258,30 @@ def test_promoting_a_few_jobs_does_not_read_the_backlog(manager, queue):
     few_bytes = peak_bytes(lambda: queue.promote_all(1))
     add(manager, queue, "delayed", 5000)
     assert peak_bytes(lambda: queue.promote_all(1)) < few_bytes + 4 * 5000
+
+
+@pytest.mark.not_on("file shared", reason="other threads do a part of the work")
+def test_a_sleeping_job_does_not_make_promote_all_read_the_backlog(manager, queue):
+    queue.add("sleeper")
+    job = manager.pull(queue)
+    manager.backend.suspend(job.id, job.token, "sleep", "nap", 60_000)
+    add(manager, queue, "delayed", 100)
+    assert queue.promote_all(1) == 1
+    assert manager.get_state(job.id) == "delayed"
+    few_bytes = peak_bytes(lambda: queue.promote_all(1))
+    add(manager, queue, "delayed", 5000)
+    assert peak_bytes(lambda: queue.promote_all(1)) < few_bytes + 4 * 5000
+
+
+@pytest.mark.not_on("file shared", reason="other threads do a part of the work")
+@pytest.mark.parametrize("state", ["waiting", "delayed"])
+def test_clean_with_a_high_limit_does_not_read_newer_jobs(manager, queue, state):
+    clean = partial(queue.clean, DAY, state=state, limit=100_000)
+    add(manager, queue, state, 100)
+    clean()
+    few_bytes = peak_bytes(clean)
+    add(manager, queue, state, 5000)
+    assert peak_bytes(clean) < few_bytes + 4 * 5000
 
 
 @pytest.mark.parametrize("outcome", ["fails", "repeats"])
