@@ -3,6 +3,7 @@
 import pytest
 
 from bunqueue_py import (
+    Deduplication,
     FlowNode,
     FlowProducer,
     JobFailedError,
@@ -176,6 +177,21 @@ def test_a_job_follows_a_dependency_that_was_retried_before_automatic_retries_we
     h.queue("other").dlq.configure(auto_retry=True)
     h.advance(seconds=1)
     assert second.refresh().state == "waiting-children"
+
+
+def test_a_job_follows_its_dependency_once_its_deduplication_key_is_free(h):
+    queue = h.queue("q")
+    queue.dlq.configure(auto_retry=True, retry_interval=60)
+    download = queue.add("download", attempts=1)
+    mail = queue.add("mail", depends_on=[download], deduplication=Deduplication("mail"))
+    fail(h.manager)
+    rival = queue.add("mail", deduplication=Deduplication("mail"), delay=DAY)
+    h.advance(seconds=61)
+    h.manager.ack(h.manager.pull(queue))
+    assert mail.refresh().state == "failed"
+    rival.remove()
+    h.advance(seconds=61)
+    assert mail.refresh().state == "waiting"
 
 
 ADDS = {

@@ -169,6 +169,8 @@ end $$;
 create or replace function _retry_automatically(j job) returns void language plpgsql as $$
 declare
   obstacle text := _retry_obstacle(j);
+  -- The next retry of a dependency plans the next try of a job that follows it. Nothing does if a key is in its way.
+  awaits_dependency boolean := obstacle is not null and _follows_dependency(j) and _key_rival(j) is null;
 begin
   if obstacle is null and j.terms is not null then
     obstacle := _revive_with_key(j);
@@ -177,8 +179,7 @@ begin
   end if;
   if obstacle is not null then
     j.extras := jsonb_set(j.extras, '{letter,2}', coalesce(to_jsonb(
-      -- The next retry of a dependency plans the next try of a job that follows it.
-      case when not _follows_dependency(j) then _now() + (_dlq(_need_queue(j.queue))->'retry_interval_ms')::bigint end), 'null'));
+      case when not awaits_dependency then _now() + (_dlq(_need_queue(j.queue))->'retry_interval_ms')::bigint end), 'null'));
     perform _save(j), _emit(j.queue, 'dlq_skipped', j.id, jsonb_build_object('reason', obstacle));
   end if;
 end $$;
