@@ -216,3 +216,13 @@ def test_an_add_raises_if_it_asks_to_keep_more_than_the_queue_does(h, how):
     ADDS[how](h, remove_on_fail=True)
     queue.dlq.configure()
     ADDS[how](h, remove_on_fail=KeepJobs(age=30 * DAY, count=20_000))
+
+
+def test_a_scheduler_goes_on_if_its_job_asks_to_keep_more_than_the_queue_does(h):
+    queue = h.queue("q")
+    job = JobSpec("tick", remove_on_fail=KeepJobs(age=30 * DAY))
+    queue.schedulers.upsert("tick", every=60, job=job)
+    queue.dlq.configure(max_age=DAY)
+    h.advance(seconds=61)
+    queue.schedulers.run_now("tick")
+    assert queue.counts().waiting == 2

@@ -67,7 +67,9 @@ class Stored(NamedTuple):
     def new_job(self, engine: PostgresEngine, planned_ms: int) -> Units:
         template = template_of(engine.context, self.definition)
         new = Units()
-        new.add(self.queue, *scheduled_record(engine.context.new_id(), None, template, planned_ms))
+        record, per_job = scheduled_record(engine.context.new_id(), None, template, planned_ms)
+        # The scheduler was accepted, so a lower limit for dead letters must not refuse its jobs.
+        new.add(self.queue, record, per_job).pop("keep", None)
         return new
 
     def store(self, engine: PostgresEngine) -> bool:
