@@ -3,6 +3,7 @@
 import pytest
 
 from bunqueue_py import (
+    Deduplication,
     FlowNode,
     FlowProducer,
     JobFailedError,
@@ -178,6 +179,21 @@ def test_a_job_follows_a_dependency_that_was_retried_before_automatic_retries_we
     assert second.refresh().state == "waiting-children"
 
 
+def test_a_job_follows_its_dependency_once_its_deduplication_key_is_free(h):
+    queue = h.queue("q")
+    queue.dlq.configure(auto_retry=True, retry_interval=60)
+    download = queue.add("download", attempts=1)
+    mail = queue.add("mail", depends_on=[download], deduplication=Deduplication("mail"))
+    fail(h.manager)
+    rival = queue.add("mail", deduplication=Deduplication("mail"), delay=DAY)
+    h.advance(seconds=61)
+    h.manager.ack(h.manager.pull(queue))
+    assert mail.refresh().state == "failed"
+    rival.remove()
+    h.advance(seconds=61)
+    assert mail.refresh().state == "waiting"
+
+
 ADDS = {
     "add": lambda h, **options: h.queue("q").add("job", **options),
     "delayed": lambda h, **options: h.queue("q").add("job", delay=5, **options),
@@ -200,3 +216,13 @@ def test_an_add_raises_if_it_asks_to_keep_more_than_the_queue_does(h, how):
     ADDS[how](h, remove_on_fail=True)
     queue.dlq.configure()
     ADDS[how](h, remove_on_fail=KeepJobs(age=30 * DAY, count=20_000))
+
+
+def test_a_scheduler_goes_on_if_its_job_asks_to_keep_more_than_the_queue_does(h):
+    queue = h.queue("q")
+    job = JobSpec("tick", remove_on_fail=KeepJobs(age=30 * DAY))
+    queue.schedulers.upsert("tick", every=60, job=job)
+    queue.dlq.configure(max_age=DAY)
+    h.advance(seconds=61)
+    queue.schedulers.run_now("tick")
+    assert queue.counts().waiting == 2
