@@ -280,13 +280,13 @@ class ResumableCalls:
         jobs = self.jobs
         for number in {jobs.ended.popleft() for _ in range(len(jobs.ended))}:
             if number in jobs.added and number not in jobs.results:
-                self._read_outcome(number)
+                self._read_outcome(file, number)
         self._save_results(file)
 
-    def _read_outcome(self, number: int) -> None:
+    def _read_outcome(self, file: Checkpoint, number: int) -> None:
         """Asks the engine about a job whose result has not come with an event."""
         try:
-            self._keep_result(number, self.jobs.added[number].result(0))
+            self._keep_result(number, self._result_of(file, number))
         except WaitTimeoutError:
             pass  # Somebody has retried the job, or an outage has ended the wait for it.
         except _NO_RESULT as error:
@@ -302,6 +302,18 @@ class ResumableCalls:
                 raise
             self.jobs.forget(number)
             self._idle_s = 0
+
+    def _result_of(self, file: Checkpoint, number: int) -> Any:
+        try:
+            return self.jobs.added[number].result(0)
+        except ResultExpiredError:
+            # Another map removes a job, and so erases its result, once the file has the result.
+            if (data := file.load(number, self._unfinished[number].key)) is None:
+                raise
+            result = self._manager.decode(data)
+            if self._rerun is not None and self._rerun(result):
+                raise  # It may be the earlier result that this job was to replace.
+            return result
 
     def _keep_result(self, number: int, result: Any) -> None:
         if number not in self.jobs.results:

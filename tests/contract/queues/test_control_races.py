@@ -18,6 +18,7 @@ from bunqueue_py import (
     ManagerConfig,
     Queue,
     QueueManager,
+    ResultExpiredError,
     Worker,
 )
 from tests.support.checks import check, waiters
@@ -94,19 +95,21 @@ def test_a_job_is_never_both_removed_and_acked_in_a_race(queue: Queue, rounds: i
         ends[who] += 1
         if who == "worker":
             assert queue.manager.get_job(job.id).state == "completed"  # type: ignore[union-attr]
+            assert job.result(timeout=0) == "done"
             assert queue.remove(job)
         assert queue.counts().total == 0
         if who == "verb" and ran is None:
             with pytest.raises(JobNotFoundError):
                 job.result(timeout=0)
         else:
-            assert job.result(timeout=0) == "done"
+            with pytest.raises(ResultExpiredError, match="completed, but was deleted"):
+                job.result(timeout=0)
     assert ends.total() == rounds
 
 
 @pytest.mark.slow
 @pytest.mark.parametrize("rounds", [pytest.param(150), pytest.param(1000, marks=LONG)])
-def test_a_job_discarded_while_it_is_pulled_either_ran_or_is_a_dead_letter(
+def test_a_job_discarded_while_it_is_pulled_either_ran_or_is_cancelled(
     queue: Queue, rounds: int
 ) -> None:
     for _ in range(rounds):
@@ -115,7 +118,7 @@ def test_a_job_discarded_while_it_is_pulled_either_ran_or_is_a_dead_letter(
         assert (ran == job.id) is isinstance(answer, JobStateError)
         assert (ran is None) is (answer is True)
         state = queue.manager.get_job(job.id).state  # type: ignore[union-attr]
-        assert state == ("completed" if ran else "failed")
+        assert state == ("completed" if ran else "cancelled")
         queue.remove(job)
 
 

@@ -454,9 +454,9 @@ def test_many_automatic_retries_due_at_once_happen_in_bounded_passes(
     manager: QueueManager, queue: Queue, clock: VirtualClock
 ) -> None:
     queue.dlq.configure(auto_retry=True, retry_interval=1)
-    queue.add_bulk([("n", n) for n in range(3000)])
+    queue.add_bulk([JobSpec("n", n, attempts=1) for n in range(3000)])
     for job in manager.pull_batch("q", 3000):
-        manager.fail(job, "boom", unrecoverable=True)
+        manager.fail(job, "boom")
     clock.advance(seconds=1)
     passes = [manager.run_pending() for _ in range(4)]
     assert max(passes) <= 1024

@@ -33,6 +33,7 @@ from bunqueue_py.testing import SeededIds, VirtualClock
 from tests.support.checks import check
 
 SHORT = os.environ.get("BUNQUEUE_SLOW") == "short"
+ENDS = ("completed", "failed", "cancelled")
 PRIORITIES = st.sampled_from([-3, 0, 0, 1, 8])
 DELAYS = st.sampled_from([0, 0.004, 3, 60])
 OPTIONS = st.fixed_dictionaries(
@@ -129,8 +130,8 @@ class ControlMachine(RuleBasedStateMachine):
         sense = {
             "promote": WAITS,
             "discard": WAITS,
-            "remove": (*WAITS, "completed", "failed"),
-            "retry": ("completed", "failed"),
+            "remove": (*WAITS, *ENDS),
+            "retry": ENDS,
         }[verb]
         try:
             changed = getattr(self.queue, verb)(job_id)
@@ -144,7 +145,7 @@ class ControlMachine(RuleBasedStateMachine):
             assert changed is (verb != "promote" or before == "delayed")
             self.moved(job_id)
             if verb == "discard":
-                assert self.state(job_id) == "failed"
+                assert self.state(job_id) == "cancelled"
 
     @rule(data=st.data(), priority=PRIORITIES, lifo=st.sampled_from([None, True, False]))
     def change_priority(self, data: st.DataObject, priority: int, lifo: bool | None) -> None:
@@ -171,14 +172,14 @@ class ControlMachine(RuleBasedStateMachine):
         expected = delayed if limit is None else min(limit, delayed)
         assert self.queue.promote_all(limit) == expected
 
-    @rule(state=st.sampled_from(["completed", "failed"]), limit=st.sampled_from([1, None]))
+    @rule(state=st.sampled_from(ENDS), limit=st.sampled_from([1, None]))
     def retry_all(self, state: str, limit: int | None) -> None:
         there = [job.id for job in self.queue.get_jobs(state)]
         self.moved(*there)
         assert self.queue.retry_all(state, limit) == len(there[:limit])
 
     @rule(
-        state=st.sampled_from([*WAITS, "completed", "failed"]),
+        state=st.sampled_from([*WAITS, *ENDS]),
         age=st.sampled_from([0, 0.5, 20]),
         limit=st.integers(0, 5),
     )

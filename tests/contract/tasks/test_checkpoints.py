@@ -17,6 +17,7 @@ from bunqueue_py import (
     ValidationError,
     WaitTimeoutError,
 )
+from bunqueue_py.tasks.maps.jobs import MapJobs
 from bunqueue_py.testing import Harness
 from tests.support.waiting import TIMEOUT, until
 
@@ -233,6 +234,18 @@ def gated(tasks, calls, gate):
         return n
 
     return gated
+
+
+def test_a_map_with_late_events_finds_the_results_of_jobs_that_another_map_has_removed(
+    tasks, gated, gate, calls, file
+):
+    with tasks.workers(prefetch=1), patch.object(MapJobs, "_note_event"):
+        outer = gated.map(range(4), checkpoint=file)
+        next(outer)
+        gate.set()
+        assert list(gated.map(range(4), checkpoint=file)) == [0, 1, 2, 3]
+        assert list(outer) == [1, 2, 3]
+    assert calls == [0, 1, 2, 3]
 
 
 def test_a_map_yields_the_results_that_another_map_has_stored(tasks, gated, gate, calls, file):
