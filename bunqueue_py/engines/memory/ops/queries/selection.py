@@ -39,6 +39,8 @@ _Keep = Callable[[JobRecord], bool] | None
 _Copy = Callable[[QueueState, JobState, int, int], Iterable[Iterator[Stamped]]]
 _IN_ONE_LIST = ((JobState.COMPLETED,), (JobState.FAILED,))
 """The states whose jobs are kept in one list, oldest first."""
+_MOST_OLDEST = 10 * LARGE
+"""Up to so many oldest jobs are read under the lock. Finding more means ordering all jobs."""
 _position = itemgetter(0, 1)
 
 
@@ -125,8 +127,9 @@ def _candidates(
     is_from_start = window.cursor is None and (is_oldest_first or scope.until_ms is None)
     # Most calls need only the first jobs, and must not pay for a copy of the whole backlog. Few
     # jobs may be old enough for `until_ms`, however many the caller would take.
-    size = needed if scope.until_ms is None else min(needed, LARGE + 1)
-    while is_from_start and not has_labels and size <= LARGE + 1:
+    most = _MOST_OLDEST if is_oldest_first and needed <= _MOST_OLDEST else LARGE + 1
+    size = needed if scope.until_ms is None else min(needed, most)
+    while is_from_start and not has_labels and size <= most:
         first = list(islice(_first(state, scope, window.order, size), size))
         kept = list(dict.fromkeys(filter(keep, first)))
         if len(first) < size or len(kept) >= needed:
