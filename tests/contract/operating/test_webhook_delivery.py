@@ -92,6 +92,16 @@ def test_the_events_of_a_job_are_sent_signed_and_as_json(
     assert manager.webhooks.remove(hook)
 
 
+def test_a_cancelled_job_is_sent_as_cancelled_and_not_as_failed(manager, server):
+    manager.webhooks.add(server.url("/ok"), ["job.failed", "job.cancelled"])
+    job = manager.push("mail")
+    job.cancel()
+    until(lambda: manager.webhooks.list()[0].delivered, "a delivery")
+    manager.close()
+    bodies = [json.loads(request.body) for request in server.requests]
+    assert [(body["event"], body["jobId"]) for body in bodies] == [("job.cancelled", job.id)]
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("path", "tries", "error"),
