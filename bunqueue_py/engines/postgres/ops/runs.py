@@ -7,7 +7,7 @@ import threading
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from itertools import takewhile
+from itertools import count, takewhile
 from typing import TYPE_CHECKING, Any
 
 from cachetools import LRUCache
@@ -78,6 +78,7 @@ class Runs:
         self._drained: LRUCache[str, bool] = LRUCache(1024)
         #: by queue: how many jobs the next claim may prefetch, if the last one had too much data
         self._prefetch_limits: LRUCache[str, int] = LRUCache(1024)
+        self._claim_numbers = count(1)
         self._times = RunTimes()
         self._pulls = PullCounter()
 
@@ -116,7 +117,7 @@ class Runs:
             cursor = 0
             until = now + RESCAN_MS
         only_group = None if claim.group is ANY else claim.group or ""
-        tokens = f"{engine.context.new_token()}."
+        tokens = f"{engine.session.id}.{next(self._claim_numbers)}."
         isolates = isinstance(claim.holder, Holder)  # Only a worker calls `start_isolated`.
         values = queue, limit, only_group, tokens, claim.lease_ms, claim.holder, claim.prefetch
         return (*values, isolates, cursor), until

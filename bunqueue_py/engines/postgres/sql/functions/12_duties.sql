@@ -69,8 +69,7 @@ begin
 end $$;
 
 -- Each manager calls this every second. With a `term` in ms, the manager also becomes or stays the
--- leader if no other session leads. `status` has the other arguments of `report`, if the manager
--- has something to report.
+-- leader if no other session leads. `status` has the other arguments of `report`.
 create or replace function pulse(session_id text, term bigint, status jsonb default null)
 returns jsonb language plpgsql as $$
 begin
