@@ -1,0 +1,105 @@
+"""An `Exception` that ends the manager's `with` block fails the attempt of one pulled job."""
+
+import asyncio
+import threading
+from contextlib import contextmanager
+
+import pytest
+
+from bunqueue_py import Ack, QueueManager, StorageError
+from bunqueue_py.client import pulled_jobs
+
+
+@contextmanager
+def ending_with(error, errors):
+    """Yields a manager with the jobs a, b and c, and then raises `error` in its block. Fills
+    `errors` with the error of each job that has used an attempt when the manager closes."""
+    with pytest.raises(type(error)) as caught, QueueManager() as manager:
+        jobs = [manager.push("q", name=name, attempts=1) for name in "abc"]
+        close = manager.close
+
+        def note_and_close():
+            for job in map(manager.get_job, [job.id for job in jobs]):
+                if job.attempts_made:
+                    errors[job.name] = job.error
+            del manager.close
+            close()
+
+        manager.close = note_and_close
+        yield manager
+        raise error
+    assert caught.value is error
+
+
+def pull_twice(manager):
+    return [manager.pull("q"), manager.pull("q")]
+
+
+PULLS = {
+    "pull": pull_twice,
+    "batch": lambda manager: manager.pull_batch("q", 3),
+    "aio": lambda manager: asyncio.run(manager.aio.pull_batch("q", 3, timeout=5)),
+}
+ENDS = {
+    "ack": QueueManager.ack,
+    "ack_batch": lambda manager, job: manager.ack_batch([Ack(job)]),
+    "release": QueueManager.release,
+    "release_owner": lambda manager, job: manager.release_owner("first"),
+}
+
+
+@pytest.mark.parametrize("pull", PULLS)
+def test_only_the_first_pulled_job_fails(pull):
+    errors = {}
+    with ending_with(ValueError("bad"), errors) as manager:
+        PULLS[pull](manager)
+    assert list(errors) == ["a"]
+    assert "bad" in errors["a"]
+
+
+@pytest.mark.parametrize("end", ENDS)
+def test_a_run_that_has_ended_is_skipped(end):
+    errors = {}
+    with ending_with(ValueError("bad"), errors) as manager:
+        first = manager.pull("q", owner="first")
+        manager.pull_batch("q", 2)
+        ENDS[end](manager, first)
+    assert list(errors) == ["b"]
+
+
+@pytest.mark.parametrize("error", [KeyboardInterrupt(), SystemExit()], ids=repr)
+def test_an_exit_uses_no_attempt(error):
+    errors = {}
+    with ending_with(error, errors) as manager:
+        manager.pull("q")
+    assert not errors
+
+
+def test_a_job_that_another_thread_holds_by_now_is_left_alone():
+    errors = {}
+    with ending_with(ValueError("bad"), errors) as manager:
+        manager.pull("q", owner="first")
+        manager.release_owner("first")
+        thread = threading.Thread(target=manager.pull, args=["q"])
+        thread.start()
+        thread.join()
+    assert not errors
+
+
+def test_a_problem_of_the_storage_does_not_replace_the_error(caplog):
+    def fail(*arguments):
+        raise StorageError("no answer")
+
+    with ending_with(ValueError("bad"), {}) as manager:
+        manager.pull("q")
+        manager.fail = fail
+    assert "no answer" in caplog.text
+
+
+def test_runs_that_are_never_ended_here_are_forgotten(manager, monkeypatch):
+    monkeypatch.setattr(pulled_jobs, "MAX_BATCH", 2)
+    manager.push("q")
+    for _ in range(10):
+        manager.pull("q", owner="first")
+        manager.release_owner("first")
+    assert len(manager._pulled) <= 4
