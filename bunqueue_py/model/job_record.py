@@ -279,6 +279,7 @@ class JobRecord(Generic[QueueT]):
         extras.last_retry_ms = now + delay_ms  # The job's ttl counts from this time.
         extras.stall_count = 0
         extras.lost_unstarted = False
+        extras.refused_ms = None
         extras.progress = 0
         extras.progress_message = None
         extras.progress_event_ms = None
@@ -391,6 +392,7 @@ class JobRecord(Generic[QueueT]):
         if row is not None:
             extras.attempts = (*extras.attempts[-(MAX_ATTEMPT_HISTORY - 1) :], row)
             extras.stall_count += lost
+            extras.refused_ms = None
             self.attempts_made = row.attempt
 
     def issued(self, token: str | None, *, retired_only: bool = False) -> tuple[bool, bool]:
@@ -516,6 +518,8 @@ class JobExtras:
     progress: int | float = 0
     progress_event_ms: int | None = None
     progress_message: str | None = None
+    #: when a worker without a handler for the job first refused it, since its last attempt
+    refused_ms: int | None = None
     retired: tuple[tuple[str, bool], ...] = ()
     stall_count: int = 0
     tags: tuple[str, ...] = ()
@@ -558,6 +562,7 @@ class ExtrasRow(NamedTuple):
     step_state: StepState | None = None
     lost_unstarted: bool = False
     failed_job: str | None = None
+    refused_ms: int | None = None
     unknown: tuple[tuple[str, Any], ...] = ()
 
 
@@ -591,6 +596,7 @@ def extras_row(extras: JobExtras, *, anew: bool = False) -> ExtrasRow:
             extras.step_state,
             extras.lost_unstarted,
             extras.failed_job,
+            extras.refused_ms,
             extras.unknown,
         ),
     )
@@ -626,6 +632,7 @@ def extras_from(row: ExtrasRow, max_timeline: int) -> JobExtras:
         extras.step_state,
         extras.lost_unstarted,
         extras.failed_job,
+        extras.refused_ms,
         extras.unknown,
     ) = row
     extras.common = extras.dead_letter = extras.progress_event_ms = extras.steps = None

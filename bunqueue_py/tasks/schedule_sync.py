@@ -15,7 +15,7 @@ import re
 import socket
 import threading
 import zlib
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import fields, is_dataclass
 from datetime import datetime
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -32,7 +32,6 @@ from bunqueue_py.workers.control import WorkerControl
 from bunqueue_py.workers.extensions import Extensions
 
 if TYPE_CHECKING:
-    from bunqueue_py.job import Job
     from bunqueue_py.model.figures import WorkerInfo
     from bunqueue_py.workers.worker import Worker
 
@@ -42,8 +41,6 @@ CHECK_MS = 5_000
 SILENT_CHECKS = 3
 """A worker counts as dead once this many checks in a row have found its `last_seen` unchanged. A
 live worker is seen at least every 10 s, and PostgreSQL learns of that within another second."""
-UNKNOWN_JOB_MS = 300_000
-"""How long a scheduled job or a failure call waits for a worker that knows its function."""
 
 Key = tuple[str, str]
 """A queue, and the id of a scheduler."""
@@ -54,14 +51,12 @@ Schedules = dict[Key, dict[str, Any]]
 class Declarations(NamedTuple):
     """The schedules of one application.
 
-    `prefix` begins the ids of its schedulers, and `tag` is a tag of their jobs. `has_task` says
-    whether the application has a task for a queue and a job name.
+    `prefix` begins the ids of its schedulers, and `tag` is a tag of their jobs.
     """
 
     schedules: Schedules
     prefix: str
     tag: str | None
-    has_task: Callable[[str, str], bool]
 
 
 def keep_schedules(declared: Declarations, workers: Sequence[Worker], *, all_queues: bool) -> None:
@@ -74,9 +69,7 @@ def keep_schedules(declared: Declarations, workers: Sequence[Worker], *, all_que
     upkeep.update(at_start=True)
     for worker in map(WorkerControl, workers):
         extensions = Extensions(
-            upkeep=upkeep,
-            declarations=(declared.prefix, upkeep.digests[worker.queue]),
-            delay_of_unknown=upkeep.delay_of_unknown,
+            upkeep=upkeep, declarations=(declared.prefix, upkeep.digests[worker.queue])
         )
         worker.extend(extensions)
 
@@ -255,26 +248,8 @@ class ScheduleUpkeep:
         options: dict[str, Any] = {**job.options, "tags": stored_tags}
         return JobSpec(job.name, job.data, **options)
 
-    def delay_of_unknown(self, job: Job) -> int | None:
-        """Returns for how many ms to postpone a scheduled job or `on_failure` call whose task these
-        workers lack, so that another release can run it. Returns `None` for any other job, and once
-        the job is `UNKNOWN_JOB_MS` old, unless another release serves the queue."""
-        if self._declared.has_task(job.queue, job.name):
-            return None
-        age_ms = round((job.now - job.created_at).total_seconds() * 1000)
-        if age_ms >= UNKNOWN_JOB_MS and job.queue not in self._contested_queues:
-            return None
-        is_failure_call = job._extras is not None and job._extras.failed_job is not None
-        if not is_failure_call and not self._is_scheduled(job):
-            return None
-        return min(1_000 + max(0, age_ms) // 10, 30_000)
-
-    def _is_scheduled(self, job: Job) -> bool:
-        if self._declared.tag in job.tags:
-            return True
-        keys = list(self._list_own({job.queue}))
-        histories = self._manager.backend.schedule_histories(keys)
-        return any(run.job_id == job.id for history in histories for run in history or ())
+    def has_other_release(self, queue: str) -> bool:
+        return queue in self._contested_queues
 
 
 def _times(scheduler: Scheduler) -> tuple[object, ...]:

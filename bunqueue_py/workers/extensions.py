@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple, Protocol
 
-from bunqueue_py.job import Job
 from bunqueue_py.model.handler_options import RetryRules
 
 
@@ -23,6 +22,9 @@ class Upkeep(Protocol):
     def update(self) -> None:
         """Does the periodic work once, such as storing the workers' schedules."""
 
+    def has_other_release(self, queue: str) -> bool:
+        """Whether the last update has found a worker of another release in that queue."""
+
 
 class Extensions(NamedTuple):
     """The settings of a worker that are not arguments of `Worker`; see `WorkerControl.extend`."""
@@ -33,10 +35,8 @@ class Extensions(NamedTuple):
     upkeep: Upkeep | None = None
     #: see `WorkerInfo.declarations`
     declarations: tuple[str, str] | None = None
-    #: called with a job whose run has failed. If this worker does not know the job's task, the
-    #: function may return a delay in ms, so that a worker with another version of the application
-    #: can run the job. Otherwise it returns `None`
-    delay_of_unknown: Callable[[Job], int | None] | None = None
+    #: says whether the worker can run jobs of a name, if its handlers do not show that
+    has_task: Callable[[str], bool] | None = None
     #: whether a CLI command prints the list of running workers, in which case the worker does not
     #: log its own start
     is_announced: bool = False

@@ -15,7 +15,7 @@ from bunqueue_py.engines.shared.engine import SharedEngine
 from bunqueue_py.engines.shared.links import SocketLink
 from bunqueue_py.engines.shared.owner.server import Server
 from bunqueue_py.engines.shared.owner.takeover import Takeover
-from bunqueue_py.engines.shared.protocol import PROTOCOL, Greeting
+from bunqueue_py.engines.shared.protocol import PROTOCOL, Greeting, this_process
 from bunqueue_py.storage.sqlite.database import VERSION as SCHEMA
 from bunqueue_py.storage.sqlite.writer import Writer
 from bunqueue_py.testing import Harness
@@ -99,7 +99,9 @@ class _ConnectedEngine(SharedEngine):
         takeover.end()
         self.server = Server(owner, path, takeover)
         self.server.start()
-        greeting = Greeting(PROTOCOL, "", SCHEMA, config.serializer.name, os.getpid(), 0)
+        greeting = Greeting(
+            PROTOCOL, "", SCHEMA, config.serializer.name, os.getpid(), 0, this_process()
+        )
         self.calls.use(SocketLink(path, greeting, self.take_notice, id, TIMEOUT))
         (self.peer,) = self.server._peers.values()
 

@@ -64,7 +64,7 @@ CASES = [
     (AT_EXIT, run(), "requeue_for_exit", 1_000),
     (CLOSED_POOL, run(pools_are_shut_down=True), "requeue_for_exit", 1_000),
     (CLOSED_POOL, run(), "retry", 0),
-    (UnrecoverableError("unknown task"), run(delay_of_unknown_ms=1_500), "requeue", 1_500),
+    (UnrecoverableError("unknown task"), run(delay_of_unknown_ms=1_500), "refuse", 1_500),
     # The result cannot be stored.
     (TypeError(), run(work_done=True), "fail_permanently", 0),
     (DelayJob(30), run(work_done=True), "fail_permanently", 0),

@@ -251,13 +251,12 @@ def test_a_worker_that_may_have_an_older_library_prevents_only_removals(h, monke
 def test_a_scheduled_job_waits_for_a_worker_that_has_its_task(h, is_global):
     old = release(h, is_global=is_global)
     release(h, is_global=is_global, added={**HOUR, "immediately": True})
-    other = h.queue("q").add("added", {})
+    h.queue("q").add("added", {})
     h.advance(seconds=5)
     old.close()
     h.advance(seconds=5)
     jobs = {job.id: h.manager.get_job(job.id) for job in h.added("q", "added")}
-    assert jobs.pop(other.id).state == "failed"
-    assert [(job.state, job.failed_attempts) for job in jobs.values()] == [("completed", [])]
+    assert [(job.state, job.failed_attempts) for job in jobs.values()] == [("completed", [])] * 2
 
 
 @pytest.mark.slow

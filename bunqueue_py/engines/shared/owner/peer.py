@@ -52,8 +52,8 @@ from bunqueue_py.errors import (
 _log = get_logger("bunqueue_py.share")
 
 OPERATIONS = Operations.__abstractmethods__ | OutboxOperations.__abstractmethods__ | REPLAY.keys()
-ENGINE_CALLS = "health", "next_due", "backup", "verify", "new_worker_name"
-"""The methods of `Engine` that only the owner can answer."""
+ENGINE_CALLS = "health", "next_due", "backup", "verify", "new_worker_name", "has_processes_besides"
+"""The methods of `MemoryEngine` that only the owner can answer."""
 _CLAIM = PeerRuns.claim.__name__
 _ACK_AND_CLAIM = PeerRuns.ack_and_claim.__name__
 _STARTS_JOBS = _CLAIM, _ACK_AND_CLAIM, PeerRuns.begin.__name__

@@ -64,12 +64,20 @@ class Server:
         self._peers: dict[int, Peer] = {}
         #: the numbers of the peers that are not managers of this process
         self._foreign_peers: set[int] = set()
+        #: by peer number, the `Greeting.process`
+        self._processes: dict[int, str] = {}
         self._lock = make_lock("peers", LEAF)
+        engine.is_shared = True
+        engine.serves_others = self._serves_others
         engine.joined = lambda: tuple(peer.pid for peer in list(self._peers.values()))
         engine.is_alone = lambda: not (takeover.expects_reports() or self._foreign_peers)
         engine.runs_elsewhere = lambda token: any(
             peer.holds_token(token) for peer in list(self._peers.values())
         )
+
+    def _serves_others(self, process: str | None) -> bool:
+        users = {self._parent or this_process(), *self._processes.copy().values()}
+        return self._takeover.expects_reports() or users != {process or this_process()}
 
     def start(self) -> None:
         spawn("share", self._accept)
@@ -176,6 +184,7 @@ class Server:
             if self._listener is None:
                 return
             self._peers[number] = peer
+            self._processes[number] = greeting.process
             if greeting.process != this_process():
                 self._foreign_peers.add(number)
         if greeting.process == self._parent:
@@ -194,6 +203,7 @@ class Server:
             if self._listener is not None:
                 with self._lock:
                     self._peers.pop(number, None)
+                    self._processes.pop(number, None)
                     self._foreign_peers.discard(number)
                 self.count_peers()
                 peer.on_exit(clean_exit=clean_exit)

@@ -181,7 +181,7 @@ begin
     -- A late ack of a run that was lost before must not replace the new run.
     j.retired := (select jsonb_agg(jsonb_set(run, '{1}', 'false')) from jsonb_array_elements(j.retired) run);
   end if;
-  j.extras := j.extras - '{stalls,lost_unstarted,progress,message,failure,letter}'::text[] || jsonb_build_object(
+  j.extras := j.extras - '{stalls,lost_unstarted,refused,progress,message,failure,letter}'::text[] || jsonb_build_object(
     'retried', _now() + delay, 'retries', coalesce((j.extras->'retries')::int, 0) + failed::int);
   if automatic then
     j.extras := jsonb_set(j.extras, '{letter}', jsonb_build_array(letter->0, null, null, (letter->3)::int + uses_retry::int));
