@@ -91,7 +91,7 @@ def bench(tmp_path: Path, disk: Disk) -> Iterator[Bench]:
 # -- runs that were under way ----------------------------------------------------------------------
 
 
-def test_a_run_interrupted_by_a_kill_counts_as_an_attempt_and_backs_off(
+def test_a_run_interrupted_by_a_kill_counts_as_an_attempt_and_has_no_back_off(
     bench: Bench,
 ) -> None:
     manager = bench.open()
@@ -100,9 +100,7 @@ def test_a_run_interrupted_by_a_kill_counts_as_an_attempt_and_backs_off(
     again = bench.reopen(manager)
     found = again.get_job(job.id)
     assert found is not None
-    assert (found.attempts_made, found.stall_count, again.get_state(job.id)) == (1, 1, "delayed")
-    assert again.pull("q") is None
-    bench.clock.advance(seconds=10)
+    assert (found.attempts_made, found.stall_count, again.get_state(job.id)) == (1, 1, "waiting")
     assert pulled(again).id == job.id
 
 
@@ -230,8 +228,8 @@ def test_after_a_kill_only_the_jobs_that_were_held_are_claimed_singly(
     if closes_in_between:
         again.close()
         again = bench.open()
-    claims = [[job.id for job in claimed(again, 10)] for _ in range(5)]
-    assert claims == [[ids[4]], [ids[5]], [ids[7]], [ids[8]], ids[9:]]
+    claims = [[job.id for job in claimed(again, 10)] for _ in range(7)]
+    assert claims == [*([job_id] for job_id in ids[3:9]), ids[9:]]
 
 
 def claimed_to_run_alone(bench: Bench) -> tuple[QueueManager, Any]:
@@ -500,7 +498,7 @@ def test_a_running_job_that_lost_its_key_does_not_have_it_after_a_kill(bench: Be
     manager.flush()
     manager.push("q", "new", deduplication=key).remove()
     again = bench.reopen(manager)
-    assert again.get_state(old.id) == "delayed"
+    assert again.get_state(old.id) == "waiting"
     assert Queue("q", again).deduplication.owner("k") is None
 
 

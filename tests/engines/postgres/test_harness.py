@@ -105,6 +105,17 @@ def test_a_job_of_a_transaction_appears_with_the_commit(address):
         assert job.result() == begin + timedelta(seconds=60)
 
 
+def test_a_job_keeps_its_place_if_the_session_of_its_run_is_silent(address):
+    with Harness(address) as h:
+        first, _ = (h.queue("q").add(name, backoff=600) for name in "ab")
+        killed = h.join()
+        killed.run_pending()
+        killed.pull("q")
+        killed.backend.session.pulse = h.manager.backend.session.pulse  # Its own session is silent.
+        h.advance(seconds=31)
+        assert h.manager.pull("q") == first
+
+
 def test_after_a_crash_a_job_comes_back_when_its_lock_expires(address):
     with Harness(address) as h:
         h.worker("q", lambda job: hang() if job.attempt == 1 else job.now, lock_duration=20)
@@ -116,7 +127,7 @@ def test_after_a_crash_a_job_comes_back_when_its_lock_expires(address):
         with pytest.raises(AssertionError, match="worker has died"):
             h.assert_completed(job)
         h.drain()
-        assert job.result() == begin + timedelta(seconds=30)
+        assert job.result() == begin + timedelta(seconds=20)
         assert job.refresh().stall_count == 1
 
 
