@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from bunqueue_py._util.concurrency.locks import LEAF, make_lock
 from bunqueue_py._util.loggers import get_logger
 from bunqueue_py.job import Job
+from bunqueue_py.model.failure import describe
 from bunqueue_py.workers.extensions import Extensions
 
 if TYPE_CHECKING:
@@ -38,7 +39,7 @@ class UnknownJobs:
         self._lock = make_lock("unknown jobs", LEAF)
         self._warned: set[str] = set()
 
-    def delay_ms(self, job: Job) -> int | None:
+    def delay_ms(self, job: Job, error: BaseException) -> int | None:
         """Returns for how long to postpone a job whose run has failed. Returns `None` if the
         failure counts: the worker has a handler, or no other worker can be expected to have one."""
         if self._has_handler(job.name):
@@ -50,7 +51,7 @@ class UnknownJobs:
             return None
         if self._is_own_mistake(job):
             return None
-        self._warn_once(job)
+        self._warn_once(job, error)
         return min(1_000 + waited_ms // 10, 30_000)
 
     def _has_handler(self, name: str) -> bool:
@@ -72,15 +73,16 @@ class UnknownJobs:
             return True
         return job.id in self._manager._added_ids.copy() and not engine.has_other_processes()
 
-    def _warn_once(self, job: Job) -> None:
+    def _warn_once(self, job: Job, error: BaseException) -> None:
         with self._lock:
             if job.name in self._warned or len(self._warned) >= MAX_WARNINGS:
                 return
             self._warned.add(job.name)
         _log.warning(
-            "queue %r: this worker has no handler for jobs named %r, and leaves them to other "
-            "workers. Such a job becomes a dead letter if no worker runs it within five minutes",
+            "queue %r: jobs named %r are left to other workers, and become dead letters if none "
+            "runs them within five minutes. The cause: %s",
             job.queue,
             job.name,
+            describe(error)[0],
             extra={"queue": job.queue, "job_id": job.id},
         )

@@ -4,9 +4,9 @@ from contextlib import suppress
 
 import pytest
 
-from bunqueue_py import JobFailedError, JobStateError, QueueManager
+from bunqueue_py import JobStateError, QueueManager
 from tests.engines.shared.keepers import service, write_app
-from tests.support.waiting import TIMEOUT, until
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.slow, pytest.mark.posix]
 
@@ -29,8 +29,9 @@ def test_an_unknown_task_and_a_negative_delay(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     write_app(APP)
     with service() as worker, QueueManager("jobs.db", share="join") as manager:
-        with pytest.raises(JobFailedError, match="Import the task's module"):
-            manager.push("default", {}, name="send_mail").result(TIMEOUT)
+        unknown = manager.push("default", {}, name="send_mail")
+        until(lambda: "Import the task's module" in worker.log, "the worker has named the remedy")
+        assert unknown.refresh().attempts_made == 0
         job = manager.push("default", {}, name="poll")
 
         def has_warned():
