@@ -15,6 +15,7 @@ def as_told_today(stored, *, is_migrated=False):
     give_cancelled_jobs_a_state(story)
     show_cancelled_jobs_in_runs(story)
     leave_out_final_failures(story)
+    keep_places_of_killed_jobs(story)
     if "the view differed in" in story and not is_migrated:
         # A read-only view migrates nothing, so it shows what the release has stored.
         differed = story["the view differed in"]
@@ -127,3 +128,25 @@ def leave_out_final_failures(story):
         if story.get("runs", {}).get("auto_retry", {}).pop(reason, None):
             left = story["not completed"].setdefault("auto_retry", {})
             left[reason] = {"state": "failed", "failed_reason": reason}
+
+
+def keep_places_of_killed_jobs(story):
+    """A job that was running at a kill has no back-off, and runs before later jobs."""
+    # The programs before 0.19 open their files at 01:00.
+    for job in story.get("opened", {}).get("jobs", {}).values():
+        if job.get("stall_count") and job["timeline"][-1] == "retrying 01 01:00:00":
+            make_ready(job)
+            ran = story["ran"]
+            if job["name"] == "again":
+                place = ran.index("1 running again")
+                ran.insert(place - 1, ran.pop(place))
+    for queue, name in ("running_pulled", "first attempt"), ("running_in_worker", "started"):
+        job = story.get("jobs", {}).get(queue, {}).get(name, {})
+        if job.get("error") == "the process ended while the job was active":
+            make_ready(job)
+            story["runs"][queue][name] = ["00:30"]
+
+
+def make_ready(job):
+    job["state"] = "prioritized" if job.get("priority") else "waiting"
+    job["run_at"] = job["created_at"]

@@ -28,7 +28,6 @@ from bunqueue_py import (
     Backoff,
     Deduplication,
     JobFailedError,
-    JobSpec,
     QueueManager,
     SerializationError,
     ValidationError,
@@ -402,14 +401,14 @@ class OnTheHarness(TestCase):
         h.advance(seconds=30)
         assert stored() == {"django:default:changed": ["new"]}
 
-    def test_only_a_scheduled_job_waits_for_a_worker_that_has_its_task(self):
+    def test_a_job_of_another_process_waits_for_a_worker_that_has_its_task(self):
         h = self.start()
-        h.manager.schedulers.upsert("default", "django:default:new", every=60, job=JobSpec("a.new"))
-        scheduled = h.manager.schedulers.run_now("default", "django:default:new")
-        other = h.queue("default").add("a.new", {})
+        alone = h.queue("default").add("a.new", {})
         h.advance(seconds=5)
-        assert h.manager.get_job(scheduled.id).state == "delayed"
-        assert h.manager.get_job(other.id).state == "failed"
+        assert h.manager.get_job(alone.id).state == "failed"
+        foreign = h.join().push("default", {}, name="a.new")
+        h.advance(seconds=5)
+        assert h.manager.get_job(foreign.id).state == "delayed"
 
     def test_on_commit_adds_one_job_under_nested_captures(self):
         h = self.start(on_commit=True)
