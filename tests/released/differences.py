@@ -130,6 +130,9 @@ def leave_out_final_failures(story):
             left[reason] = {"state": "failed", "failed_reason": reason}
 
 
+KILLED = "the process ended while the job was active"
+
+
 def keep_places_of_killed_jobs(story):
     """A job that was running at a kill has no back-off, and runs before later jobs."""
     # The programs before 0.19 open their files at 01:00.
@@ -142,8 +145,10 @@ def keep_places_of_killed_jobs(story):
                 ran.insert(place - 1, ran.pop(place))
     for queue, name in ("running_pulled", "first attempt"), ("running_in_worker", "started"):
         job = story.get("jobs", {}).get(queue, {}).get(name, {})
-        if job.get("error") == "the process ended while the job was active":
+        if job.get("error") == KILLED:
             make_ready(job)
+        # On PostgreSQL, the job stays active until its lock expires.
+        if job.get("state") == "active" or job.get("error") == KILLED:
             story["runs"][queue][name] = ["00:30"]
 
 
