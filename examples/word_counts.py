@@ -47,7 +47,7 @@ def show_progress(job: Job) -> None:
         counts = flow.counts()
         bar = "#" * (30 * counts.completed // counts.total)
         print(f"\r[{bar:30}] {counts.completed} of {counts.total} jobs", end="", file=sys.stderr)
-        if counts.completed + counts.failed == counts.total:
+        if counts.completed + counts.failed + counts.cancelled == counts.total:
             print(file=sys.stderr)
             return
         time.sleep(0.05)

@@ -89,10 +89,11 @@ def wait_for_dead_letters(storage, engine):
             for queue in QUEUES:
                 manager.promote_all(queue)
             counts = manager.counts()
-            return counts.total == counts.completed + counts.failed
+            return counts.total == counts.completed + counts.failed + counts.cancelled
 
         until(is_done, "all jobs have finished")
-        return [job for queue in QUEUES for job in manager.iter_jobs(queue, "failed")]
+        states = ["failed", "cancelled"]
+        return [job for queue in QUEUES for job in manager.iter_jobs(queue, states)]
 
 
 def check(dead_letters, ledger):

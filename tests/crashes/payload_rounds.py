@@ -51,12 +51,12 @@ def wait_for_dead_letters(storage):
             time.sleep(0.1)
             manager.promote_all("default")
             counts = manager.counts()
-            return counts.total == counts.completed + counts.failed
+            return counts.total == counts.completed + counts.failed + counts.cancelled
 
         until(is_done, "all jobs have finished")
         assert manager.verify().ok
         checksums = {}
-        for job in manager.iter_jobs("default", "failed"):
+        for job in manager.iter_jobs("default", ["failed", "cancelled"]):
             assert job.name == "work", job
             assert job.failed_reason != "undecodable", job
             checksums[job.id] = str(job.data["checksum"])

@@ -161,7 +161,8 @@ class OnTheHarness(TestCase):
         h.advance(seconds=60)
         result.refresh()
         assert (result.status, len(seen)) == ("FAILED", 1)
-        dlq.retry_all()
+        assert dlq.retry_all() == 0
+        dlq.retry(result.id)
         h.advance(seconds=60)
         assert len(seen) == 2
 

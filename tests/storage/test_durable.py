@@ -28,6 +28,7 @@ from bunqueue_py import (
 )
 from bunqueue_py.model.job_record import CANCELLED
 from bunqueue_py.testing import VirtualClock
+from tests.support.failing import dead_letter
 from tests.support.faulty_disk import Disk, on_disk
 from tests.support.internals import memory_engine
 from tests.support.journal import copy_as_killed
@@ -395,7 +396,7 @@ def test_bulk_calls_wait_while_the_writer_is_far_behind(disk: Disk, path: Path) 
         manager.push("pending")
         manager.push("late", delay=60)
         for name in ("dead", "dead2"):
-            manager.discard(manager.push(name))
+            dead_letter(manager, name)
         manager.push_batch("held", [("n", 1)] * 2)
         held, failed = manager.pull_batch("held", 2)
         wanted, moved = manager.push_batch("other", [("n", 1)] * 2)

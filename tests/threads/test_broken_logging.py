@@ -77,10 +77,11 @@ def test_nothing_is_printed_if_logging_ignores_errors(path, disk, capsys, monkey
 
 
 @contextmanager
-def owner_of(path, keep_results):
+def owner_of(path, cleanup_interval):
     code = f"""
 from bunqueue_py import ManagerConfig, QueueManager
-with QueueManager({str(path)!r}, share=True, config=ManagerConfig(keep_results={keep_results})):
+with QueueManager({str(path)!r}, share=True,
+config=ManagerConfig(cleanup_interval={cleanup_interval})):
     print(flush=True)
     open(0).read()
 """
@@ -96,7 +97,7 @@ with QueueManager({str(path)!r}, share=True, config=ManagerConfig(keep_results={
 def test_a_takeover_goes_on(path, part, share):
     with (
         owner_of(path, 10) as first,
-        QueueManager(path, share=share, config=ManagerConfig(keep_results=10)) as manager,
+        QueueManager(path, share=share, config=ManagerConfig(cleanup_interval=10)) as manager,
         broken_logging(part) as await_log,
         ExitStack() as owners,
     ):
@@ -105,7 +106,7 @@ def test_a_takeover_goes_on(path, part, share):
         if share == "join":
             owners.enter_context(owner_of(path, 20))
         assert manager.pull("q").data == 1
-        await_log("keep_results=20" if share == "join" else "now owns the file")
+        await_log("cleanup_interval=20" if share == "join" else "now owns the file")
         manager.close()
 
 

@@ -418,7 +418,7 @@ def use_everything(rounds: int, timeout: float) -> None:
             queue.wait_until_empty(timeout=timeout)
         check(manager)
         counts = queue.counts()
-        assert counts.total == counts.completed + counts.failed
+        assert counts.total == counts.completed + counts.failed + counts.cancelled
         unsubscribe()
     assert received == list(range(1, len(received) + 1)), "the listener missed an event"
 

@@ -209,7 +209,7 @@ def test_the_harness_resumes_without_the_file(mapped, calls, file):
 
 def is_idle(tasks):
     counts = tasks.manager.counts()
-    return counts.total == counts.completed + counts.failed
+    return counts.total == counts.completed + counts.failed + counts.cancelled
 
 
 def test_two_maps_may_use_one_file_at_once(tasks, echo, file):

@@ -95,7 +95,9 @@ def test_events_ends_at_ctrl_c_and_has_upgraded_nothing(run, old, monkeypatch):
 
 
 def test_upgrade_changes_the_schema_and_no_job(run, old):
-    rows = "select array_agg((id, state, run_at_ms)::text order by id) from bunqueue.job"
+    # Cancelled jobs get a state of their own.
+    state = "replace(state::text, 'cancelled', 'failed')"
+    rows = f"select array_agg((id, {state}, run_at_ms)::text order by id) from bunqueue.job"
     before = old(rows)
     stored = old("select to_json(s) from bunqueue.bunqueue_schema s")
     level = {"version": stored["version"], "revision": stored.get("revision", 0)}
