@@ -5,7 +5,7 @@ from datetime import datetime, timedelta, timezone
 
 import pytest
 
-from bunqueue_py import KeepJobs, Queue, QueueManager
+from bunqueue_py import Queue, QueueManager
 from bunqueue_py.clock import SystemClock
 from bunqueue_py.engines.shared.keeper import to_keeper
 
@@ -79,10 +79,9 @@ def test_the_warnings_of_a_keeper_reach_the_application_once(path, tmp_path, cap
     monkeypatch.syspath_prepend(to_keeper._package_folder())
     monkeypatch.setattr(to_keeper, "_PROGRAM", str(program))
     monkeypatch.setenv("BUNQUEUE_KEEPER", "1")
-    counts = {"remove_on_complete": KeepJobs(17), "remove_on_fail": KeepJobs(1717)}
     with QueueManager(path, share=True) as manager:
-        Queue("mail", manager, defaults=counts).add("checked by both processes")
+        Queue("mail", manager).add("checked by both processes", delay=60, ttl=30)
         flag.touch()
         write(manager)
     assert caplog.text.count("jumped ahead by 10 days") == 1
-    assert caplog.text.count("max_entries") == 1
+    assert caplog.text.count("will expire before it is due") == 1

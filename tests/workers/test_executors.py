@@ -110,7 +110,7 @@ def check_threads(seen: dict) -> None:
     assert seen["cause"]["exception"]["cause"]["class"] == "__main__.VeryBusy"
     assert seen["output"]["printed"] == "to stdout\nto stderr\nwithout a line break"
     assert seen["job_log"]["job log"] == [["warning", "a line"]]
-    assert seen["cancel"]["outcome"][:2] == ["failed", "cancelled"]
+    assert seen["cancel"]["outcome"][:2] == ["cancelled", "cancelled"]
     assert seen["timeout"]["outcome"][:2] == ["failed", "timeout"]
     for name in ("retry_on", "cause", "hook_raises"):
         frames = [line for line in seen[name]["log"][-1].splitlines() if line.startswith("  File")]

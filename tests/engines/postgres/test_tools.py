@@ -166,7 +166,7 @@ def test_every_dashboard_action_works(storage):
         assert do("run-again", job.id) == "waiting"
         manager.pull("q")
         assert [do(a, job.id) for a in ("cancel", "retry", "remove")] == [
-            "failed",
+            "cancelled",
             "waiting",
             "unknown",
         ]
