@@ -4,9 +4,10 @@ from importlib.util import find_spec
 
 import pytest
 
-from bunqueue_py import JobSpec, Queue
+from bunqueue_py import JobSpec
 from bunqueue_py.testing import Harness
 from tests.support.dashboard import fail
+from tests.support.failing import dead_letter
 from tests.tools.dashboard_pictures import CHROMIUM, LOOKS, chromium, fill_shop, fill_tasks, serving
 
 pytestmark = [
@@ -44,7 +45,7 @@ def test_every_page_fits_the_viewport_and_is_accessible(shop, slow_rounds):
     from axe_playwright_python.sync_playwright import Axe
 
     manager, browser, urls = shop
-    manager.push("w" * 256, "w" * 999, name="w" * 256).discard()
+    dead_letter(manager, "w" * 256, data="w" * 999, name="w" * 256)
     # A short run checks only two looks: wide and light, and narrow and dark.
     for width, scheme in LOOKS[:: slow_rounds(3, 1)]:
         size = {"width": width, "height": 800}
@@ -85,7 +86,7 @@ def test_buttons_and_filters_work_by_keyboard_and_without_script(shop):
     press("Workers", "nav")
     press("Cancel")
     press("Cancel permanently")
-    assert Queue("documents", manager).dlq.stats().by_reason["cancelled"] == 1
+    assert manager.counts("documents").cancelled == 1
 
     press("Jobs", "nav")
     page.fill("[name=text]", "ada@")
