@@ -6,7 +6,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from bunqueue_py import Ack, QueueManager, StorageError
+from bunqueue_py import Ack, QueueManager, StorageError, ValidationError
 from bunqueue_py.client import pulled_jobs
 
 
@@ -65,6 +65,14 @@ def test_a_run_that_has_ended_is_skipped(end):
         manager.pull_batch("q", 2)
         ENDS[end](manager, first)
     assert list(errors) == ["b"]
+
+
+def test_a_batch_of_acks_that_is_refused_ends_no_run():
+    errors = {}
+    with ending_with(ValueError("bad"), errors) as manager, pytest.raises(ValidationError):
+        first, second = manager.pull_batch("q", 2)
+        manager.ack_batch([Ack(first), second])
+    assert list(errors) == ["a"]
 
 
 @pytest.mark.parametrize("error", [KeyboardInterrupt(), SystemExit()], ids=repr)
