@@ -1,9 +1,12 @@
 """A job whose process was killed returns to its place in the queue, without a back-off."""
 
+import os
+
 import pytest
 
-from bunqueue_py import FailureReason
+from bunqueue_py import FailureReason, Queue, Worker
 from bunqueue_py.testing import Harness
+from tests.support.waiting import TIMEOUT, until
 
 
 def pulled_names(manager):
@@ -35,6 +38,24 @@ def test_a_job_whose_child_process_has_died_keeps_its_place(h):
         job.id, job.token, "died", (), "died", unrecoverable=False, cause=cause, wait_ms=0
     )
     assert pulled_names(h.manager) == ["a", "b"]
+
+
+def exit_if_bad(job):
+    if job.name == "bad":
+        os._exit(3)
+
+
+@pytest.mark.slow
+@pytest.mark.threads
+def test_a_job_that_keeps_killing_its_child_process_lets_the_backlog_pass(manager):
+    queue = Queue("q", manager)
+    bad = queue.add("bad", attempts=5, backoff=3600)
+    good = queue.add("good")
+    with Worker(queue, exit_if_bad, executor="process", concurrency=1):
+        good.result(timeout=TIMEOUT)
+        until(lambda: bad.refresh().state in ("delayed", "failed"), "the job waits or fails")
+    bad = bad.refresh()
+    assert (bad.state, bad.attempts_made) == ("delayed", 3)
 
 
 def test_a_job_whose_lock_expires_in_a_living_process_goes_behind_the_backlog(h):
