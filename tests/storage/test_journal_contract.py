@@ -88,6 +88,7 @@ CHANGES: dict[str, Step] = {
     "fail, not Unicode": lambda w: w.m.fail(w.active, "\udc80"),
     "wait_for_children": lambda w: w.engine.wait_for_children(w.active.id, w.active.token),
     "release": lambda w: w.m.release(w.active),
+    "refuse_job": lambda w: w.engine.refuse_job(w.active.id, w.active.token, 1_000),
     "release_unstarted": lambda w: w.engine.release_unstarted([(w.active.id, w.active.token)]),
     "release_owner": lambda w: w.m.release_owner("me"),
     "update_progress": lambda w: w.m.update_progress(w.active, 50),

@@ -224,4 +224,4 @@ def test_an_action_on_one_job_does_not_list_the_other_jobs(manager, monkeypatch,
     with monkeypatch.context() as patch:
         patch.setattr(type(manager.backend), "select", None)
         web.post(button, headers=OWN)
-    assert manager.get_state(job.id) == ("failed" if action == "cancel" else "unknown")
+    assert manager.get_state(job.id) == ("cancelled" if action == "cancel" else "unknown")

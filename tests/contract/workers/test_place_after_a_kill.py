@@ -13,7 +13,7 @@ def pulled_names(manager):
     return [job.name for job in manager.pull_batch("q", 10)]
 
 
-@pytest.mark.not_on("memory", "shared", reason="the test crashes a storage of its own")
+@pytest.mark.not_on("memory shared", reason="the test crashes a storage of its own")
 @pytest.mark.parametrize("options", [{}, {"priority": 3}, {"group": "g"}, {"lifo": True}], ids=str)
 def test_killed_jobs_run_before_the_backlog_even_after_a_second_restart(path, options):
     with Harness(path) as h:

@@ -81,7 +81,7 @@ def test_a_process_that_is_alone_fails_only_its_own_jobs_at_once(h):
     assert [state_of(h, job) for job in own] == [("failed", 1)] * 2
 
 
-@pytest.mark.not_on("memory", "shared", reason="the test crashes a storage of its own")
+@pytest.mark.not_on("memory shared", reason="the test crashes a storage of its own")
 def test_the_first_refusal_is_stored(path):
     with Harness(path) as h:
         job = h.queue("q").add("new")
