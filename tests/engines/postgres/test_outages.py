@@ -354,9 +354,15 @@ def test_every_outcome_of_every_executor_is_kept_through_an_outage(server, proxy
         until(lambda: len(failing) == len(kinds), "each worker has an outcome that it cannot send")
         assert not manager.health().ok
         proxy.is_down = False
-        until(lambda: time.sleep(0.02) or not direct.counts().active, "the outcomes arrive")
+
+        def have_arrived():
+            counts = direct.counts()
+            return counts.delayed + counts.failed == len(jobs)
+
+        until(lambda: time.sleep(0.02) or have_arrived(), "the outcomes arrive")
         for job in jobs:
-            expected = ("delayed", 1) if job.name == "exit" else ENDINGS[job.name][1:]
+            # A job whose process has died runs again at once, and then fails since its file exists.
+            expected = ("delayed", 2) if job.name == "exit" else ENDINGS[job.name][1:]
             assert (job.refresh().state, job.attempts_made) == expected
         until(lambda: time.sleep(0.02) or manager.health().ok, "health is ok again")
 
