@@ -62,18 +62,21 @@ class Server:
         self._listener: Listener | None = listen(database)
         self._numbers = count(1)
         self._peers: dict[int, Peer] = {}
-        #: the numbers of the peers that are not managers of this process
-        self._foreign_peers: set[int] = set()
         #: by peer number, the `Greeting.process`
         self._processes: dict[int, str] = {}
         self._lock = make_lock("peers", LEAF)
         engine.is_shared = True
         engine.serves_others = self._serves_others
         engine.joined = lambda: tuple(peer.pid for peer in list(self._peers.values()))
-        engine.is_alone = lambda: not (takeover.expects_reports() or self._foreign_peers)
+        engine.is_alone = lambda: not (takeover.expects_reports() or self._count_foreign_peers())
         engine.runs_elsewhere = lambda token: any(
             peer.holds_token(token) for peer in list(self._peers.values())
         )
+
+    def _count_foreign_peers(self) -> int:
+        """How many peers are not managers of this process."""
+        processes = list(self._processes.values())
+        return len(processes) - processes.count(this_process())
 
     def _serves_others(self, process: str | None) -> bool:
         users = {self._parent or this_process(), *self._processes.copy().values()}
@@ -185,8 +188,6 @@ class Server:
                 return
             self._peers[number] = peer
             self._processes[number] = greeting.process
-            if greeting.process != this_process():
-                self._foreign_peers.add(number)
         if greeting.process == self._parent:
             self.peers_of_parent.add(peer)
         self.count_peers()
@@ -204,7 +205,6 @@ class Server:
                 with self._lock:
                     self._peers.pop(number, None)
                     self._processes.pop(number, None)
-                    self._foreign_peers.discard(number)
                 self.count_peers()
                 peer.on_exit(clean_exit=clean_exit)
             self.peers_of_parent.discard(peer)
@@ -213,7 +213,7 @@ class Server:
         """Records how many peers will report to the next owner if this process is killed."""
         with self._lock:
             if self._listener is not None:
-                self._write_count(len(self._foreign_peers))
+                self._write_count(self._count_foreign_peers())
 
     def _write_count(self, peers: int) -> None:
         """Writes the count to the lock file. During a takeover, the earlier count stays."""
