@@ -91,11 +91,9 @@ class Changes:
 
     def retry_one(self, job: Job, *, fresh: bool = False) -> None:
         """Retries a finished job. Raises an error that says why, if the job is skipped."""
-        refusal = self._engine.retry_jobs([job.id], Scope(None, [job.state]), fresh=fresh).get(
-            job.id
-        )
-        if refusal is not None:
-            raise _error_of(job.id, refusal)
+        refused = self._engine.retry_jobs([job.id], Scope(None, [job.state]), fresh=fresh)
+        if refused:
+            raise _error_of(job.id, refused[job.id])
         self.done += 1
 
     def cancel(self, queue_by_id: Mapping[str, str], reason: str) -> None:

@@ -64,6 +64,13 @@ def show_jobs(args: Namespace) -> int:
         print_json([job_fields(job) for job in search.jobs])
     elif search.jobs:
         _print_jobs(args, rows)
+    _say_what_is_missing(search, limit, look_at, is_by_due_time=is_by_due_time)
+    return EXIT_OK if search.matches else EXIT_NEGATIVE
+
+
+def _say_what_is_missing(
+    search: SearchResult, limit: int, look_at: int | None, *, is_by_due_time: bool
+) -> None:
     is_cut_short = search.looked_at < search.total
     if not search.matches:
         say("no job was found")
@@ -75,7 +82,6 @@ def show_jobs(args: Namespace) -> int:
     if is_cut_short and look_at is not None:
         part = f"{search.looked_at:,}" if is_by_due_time else f"the newest {search.looked_at:,}"
         say(f"searched {part} of {search.total:,}; --look-at searches more")
-    return EXIT_OK if search.matches else EXIT_NEGATIVE
 
 
 def _search_on(find: Callable[..., SearchResult], limit: int) -> SearchResult:
