@@ -68,6 +68,8 @@ def parameter_text(parameter: griffe.Parameter) -> str:
 def default_text(parameter: griffe.Parameter) -> str:
     """The default, with a constant replaced by its value if that is a literal or arithmetic."""
     default = parameter.default
+    if isinstance(default, griffe.ExprCall) and str(default.function) == "_Unset":
+        return str(default.arguments[0])  # The number of a retention setting in `ManagerConfig`.
     if not isinstance(default, griffe.ExprName):
         return str(default)
     try:
