@@ -106,7 +106,8 @@ _SKIPPED = {
     "failure_call": "state <= 'active' and extras ? 'failed_job'",
     "attempted": "attempts_made > 0",
 }
-"""The SQL form of `Scope.is_skipped`. The function `_is_in_scope` has the same conditions."""
+"""The SQL form of `Scope.is_skipped`. The function `_is_in_scope` has the same conditions, and also
+one for `single_call`, which only a change uses."""
 
 _HAS_LABELS = """($4::text is null or name = $4)
   and ($5::text is null or extras->'tags' ? $5)
