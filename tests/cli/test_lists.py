@@ -9,6 +9,7 @@ import pytest
 from bunqueue_py import Backoff, Queue, QueueManager
 from bunqueue_py.cli.commands import job_list
 from tests.support.commands import clock_in_the_past, run_command
+from tests.support.failing import dead_letter
 
 LONG_NAME = "shop.billing.tasks.send_subscription_reminder"
 
@@ -55,6 +56,15 @@ def test_states_have_the_words_of_status_except_in_json(run, owner):
     assert sorted(column(run("jobs")[1], "state")) == ["cancelled", "later", "running", "waiting"]
     states = sorted(job["state"] for job in json.loads(run("jobs", "--json")[1]))
     assert states == ["active", "cancelled", "prioritized", "waiting-children"]
+
+
+def test_cancelled_jobs_are_listed_apart_from_dead_letters(run, owner):
+    dead = dead_letter(owner)
+    cancelled = owner.push("q")
+    cancelled.cancel()
+    for state, job in (("cancelled", cancelled), ("dead", dead)):
+        listed = json.loads(run("jobs", "--state", state, "--json")[1])
+        assert [each["id"] for each in listed] == [job.id]
 
 
 def test_later_jobs_come_by_due_time(run, owner):

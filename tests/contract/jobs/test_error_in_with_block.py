@@ -111,3 +111,16 @@ def test_runs_that_are_never_ended_here_are_forgotten(manager, monkeypatch):
         manager.pull("q", owner="first")
         manager.release_owner("first")
     assert len(manager._pulled) <= 4
+
+
+@pytest.mark.engine_independent
+def test_after_a_restart_the_other_pulled_jobs_run_first(path):
+    with pytest.raises(ValueError, match="bad"), QueueManager(path) as manager:
+        bad, *others = (manager.push("q", backoff=3600) for _ in range(3))
+        manager.pull_batch("q", 3)
+        raise ValueError("bad")
+    with QueueManager(path) as manager:
+        failed = manager.get_job(bad.id)
+        assert (failed.state, failed.attempts_made) == ("delayed", 1)
+        pulled = [(job.id, job.attempt) for job in manager.pull_batch("q", 3)]
+        assert pulled == [(job.id, 1) for job in others]

@@ -127,6 +127,18 @@ def test_dead_letters_count_towards_the_alarm_but_not_the_limit():
         assert h.manager.health().ok
 
 
+@pytest.mark.differs_on("postgres", "Backlog", reason="its jobs are not held in memory")
+def test_the_log_of_a_dead_letter_counts_towards_the_alarm():
+    with Harness(config=ManagerConfig(backlog_alarm_bytes=20_000)) as h:
+        h.manager.push("q", attempts=1)
+        run = h.manager.pull("q")
+        for _ in range(3):
+            run.log("x" * 9_000)
+        assert h.manager.health().ok
+        h.manager.fail(run, "no")
+        assert "and dead letters" in " ".join(h.manager.health().problems)
+
+
 @pytest.mark.slow
 def test_health_reports_more_than_ten_thousand_dead_letters(h):
     cause = h.manager.push("cause")
