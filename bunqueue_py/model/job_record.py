@@ -14,7 +14,7 @@ from typing import Any, Generic, NamedTuple, Protocol
 
 from typing_extensions import TypeVar
 
-from bunqueue_py.model.cancel import Cancellation
+from bunqueue_py.model.cancel import Cancellation, Holder
 from bunqueue_py.model.deduplication import AnyDedupPolicy
 from bunqueue_py.model.failure import CANCELLED_REASONS, Failure
 from bunqueue_py.model.links import Links, LinksRow, links_from
@@ -54,6 +54,26 @@ class IllegalTransition(RuntimeError):
     """A state change that no job can make. This is a bug in the library."""
 
 
+class Silence(NamedTuple):
+    """The time since the renewal that made a lease last until `expires_ms`. Up to `checked_ms`, the
+    engine has been running for `counted_ms` of that time."""
+
+    expires_ms: int
+    checked_ms: int
+    counted_ms: int
+
+
+class RunLock(NamedTuple):
+    """What is stored of a run of a connected process, so that the run can continue under the next
+    owner of the file. `worker` is the `Holder.number`, or `None` for a pulled job."""
+
+    token: str
+    process: int
+    owner: str | None
+    worker: int | None
+    lease_ms: int | None
+
+
 @dataclass(slots=True, init=False, repr=False, eq=False)
 class Delivery(Generic[QueueT]):
     """One run of a job, handed to a worker.
@@ -62,6 +82,7 @@ class Delivery(Generic[QueueT]):
     - `owner`: its lock owner, the name of its worker.
     - `lease_ms`, `expires_ms`: length and end of its lock; `None` if it was pulled without one.
     - `deadline_ms`: the time of its entry in the shard's deadlines. A renewed lease expires later.
+    - `process`: the number of the connected process that holds it, or 0.
     - `begun`: whether its handler was called. The only field that may be set without the lock.
 
     These are set only where they are needed:
@@ -69,8 +90,8 @@ class Delivery(Generic[QueueT]):
     - `beat_ms`, `suspected_ms`: without a lock, the last heartbeat, and since when the stall check
       has suspected the run (`None`: it does not).
     - `before_ms`: when the previous run of the job started.
-    - `spared`: after a freeze of the process, how often the lease was extended without a heartbeat
-      in between, and until when.
+    - `silence`: after the lease of a worker has run out, how long that worker has been silent.
+    - `unlisted_ms`: since when the heartbeats of its process have left it out.
     - `saved_report`: the run's last report of progress.
     """
 
@@ -79,14 +100,16 @@ class Delivery(Generic[QueueT]):
     before_ms: int
     cancellation: Cancellation
     saved_report: tuple[object, ...]
-    spared: tuple[int, int]
+    silence: Silence
     suspected_ms: int | None
+    unlisted_ms: int | None
 
     record: JobRecord[QueueT]
     token: str
     owner: str | None
     lease_ms: int | None
     expires_ms: int | None
+    process: int
     begun: bool
     timeout_ms: int | None
 
@@ -108,9 +131,18 @@ def new_delivery(
     delivery.owner = owner
     delivery.lease_ms = lease_ms
     delivery.expires_ms = delivery.deadline_ms = expires_ms
+    delivery.process = 0
     delivery.begun = begun
     delivery.timeout_ms = None
     return delivery
+
+
+def lock_of(delivery: Delivery) -> RunLock:
+    """Returns what is stored of the run."""
+    owner = delivery.owner
+    worker = owner.number if isinstance(owner, Holder) else None
+    name = None if owner is None else str(owner)
+    return _new(RunLock, (delivery.token, delivery.process, name, worker, delivery.lease_ms))
 
 
 def named_queue(name: str) -> NamedQueue:
@@ -543,7 +575,11 @@ class JobExtras:
 
 
 class ExtrasRow(NamedTuple):
-    """An immutable copy of a `JobExtras`, for snapshots and storage."""
+    """An immutable copy of a `JobExtras`, for snapshots and storage.
+
+    - `last_run`: the last entry of `retired`.
+    - `lock`: only in the stored row of a job that a connected process holds.
+    """
 
     by_wall_clock: bool = False
     attempts: tuple[AttemptRow, ...] = ()
@@ -563,6 +599,8 @@ class ExtrasRow(NamedTuple):
     lost_unstarted: bool = False
     failed_job: str | None = None
     refused_ms: int | None = None
+    last_run: tuple[str, bool] | None = None
+    lock: RunLock | None = None
     unknown: tuple[tuple[str, Any], ...] = ()
 
 
@@ -597,6 +635,8 @@ def extras_row(extras: JobExtras, *, anew: bool = False) -> ExtrasRow:
             extras.lost_unstarted,
             extras.failed_job,
             extras.refused_ms,
+            extras.retired[-1] if extras.retired else None,
+            None,
             extras.unknown,
         ),
     )
@@ -633,10 +673,12 @@ def extras_from(row: ExtrasRow, max_timeline: int) -> JobExtras:
         extras.lost_unstarted,
         extras.failed_job,
         extras.refused_ms,
+        last_run,
+        _,
         extras.unknown,
     ) = row
     extras.common = extras.dead_letter = extras.progress_event_ms = extras.steps = None
-    extras.retired = ()
+    extras.retired = () if last_run is None else (last_run,)
     extras.timeline = timeline[-max_timeline:] if isinstance(timeline, tuple) else timeline
     extras.links = None if links is None else links_from(links)
     if dead_letter is not None:
@@ -649,6 +691,12 @@ def links_of(record: JobRecord) -> Links | None:
     """The record's links to other jobs; `None` if it has none."""
     extras = record.extras
     return None if extras is None else extras.links
+
+
+def previous_token(record: JobRecord) -> str | None:
+    """Returns the token of the job's latest run that has ended without completing the job."""
+    extras = record.extras
+    return extras.retired[-1][0] if extras is not None and extras.retired else None
 
 
 def follows_dependency(record: JobRecord) -> bool:

@@ -164,7 +164,7 @@ class Everywhere(Trap):
 @pytest.mark.parametrize(
     "call",
     [
-        lambda state: persist_module.close_shards(state, bool),
+        persist_module.close_shards,
         lambda state: persist_module.collect(state, list),
     ],
 )

@@ -1,6 +1,6 @@
 """A process that shares a file: adds jobs, works on them, or does nothing but own the file.
 
-`share_child.py PATH BOOKS ROLE SECONDS PATIENCE`. It writes lines to `BOOKS/<pid>`, each at once:
+`share_child.py PATH BOOKS ROLE SECONDS`. It writes lines to `BOOKS/<pid>`, each at once:
 `accepted ID`, `began ID`, `ended ID`, `acked ID`, `tick ID` for a run of the schedule, and
 `changed ID` or `removed ID` for a job of the queue `parked`, which has no worker. It closes its
 manager when the file `BOOKS.<pid>.close` appears: Windows has no SIGTERM that can be handled.
@@ -15,14 +15,14 @@ from pathlib import Path
 from typing import Any
 
 from bunqueue_py import FlowNode, FlowProducer, Queue, QueueManager, StorageError, Worker
-from bunqueue_py.engines.shared.owner import takeover
 
 QUEUE = "jobs"
+LOCK_DURATION_S = 1
+"""A job whose claim was not answered waits this long for another worker."""
 
 
 def main() -> None:
-    path, books, role, seconds, patience = sys.argv[1:]
-    takeover.REPORT_TIMEOUT_S = float(patience) or takeover.REPORT_TIMEOUT_S
+    path, books, role, seconds = sys.argv[1:]
     book = os.open(Path(books) / str(os.getpid()), os.O_CREAT | os.O_APPEND | os.O_WRONLY)
 
     def note(what: str, job_id: str) -> None:
@@ -57,7 +57,7 @@ def main() -> None:
         if role != "idle":
             note("accepted", jobs.add("job").id)
         print("ready", flush=True)
-        if role in ("add", "add once"):
+        if role.startswith("add"):
             while not must_close():
                 began = time.monotonic()
                 note("accepted", jobs.add("job").id)
@@ -67,11 +67,11 @@ def main() -> None:
                 for job in (flow.job, flow.children[0].job):
                     note("accepted", job.id)
                 change_parked_jobs()
-                time.sleep(0.001 if not float(seconds) else 0.1)
+                time.sleep(0.1 if float(seconds) or role == "add slowly" else 0.001)
                 if role == "add once":
                     wait()
         elif role == "work":
-            with Worker(jobs, handler, concurrency=4, lock_duration=30) as worker:
+            with Worker(jobs, handler, concurrency=4, lock_duration=LOCK_DURATION_S) as worker:
                 worker.on("completed", lambda job, result: note("acked", job.id))
                 wait()
         else:

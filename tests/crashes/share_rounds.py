@@ -60,9 +60,8 @@ def await_ready(child: subprocess.Popen[str]) -> None:
     child.stdout.close()
 
 
-def play(folder: Path, seed: int, patience: float = 0, only: str | None = None) -> Books:
+def play(folder: Path, seed: int, only: str | None = None) -> Books:
     """One round: who ends, how, and what the others do then, follow from the seed.
-    `patience`: the seconds for which a new owner waits for reports; 0: as usual.
     `only`: how the process ends, whatever the seed says."""
     dice = random.Random(seed)
     path, books = folder / f"{seed}.db", folder / f"books{seed}"
@@ -72,10 +71,10 @@ def play(folder: Path, seed: int, patience: float = 0, only: str | None = None) 
     who, seconds = WHO[seed % len(WHO)], dice.choice(HANDLERS_S)
     children: list[subprocess.Popen[str]] = []
     try:
-        children.append(start(path, books, "idle", seconds, patience))
+        children.append(start(path, books, "idle", seconds))
         await_ready(children[0])
         for role in ("work", dice.choice(ADDERS)) * 2:
-            children.append(start(path, books, role, seconds, patience))
+            children.append(start(path, books, role, seconds))
         for child in children[1:]:
             await_ready(child)
         how = "kill" if who == "all" else only or how
@@ -107,7 +106,7 @@ def end_some(
         owner = next((c for c in others if c.pid == owner_of(path)), others[0])
     if who == "all":
         kill_together(children, ended)
-        children.append(start(path, books, "work", 0, 0))
+        children.append(start(path, books, "work", 0))
         await_ready(children[-1])
     else:
         end({"owner": owner, "adder": others[1], "worker": others[0]}[who], how, books, ended)

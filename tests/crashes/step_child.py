@@ -17,7 +17,6 @@ from functools import partial
 from uuid import uuid4
 
 from bunqueue_py import FlowNode, ManagerConfig, QueueManager, Worker, current_job, steps
-from bunqueue_py.engines.shared.owner import takeover
 
 LEDGER, VERSION, BANK = "STEP_ROUNDS_LEDGER", "STEP_ROUNDS_VERSION", "STEP_ROUNDS_BANK"
 """Variables of the environment, which handler processes inherit. `BANK` is the address of a
@@ -242,10 +241,6 @@ def main(storage, role):
     logging.disable(logging.WARNING)
     options = {} if storage.startswith("postgresql:") else {"share": True}
     manager, driver = QueueManager(storage, config=CONFIG, **options), os.getppid()
-    # Let a new owner wait for reports without a limit. A process that reports late loses its locks,
-    # and may then repeat a step. The limit is raised only after the manager has opened, because the
-    # opening would wait this long for processes that were killed with the owner.
-    takeover.REPORT_TIMEOUT_S = NEVER
     for n, _ in enumerate(send(manager) if role == "sender" else work(manager, role)):
         if n == 0:
             note("ready")

@@ -98,9 +98,7 @@ def test_no_job_is_lost_or_run_twice_when_a_process_sharing_the_file_exits(
     tmp_path: Path, slow_rounds: Callable[[int, int], int], part: int
 ) -> None:
     for seed in range(part, slow_rounds(5, 200), 5):
-        # On a busy machine, a process may need more than the default second to report its runs to
-        # the new owner.
-        found = play_shared(tmp_path, seed, patience=5)
+        found = play_shared(tmp_path, seed)
         print(f"seed {seed}: {found}")
         assert found.accepted
         assert not found.lost

@@ -17,6 +17,7 @@ from bunqueue_py.engines.shared.owner.server import Server
 from bunqueue_py.engines.shared.owner.takeover import Takeover
 from bunqueue_py.engines.shared.protocol import PROTOCOL, Greeting, this_process
 from bunqueue_py.storage.sqlite.database import VERSION as SCHEMA
+from bunqueue_py.storage.sqlite.presence import new_process_number
 from bunqueue_py.storage.sqlite.writer import Writer
 from bunqueue_py.testing import Harness
 from tests.support.checks import check, is_open
@@ -95,12 +96,19 @@ class _ConnectedEngine(SharedEngine):
         config, path = owner.state.config, owner.state.storage.real_path
         super().__init__(manager, config, owner.clock, lambda _: None, threaded=owner.runs_threads)
         self.owner = owner
-        takeover = Takeover(owner.state, [], 0)
+        takeover = Takeover(owner.state, 0)
         takeover.end()
         self.server = Server(owner, path, takeover)
         self.server.start()
         greeting = Greeting(
-            PROTOCOL, "", SCHEMA, config.serializer.name, os.getpid(), 0, this_process()
+            PROTOCOL,
+            "",
+            SCHEMA,
+            config.serializer.name,
+            os.getpid(),
+            0,
+            this_process(),
+            new_process_number(),
         )
         self.calls.use(SocketLink(path, greeting, self.take_notice, id, TIMEOUT))
         (self.peer,) = self.server._peers.values()

@@ -10,7 +10,7 @@ import pytest
 
 from bunqueue_py import BunqueueError, Deduplication, FlowNode, Repeat, Tasks
 from bunqueue_py.engines.interface import ClaimSpec
-from bunqueue_py.engines.memory.ops.stall_detection import end_runs_of_process, extend_leases
+from bunqueue_py.engines.memory.ops.processes import end_runs_of_dead
 from bunqueue_py.engines.memory.ops.workers import _emit_worker_event
 from tests.support.checks import break_off
 from tests.support.internals import memory_engine
@@ -48,14 +48,13 @@ def starts_of_prefetched_jobs(world: World) -> Verb:
 
 
 @scenario
-def a_process_that_freezes_and_dies(world: World) -> Verb:
+def a_process_that_dies(world: World) -> Verb:
     world.hold(attempts=1)
     world.hold(attempts=2)
     state = memory_engine(world.manager).state
 
     def verb() -> None:
-        extend_leases(state, lambda token: True, 10_000)
-        end_runs_of_process(state, lambda token: True, "the process has died")
+        end_runs_of_dead(state, 0, "the process has died")
 
     return verb
 

@@ -80,9 +80,8 @@ def test_a_close_requeues_a_batch_although_the_next_owner_refuses_one_token(path
         with Worker(queue, lambda jobs: list(map(gate, jobs)), batch=batch, **LONG_LOCK) as worker:
             gate.await_begun()
             owner.cancel(ended.id)
-            connected = manager.backend
             owner.close()
-            until(lambda: manager.backend is not connected, "the takeover")
+            until(lambda: manager._sharing._owned, "the takeover")
             ended.retry()
             assert manager.pull(queue, timeout=TIMEOUT) == ended
             worker.close(force=True)

@@ -168,7 +168,8 @@ class _Copy:
         with closing(stored_jobs(connection, RowDecoder(state.options.default), path)) as jobs:
             recovered = Recovered(self._clean, jobs, metadata)
             self.retention = stored_retention(recovered)
-            restore(state, recovered)
+            recover = restore(state, recovered)
+        recover()
         for (job_id,) in connection.execute("SELECT id FROM jobs"):
             # recovery deletes a job whose last run was lost, if failed jobs are not kept
             if job_id not in state.index and state.tombstones.get(job_id) is None:

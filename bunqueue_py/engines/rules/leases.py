@@ -9,5 +9,8 @@ A lease or timeout that is extended for this reason has at least this time left,
 duration if that is shorter."""
 
 MAX_EXTENSIONS = 3
-"""How many times in a row the scheduler thread gives leases extra time because of an outage or a
+"""How many times in a row the scheduler thread gives runs extra time because of an outage or a
 freeze."""
+
+FROZEN_AFTER_MS = 500
+"""If a timer fires later than this, its process counts as having been frozen while it ran."""

@@ -25,6 +25,7 @@ from bunqueue_py import (
 from bunqueue_py.engines.memory.maintenance import LatePasses, check_deadlines
 from bunqueue_py.engines.runtime.alarms import Alarm
 from bunqueue_py.engines.runtime.loop import MaintenanceLoop, MaintenanceTask, PassResult
+from bunqueue_py.model.cancel import Holder
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import check
 from tests.support.internals import claim_with_prefetch, memory_engine
@@ -119,13 +120,12 @@ def test_the_error_of_a_pulled_jobs_expired_lock_names_ack(
     )
 
 
-@pytest.mark.not_on("postgres", reason="a killed worker leaves the same error there")
-def test_the_error_of_a_workers_expired_lock_names_the_gil(h):
+def test_the_error_of_a_workers_expired_lock_names_the_worker(h):
     job = h.queue("q").add("n", attempts=1)
     h.worker("q", lambda job: h.hang())
     h.run_until_idle()
     h.expire_lock(job)
-    assert "holds the GIL" in job.refresh().error
+    assert job.refresh().error.startswith("the lock of worker-")
 
 
 def test_a_heartbeat_keeps_the_run_alive_even_after_it_is_suspected(
@@ -446,7 +446,7 @@ def test_a_late_pass_extends_locks_and_ends_no_run(
     queue.add("n")
     job = pulled(manager)
     clock.advance(seconds=40)  # This simulates a freeze, during which the lock expires at 30 s.
-    late = LatePasses()
+    late = LatePasses(5_000)
     report = late_tick(manager, late, 10)
     assert report == PassResult(1, clock.timeline_ms()), "the next pass follows at once"
     late_tick(manager, late, 0)
@@ -469,7 +469,7 @@ def test_a_lock_that_is_not_renewed_after_a_late_pass_is_lost(
     queue.add("n")
     job = pulled(manager)
     clock.advance(seconds=40)
-    late_tick(manager, LatePasses(), 10)
+    late_tick(manager, LatePasses(5_000), 10)
     go(manager, clock, seconds=5)
     assert job.refresh().stall_count == 1
 
@@ -483,7 +483,7 @@ def test_a_late_pass_extends_no_lock_beyond_its_duration(
     old, fresh = pulled(manager, lock_duration=2), pulled(manager, lock_duration=100)
     clock.advance(hours=1)
     manager.heartbeat(fresh)
-    late_tick(manager, LatePasses(), 3598)
+    late_tick(manager, LatePasses(5_000), 3598)
     go(manager, clock, seconds=1, milliseconds=999)
     assert old.refresh().state is JobState.ACTIVE
     go(manager, clock, milliseconds=1)
@@ -501,7 +501,7 @@ def test_a_late_pass_suspects_no_run_and_drops_suspicions(
     job = unlocked(manager, queue)
     go(manager, clock, seconds=31)
     clock.advance(seconds=14)  # The run was suspected at 30 s, and would be lost at 35 s.
-    late_tick(manager, LatePasses(), 10)
+    late_tick(manager, LatePasses(5_000), 10)
     manager.run_pending()
     assert job.refresh().state is JobState.ACTIVE
     go(manager, clock, seconds=4)
@@ -517,7 +517,7 @@ def test_a_late_pass_extends_timeouts(
     queue.add("n", timeout=60)
     job = pulled(manager, lock_duration=3600)
     clock.advance(seconds=80)
-    late_tick(manager, LatePasses(), 20)
+    late_tick(manager, LatePasses(5_000), 20)
     manager.run_pending()
     assert job.refresh().state is JobState.ACTIVE
     go(manager, clock, seconds=4, milliseconds=999)
@@ -534,7 +534,7 @@ def test_a_late_pass_extends_neither_ttl_nor_retention(
     queue.dlq.configure(max_age=50)
     waiting = queue.add("n", ttl=10, delay=5)
     clock.advance(seconds=40)
-    late = LatePasses()
+    late = LatePasses(5_000)
     report = late_tick(manager, late, 30)
     assert waiting.refresh().state is JobState.WAITING
     assert report.next_due == clock.timeline_ms()
@@ -550,7 +550,7 @@ def test_a_pass_is_late_after_two_and_a_half_seconds(
     queue.add("n")
     job = pulled(manager)
     clock.advance(seconds=30 + late)
-    late_tick(manager, LatePasses(), late)
+    late_tick(manager, LatePasses(5_000), late)
     assert job.refresh().stall_count == judged
 
 
@@ -560,7 +560,7 @@ def test_after_three_late_passes_the_next_one_ends_expired_runs(
 ) -> None:
     queue.add("n")
     job = pulled(manager)
-    late = LatePasses()
+    late = LatePasses(5_000)
     clock.advance(seconds=30)
     for _ in range(3):
         clock.advance(seconds=10)
@@ -575,7 +575,7 @@ def test_after_three_late_passes_the_next_one_ends_expired_runs(
 
 @pytest.mark.engine_independent
 def test_an_on_time_pass_resets_the_count_of_late_passes() -> None:
-    late = LatePasses()
+    late = LatePasses(5_000)
     for start in (0, 100_000, 200_000):
         for n in range(3):
             assert late.should_extend_deadlines(9_000, start + n * 10_000) is True
@@ -591,7 +591,7 @@ def test_a_late_pass_over_thousands_of_runs_misses_none(clock: VirtualClock) -> 
             manager.push_batch(name, [("n", n) for n in range(1500)])
             manager.pull_batch(name, 1500)
         clock.advance(seconds=60)
-        late = LatePasses()
+        late = LatePasses(5_000)
         assert late_tick(manager, late, 30).done == 6000
         late_tick(manager, late, 0)
         assert manager.counts().active == 6000
@@ -687,138 +687,43 @@ def test_a_timer_that_is_due_when_it_is_set_does_not_make_a_pass_late(clock: Vir
         assert job.refresh().failed_reason == "ttl_expired"
 
 
-# -- a short freeze with a short lock --------------------------------------------------------------
+# -- a silent worker -------------------------------------------------------------------------------
 
 
-@pytest.mark.differs_on("postgres", "Frozen processes", reason="other processes carry on")
-@pytest.mark.parametrize(
-    ("lock", "late", "spared"),
-    [
-        (0.6, 0.1, False),
-        (0.6, 0.101, True),
-        (6, 1.0, False),
-        (6, 1.001, True),
-        (0.006, 0.002, True),
-        (15, 2.5, False),
-        (3600, 2.5, False),
-    ],
-)
-def test_a_pass_that_is_late_by_half_a_heartbeat_interval_extends_locks(
-    manager: QueueManager,
-    queue: Queue,
-    clock: VirtualClock,
-    lock: float,
-    late: float,
-    spared: bool,
+def claim_as_worker(manager: QueueManager, *, holds: bool) -> Job:
+    holder = Holder("w")
+    (run,) = claim_with_prefetch(manager.backend, "q", 1, holder=holder, timeout_ms=0)
+    holder.held_tokens = lambda: {run.token} if holds else set()
+    return run
+
+
+@pytest.mark.engine_independent
+@pytest.mark.parametrize(("holds", "kept_for"), [(True, 1800), (False, 5)])
+def test_a_worker_without_heartbeats_keeps_a_job_that_it_holds_for_half_an_hour(
+    clock: VirtualClock, holds: bool, kept_for: int
 ) -> None:
-    """The freeze that delayed the pass has also delayed the heartbeat. A lock of L seconds is
-    renewed every L/3 seconds."""
-    queue.add("n")
-    job = pulled(manager, lock_duration=lock)
-    clock.advance(seconds=lock + late)
-    late_tick(manager, LatePasses(), late)
-    check(manager)
-    assert job.refresh().stall_count == (not spared)
-    if spared:
-        assert manager.heartbeat(job)
+    with QueueManager(clock=clock, background=False) as manager:
+        manager.push("q")
+        run = claim_as_worker(manager, holds=holds)
+        clock.advance(hours=3)  # The whole process is frozen, which does not count.
+        manager.run_pending()
+        for _ in range(kept_for - 1):
+            go(manager, clock, seconds=1)
+        assert run.refresh().state is JobState.ACTIVE
+        go(manager, clock, seconds=1)
+        assert run.refresh().stall_count == 1
+        assert ("raise worker_removed_after" in run.error) == holds
 
 
 @pytest.mark.differs_on("postgres", "Frozen processes", reason="other processes carry on")
-@pytest.mark.parametrize(("lock", "more"), [(0.5, 0.499), (9, 4.999)])
-def test_a_lock_is_extended_by_its_duration_but_at_most_five_seconds(
-    manager: QueueManager, queue: Queue, clock: VirtualClock, lock: float, more: float
-) -> None:
-    queue.add("n")
-    job = pulled(manager, lock_duration=lock)
-    clock.advance(seconds=lock + 2)
-    late_tick(manager, LatePasses(), 2)
-    go(manager, clock, seconds=more - 0.001)
-    assert job.refresh().state is JobState.ACTIVE
-    go(manager, clock, milliseconds=1)
-    assert job.refresh().stall_count == 1
-
-
-@pytest.mark.differs_on("postgres", "Frozen processes", reason="other processes carry on")
-def test_late_heartbeats_extend_a_lock_even_in_a_punctual_pass(
+def test_a_short_freeze_extends_no_timeout(
     manager: QueueManager, queue: Queue, clock: VirtualClock
 ) -> None:
-    """If a freeze ends just after a lock has expired, the heartbeat is late but the pass hardly
-    is."""
-    queue.add("n")
-    job = pulled(manager, lock_duration=0.6)
-    clock.advance(seconds=0.6)
-    for behind, stalls in ((0.3, 0), (0.1, 1)):
-        check_deadlines(memory_engine(manager).state, 0, LatePasses(), round(behind * 1000))
-        assert job.refresh().stall_count == stalls
-        clock.advance(seconds=0.599)
-
-
-@pytest.mark.differs_on("postgres", "Frozen processes", reason="other processes carry on")
-def test_a_lock_that_expires_right_after_a_freeze_is_extended_too(
-    manager: QueueManager, queue: Queue, clock: VirtualClock
-) -> None:
-    """The freeze also delayed the heartbeat, which may run after the pass. Locks that were taken or
-    renewed after the freeze expire as usual."""
-    queue.add_bulk([("n", i) for i in range(4)])
-    late = LatePasses()
-    pulled(manager, lock_duration=0.5)
-    clock.advance(seconds=0.3)
-    held, renewed = pulled(manager, lock_duration=0.5), pulled(manager, lock_duration=0.5)
-    clock.advance(seconds=0.49)
-    late_tick(manager, late, 0.29)
-    assert manager.heartbeat(renewed)
-    after = pulled(manager, lock_duration=0.02)
-    clock.advance(seconds=0.02)
-    late_tick(manager, late, 0.003)
-    assert (held.refresh().stall_count, after.refresh().stall_count) == (0, 1)
-    clock.advance(seconds=0.479)
-    late_tick(manager, late, 0)
-    assert (held.refresh().stall_count, renewed.refresh().stall_count) == (1, 0)
-    clock.advance(seconds=0.001)
-    late_tick(manager, late, 0)
-    assert renewed.refresh().stall_count == 1
-
-
-def test_a_freeze_is_forgotten_after_five_seconds(
-    manager: QueueManager, queue: Queue, clock: VirtualClock
-) -> None:
-    late = LatePasses()
-    assert late.freezes(2000, 0, 10_000) == ((10_000, 2000),)
-    assert late.freezes(1, 3, 14_999) == ((14_999, 3), (10_000, 2000))
-    assert late.freezes(0, 0, 15_000) == ((15_000, 0),)
-    assert late.freezes(2501, 0, 15_001) == (), "a freeze above 2.5 s counts as a late pass instead"
-
-
-@pytest.mark.differs_on("postgres", "Frozen processes", reason="other processes carry on")
-def test_a_lock_is_extended_at_most_three_times_between_heartbeats(
-    manager: QueueManager, queue: Queue, clock: VirtualClock
-) -> None:
-    """The bound lets an overloaded machine still find lost jobs. A heartbeat resets the count, so
-    that handlers that repeatedly hold the GIL do not lose their jobs."""
-    queue.add_bulk([("n", i) for i in range(2)])
-    lost, beating = (pulled(manager, lock_duration=0.5) for _ in range(2))
-    late = LatePasses()
-    clock.advance(seconds=0.5)
-    for n in range(12):
-        clock.advance(seconds=0.7)
-        late_tick(manager, late, 0.7)
-        assert (lost.refresh().stall_count, beating.refresh().stall_count) == (int(n > 2), 0)
-        # The engine notices a heartbeat only by a change in the lock's expiry time. So send one in
-        # the same millisecond in which the late tick has extended the lock.
-        assert manager.heartbeat(beating)
-        clock.advance(seconds=0.5)
-
-
-@pytest.mark.differs_on("postgres", "Frozen processes", reason="other processes carry on")
-def test_a_short_freeze_extends_neither_timeouts_nor_runs_without_a_lock(
-    manager: QueueManager, queue: Queue, clock: VirtualClock
-) -> None:
-    """A handler that causes a freeze keeps running during it. A run without a lock has a grace
-    period of 5 s anyway."""
+    """A handler that causes a freeze keeps running during it."""
     queue.add("n", timeout=1)
-    job = pulled(manager, lock_duration=0.5)
+    job = pulled(manager)
     clock.advance(seconds=1.5)
-    late_tick(manager, LatePasses(), 1)
+    late_tick(manager, LatePasses(5_000), 1)
     assert job.refresh().error == "ran longer than its timeout of 1 s"
 
 
@@ -841,21 +746,6 @@ def test_the_background_thread_knows_how_long_a_pass_is_overdue(clock: VirtualCl
     loop.turn()
     assert seen == [3000], "a pass stays overdue while it runs"
     assert loop.behind_ms(clock.timeline_ms()) == 0
-
-
-@pytest.mark.differs_on("postgres", "Frozen processes", reason="other processes carry on")
-def test_a_manager_measures_how_late_its_heartbeats_are(clock: VirtualClock) -> None:
-    with QueueManager(clock=clock, background=False) as manager:
-        manager.push("q", 1)
-        job = pulled(manager, lock_duration=0.6)
-        memory_engine(manager).state.beat_alarm.set(clock.timeline_ms() + 200)
-        clock.advance(seconds=0.6)
-        memory_engine(manager).loop.turn()
-        assert job.refresh().state is JobState.ACTIVE
-        memory_engine(manager).beats.turn()
-        clock.advance(seconds=0.599)
-        memory_engine(manager).loop.turn()
-        assert job.refresh().stall_count == 1
 
 
 # -- an owner's jobs -------------------------------------------------------------------------------

@@ -16,7 +16,7 @@ from bunqueue_py import (
     ManagerConfig,
     ValidationError,
 )
-from bunqueue_py.engines.memory.ops.stall_detection import end_runs_of_process
+from bunqueue_py.engines.memory.ops.processes import end_runs_of_dead
 from tests.support.checks import pass_time
 from tests.support.internals import memory_engine
 
@@ -194,8 +194,8 @@ def test_a_sleep_does_not_requeue_a_job_that_another_worker_has_just_taken(manag
 def test_a_job_that_was_just_acked_is_not_lost_with_its_process(manager, before_lock):
     manager.push("q")
     job = manager.pull("q")
-    with before_lock("end_runs_of_process", lambda: manager.ack(job)):
-        assert end_runs_of_process(memory_engine(manager).state, lambda token: True, "died") == 0
+    with before_lock("change_runs_of", lambda: manager.ack(job)):
+        end_runs_of_dead(memory_engine(manager).state, 0, "died")
     assert manager.get_state(job.id) == "completed"
 
 

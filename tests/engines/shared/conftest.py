@@ -29,9 +29,3 @@ def sharers(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Sharers
     made.joined.close()
     made.second.close()
     made.owner.close()
-
-
-@pytest.fixture(params=[False, True], ids=["current owner", "older owner"])
-def either_owner(request: pytest.FixtureRequest, sharers: Sharers) -> None:
-    """Runs the test with an owner that leaves running jobs active, and one that requeues them."""
-    sharers.requeues_runs = request.param

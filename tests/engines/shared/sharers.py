@@ -19,19 +19,24 @@ from tests.support.internals import memory_engine
 class Survivor(QueueManager):
     """A manager that is connected to an owner in this process, and outlives that owner."""
 
-    def __init__(self, owner: QueueManager, clock: VirtualClock) -> None:
+    def __init__(self, owner: QueueManager, clock: VirtualClock, number: int) -> None:
         self._owner = owner
+        self.number = number
         super().__init__(clock=clock, background=False)
 
     def _make_engine(self, config: Any, clock: Any, *args: Any, **options: Any) -> Any:
         engine = SharedEngine(self, config, clock, lambda _: None, threaded=False)
-        engine.calls.use(MemoryLink(memory_engine(self._owner), engine.take_notice))
+        engine.calls.use(MemoryLink(memory_engine(self._owner), self.number, engine.take_notice))
         return engine
+
+    def connect(self, owner: Any, takeover: Takeover | None = None) -> None:
+        engine = self._engine
+        engine.calls.use(MemoryLink(owner, self.number, engine.take_notice, takeover))
 
 
 class NextOwner(QueueManager):
-    """Opens the file of a dead owner. It collects the survivors' reports before it decides which
-    runs are lost."""
+    """Opens the file of a dead owner, and lets the survivors reconnect. The processes in `frozen`
+    live too, but do not reconnect."""
 
     def __init__(
         self,
@@ -39,21 +44,22 @@ class NextOwner(QueueManager):
         clock: VirtualClock,
         survivors: list[Survivor],
         config: ManagerConfig | None = None,
+        frozen: list[Survivor] = (),
     ) -> None:
         self._survivors = survivors
+        self._frozen = frozen
         super().__init__(path, config=config, clock=clock, background=False)
+        self._takeover.end()
 
     def _make_engine(self, *args: Any, **options: Any) -> Any:
-        return super()._make_engine(*args, **options, before_recovery=self._hear)
-
-    def _hear(self, engine: Any, lost: Any) -> None:
+        engine = super()._make_engine(*args, **options)
+        engine.state.processes.is_present = lambda n: any(n == p.number for p in self._frozen)
         engine.start_writing()
-        takeover = Takeover(engine.state, lost, len(self._survivors))
+        self._takeover = Takeover(engine.state, len(self._survivors))
         for survivor in self._survivors:
-            joined = survivor._engine
-            joined.calls.use(MemoryLink(engine, joined.take_notice, takeover))
-        takeover.wait()
-        takeover.end()
+            survivor.connect(engine, self._takeover)
+        self._takeover.wait()
+        return engine
 
 
 class Sharers:
@@ -65,12 +71,12 @@ class Sharers:
         self._folder = folder
         self._owners = 1
         self.owner = QueueManager(self._path(1), clock=self.clock, background=False)
-        self.joined = Survivor(self.owner, self.clock)
-        self.second = Survivor(self.owner, self.clock)
-        #: The survivors report to a new owner in this order.
+        self.joined = Survivor(self.owner, self.clock, 1)
+        self.second = Survivor(self.owner, self.clock, 2)
+        #: The survivors reconnect to a new owner in this order.
         self.survivors = [self.joined, self.second]
-        #: whether a closing owner stores the survivors' running jobs as waiting, as before 0.17
-        self.requeues_runs = False
+        #: the processes that live, but do not reconnect to a new owner
+        self.frozen: list[Survivor] = []
 
     def _path(self, number: int) -> Path:
         return self._folder / f"{number}.db"
@@ -91,7 +97,10 @@ class Sharers:
         for ending in ("", "-wal", ".recent"):
             if Path(f"{old}{ending}").exists():
                 shutil.copy(f"{old}{ending}", f"{path}{ending}")
-        dead, self.owner = self.owner, NextOwner(path, self.clock, self.survivors, config)
+        dead, self.owner = (
+            self.owner,
+            NextOwner(path, self.clock, self.survivors, config, self.frozen),
+        )
         dead.close()
 
     def close_owner(self) -> None:
@@ -100,9 +109,6 @@ class Sharers:
         for peer in peers:
             peer.notices.drain()
             peer.disconnect()
-        if not self.requeues_runs:
-            engine = memory_engine(self.owner)
-            engine.runs_elsewhere = lambda token: any(peer.holds_token(token) for peer in peers)
         self.owner.close()
 
     def die_after_next_reply(self) -> None:

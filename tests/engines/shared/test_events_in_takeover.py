@@ -49,7 +49,6 @@ def listen(sharers, *types):
         (lambda manager, run: manager.push("q"), ["pushed"]),
     ],
 )
-@pytest.mark.usefixtures("either_owner")
 def test_a_listener_hears_of_a_call_that_another_process_has_resent(sharers, call, expected):
     sharers.joined.push("q", attempts=1)
     run = sharers.joined.pull("q")
@@ -59,7 +58,6 @@ def test_a_listener_hears_of_a_call_that_another_process_has_resent(sharers, cal
     assert [kind for kind, _ in heard()] == expected
 
 
-@pytest.mark.usefixtures("either_owner")
 def test_a_run_that_continues_has_one_active_event_and_keeps_its_timeout(sharers):
     heard = listen(sharers, "active", "failed")
     job = sharers.second.push("q", timeout=60, attempts=1)
@@ -73,7 +71,6 @@ def test_a_run_that_continues_has_one_active_event_and_keeps_its_timeout(sharers
     assert heard() == [("active", job.id), ("failed", job.id)]
 
 
-@pytest.mark.usefixtures("either_owner")
 def test_a_prefetched_job_that_starts_while_there_is_no_owner_has_one_active_event(sharers):
     heard = listen(sharers, "active")
     jobs = sharers.joined.push_batch("q", [("job", n) for n in range(3)])
@@ -86,7 +83,6 @@ def test_a_prefetched_job_that_starts_while_there_is_no_owner_has_one_active_eve
     assert heard() == [("active", job.id) for job in jobs]
 
 
-@pytest.mark.usefixtures("either_owner")
 def test_a_prefetched_job_that_is_released_in_a_takeover_has_no_active_event(sharers):
     heard = listen(sharers, "active", "released")
     sharers.joined.push_batch("q", [("job", n) for n in range(2)])

@@ -21,7 +21,6 @@ def is_held_after(sharers, run, seconds):
     ("pulled_for", "extensions", "held_for"),
     [(3, [600], 600), (None, [600], 600), (5, [600, 20], 20), (30, [1], 5)],
 )
-@pytest.mark.usefixtures("either_owner")
 def test_a_new_owner_keeps_the_last_duration_of_a_lock(
     sharers, is_orderly, pulled_for, extensions, held_for
 ):
@@ -36,7 +35,6 @@ def test_a_new_owner_keeps_the_last_duration_of_a_lock(
     assert not is_held_after(sharers, run, 2)
 
 
-@pytest.mark.usefixtures("either_owner")
 def test_the_only_job_of_a_group_continues_after_an_orderly_restart(sharers):
     sharers.joined.push("q", group="acme")
     run = sharers.joined.pull("q")

@@ -14,7 +14,8 @@ from tests.support.type_errors import run_mypy
 PROGRAM = """
 from bunqueue_py.engines.operations import Operations
 from bunqueue_py.engines.shared.connected.calls import OwnerCalls
-from bunqueue_py.engines.shared.owner.handlers import PeerRuns, PeerWorkers
+from bunqueue_py.engines.shared.owner.handlers import PeerWorkers
+from bunqueue_py.engines.shared.owner.runs import PeerRuns
 from bunqueue_py.engines.shared.protocol import Claim, Notice, Request, RunRevoked, message
 
 

@@ -79,7 +79,6 @@ def test_a_closing_owner_requeues_only_the_prefetched_jobs_that_have_not_started
 
 
 @pytest.mark.parametrize("group", [None, "acme"])
-@pytest.mark.usefixtures("either_owner")
 def test_a_run_that_is_released_after_a_restart_keeps_its_position(sharers: Sharers, group) -> None:
     jobs = sharers.joined.push_batch("q", [JobSpec(name, group=group) for name in "ab"])
     run = sharers.joined.pull("q")

@@ -17,12 +17,12 @@ from bunqueue_py._util.loggers import get_logger
 from bunqueue_py.engines.interface import FinishAckAndClaim
 from bunqueue_py.engines.operations import Operations, Replay
 from bunqueue_py.engines.rules.errors import closed_error
-from bunqueue_py.engines.rules.leases import MIN_LEFT_MS
 from bunqueue_py.engines.shared.codec import Codec
 from bunqueue_py.engines.shared.connected.slow_owner import SlowOwnerCheck
 from bunqueue_py.engines.shared.ipc.channel import PROMPTLY, Connection, LateReply, OwnerSilent
 from bunqueue_py.engines.shared.ipc.transport import Disconnected, NotSent
-from bunqueue_py.engines.shared.owner.handlers import PeerChanges, PeerRuns
+from bunqueue_py.engines.shared.owner.handlers import PeerChanges
+from bunqueue_py.engines.shared.owner.runs import PeerRuns
 from bunqueue_py.engines.shared.protocol import (
     AckedAndClaimed,
     Claim,
@@ -34,6 +34,7 @@ from bunqueue_py.engines.shared.protocol import (
     WorkerReport,
     as_resent,
 )
+from bunqueue_py.engines.values import FailResult
 from bunqueue_py.errors import (
     BacklogFullError,
     BunqueueError,
@@ -45,13 +46,12 @@ from bunqueue_py.errors import (
     ValidationError,
 )
 from bunqueue_py.job import Job
-from bunqueue_py.model.rows import ATTEMPTS_MADE, STARTED
 from bunqueue_py.types import Outcome
 
 _log = get_logger("bunqueue_py.share")
 
 _POLL_S = 0.02
-_NO_RUN = None, None
+_NO_RUN = None, False
 _NO_OWNER = "its owner has exited, and no process with share=True has finished loading it"
 _IN_DOUBT = (
     "the process that owned the shared file exited during this call, which may have taken effect: "
@@ -93,19 +93,29 @@ Reply = tuple[bool, Any]
 
 class PendingCall:
     """A change that is kept for resending until an owner has answered it. `adds` says whether the
-    call adds jobs, and `runs` are the runs that the call ends."""
+    call adds jobs."""
 
-    __slots__ = ("adds", "claims", "is_in_doubt", "link", "message", "overdue", "reply", "runs")
+    __slots__ = (
+        "adds",
+        "claims",
+        "ends_run",
+        "is_in_doubt",
+        "message",
+        "overdue",
+        "reply",
+        "started",
+    )
 
     def __init__(self, message: Packed, *, adds: bool) -> None:
         self.adds = adds
         #: whether the call is an `ack_and_claim`
         self.claims = False
-        #: the link over which `_deliver` has last sent the call
-        self.link: Link | None = None
         #: The message is packed at once, since the caller may change its objects after a timeout.
         self.message = message
-        self.runs: list[Run] = []
+        #: whether the call ends a run that this process held
+        self.ends_run = False
+        #: the tokens of the started runs that the call ends
+        self.started: list[str] = []
         self.reply: Reply | None = None
         #: whether an owner may have made the change, and has exited without a reply
         self.is_in_doubt = False
@@ -120,8 +130,8 @@ class OwnerCalls:
     owner exits, only the unanswered calls are in doubt. `repeatable`, `resent`, `once` and
     `best_effort` differ in what happens to such a call.
 
-    `find` looks for the next owner on a separate thread and passes the link to `use`, which reports
-    this process's runs and resends the unanswered calls.
+    `find` looks for the next owner on a separate thread and passes the link to `use`, which resends
+    the unanswered calls.
     """
 
     def __init__(self, codec: Codec, find: Callable[[], None], timeout_s: float) -> None:
@@ -146,15 +156,14 @@ class OwnerCalls:
         #: The `best_effort` calls that a frozen owner has not taken yet, oldest first. While there
         #: are any, a thread keeps trying to send them.
         self._unsent: deque[tuple[Link, Request[Any]]] = deque()
-        #: the link over which this process has last reported its runs
-        self._reported_to: Link | None = None
+        self.had_owner = False
         #: why the last attempt to connect to an owner, or to open the file, failed
         self.problem: str | None = None
-        #: The started runs, by token. These are reported to the next owner; unstarted runs are not.
+        #: The started runs, by token. See `PeerRuns.resume_runs` for why they are remembered.
         self._runs: dict[str | None, Run] = {}
-        #: by token, the claimed jobs that have not started. An entry has a link only if `begin`
+        #: by token, the claimed jobs that have not started. The flag says whether `begin`
         #: must notify the owner, because the `active` event has a listener
-        self._unstarted: dict[str | None, tuple[Run, Link | None]] = {}
+        self._unstarted: dict[str | None, tuple[Run, bool]] = {}
         self._slow_owner = SlowOwnerCheck(codec.pack(Request(PeerChanges.ping).values()))
         self.closed = False
         #: `use` calls this function with each new link. The function may send only with `ask`: any
@@ -212,27 +221,27 @@ class OwnerCalls:
                     return
 
     def use(self, link: Link) -> None:
-        """Switches to that owner: reports the runs, resends the unanswered calls, then lets new
-        calls through. Raises `Disconnected` if the owner has exited meanwhile."""
+        """Switches to that owner: resends the unanswered calls, and then lets new calls
+        through. Raises `Disconnected` if the owner has exited meanwhile."""
         with self._lock:
-            is_awaited = self._reported_to is not None
-            self._reported_to = link
-            self._unstarted.clear()
-            runs = list(self._runs.values())
+            is_awaited, self.had_owner = self.had_owner, True
+            runs = [*self._runs.values(), *(run for run, _ in self._unstarted.values())]
+            started = [run.token for run in self._runs.values()]
             # Resend the calls that add jobs or end runs before the owner hands out jobs. Otherwise
             # a job that the old owner added could run and be deleted, and the resent call would add
             # it again. Other calls are not urgent, so their callers resend them.
             unsettled = (*self._unjournaled, *self._pending)
-            calls = list(call for call in unsettled if call.adds or call.runs)
-        self.ask(link, Request(PeerRuns.adopt, runs, [run for call in calls for run in call.runs]))
+            calls = list(call for call in unsettled if call.adds or call.ends_run)
+        started += [token for call in calls for token in call.started]
+        self.ask(link, Request(PeerRuns.resume_runs, runs, started))
         for call in calls:
             with suppress(ValidationError):  # The message is too long. Its caller gets that error.
                 self._note_reply(call, link.call(as_resent(call.message), waits=inf))
         with self._introducing:
             self.on_new_owner(link)
-            # The new owner counts only the reports of processes that had an earlier owner.
+            # The new owner waits only for the processes that had an earlier owner.
             if is_awaited:
-                self.ask(link, Request(PeerRuns.end_report))
+                self.ask(link, Request(PeerRuns.note_reconnected))
             with self._lock:
                 self._link = link
                 self.problem = None
@@ -315,7 +324,7 @@ class OwnerCalls:
         waits: float,
         cancelled: Callable[[], bool],
     ) -> list[Job]:
-        """Claims jobs and remembers their runs for the next owner. Only the first job counts as
+        """Claims jobs and remembers their runs. Only the first job counts as
         started, unless `claim.start_all` is set. `reports` is called for each attempt."""
         while True:
             try:
@@ -325,8 +334,8 @@ class OwnerCalls:
                 jobs, wants_begin = self._ask(link, request, waits=waits)
                 if unjournaled:
                     self._note_journaled(unjournaled)
-                if self._remember_runs(link, claim, jobs, wants_begin):
-                    return jobs
+                self._remember_runs(claim, jobs, wants_begin)
+                return jobs
             except _Cancelled:
                 return []
             except Disconnected:
@@ -359,63 +368,44 @@ class OwnerCalls:
             outcomes, problem, jobs, wants_begin = _result(
                 request, *(reply or self.deliver(call, ends))
             )
-            if jobs and not self._remember_runs(call.link, claim, jobs, wants_begin):
-                jobs = []
+            if jobs:
+                self._remember_runs(claim, jobs, wants_begin)
             return outcomes, problem, jobs
 
         is_answered = on_loop and self._deliver_promptly(call, ends)
         return is_answered, finish
 
-    def _remember_runs(
-        self, link: Link | None, claim: Claim, jobs: list[Job], wants_begin: bool
-    ) -> bool:
-        """Remembers the runs of claimed jobs, to report them to the next owner. Returns False if
-        this process has already reported to a new owner without these runs. That owner treats them
-        as lost, so they must not start."""
-        terms = claim.lease_ms, claim.holder, claim.holder_number
+    def _remember_runs(self, claim: Claim, jobs: list[Job], wants_begin: bool) -> None:
         is_started = True
         with self._lock:
-            if self._reported_to is not link:
-                return False
             for job in jobs:
-                fields = job._id, job.token, *terms, job._row[STARTED], job._row[ATTEMPTS_MADE]
-                run = tuple.__new__(Run, fields)  # This takes half the time of calling `Run`.
+                # This takes half the time of calling `Run`.
+                run = tuple.__new__(Run, (job._id, job.token, claim.holder_number))
                 if is_started:
                     self._runs[job.token] = run
                 else:
-                    self._unstarted[job.token] = run, link if wants_begin else None
+                    self._unstarted[job.token] = run, wants_begin
                 is_started = claim.start_all
-        return True
 
     def begin(self, job_id: str, token: str | None) -> bool:
         """Marks a claimed job as started. Returns whether this process still holds it."""
         with self._lock:
-            run, link = self._unstarted.pop(token, _NO_RUN)
+            run, wants_begin = self._unstarted.pop(token, _NO_RUN)
             if run is None:
                 return False
             self._runs[token] = run
-        if link is not None:
-            with suppress(Disconnected):  # The next owner will adopt the run.
+        if wants_begin and (link := self._link) is not None:
+            with suppress(Disconnected):  # `use` tells the next owner of the start.
                 if not self.ask(link, Request(PeerRuns.begin, job_id, run.token)):
                     self.run_ended(run.token)
                     return False
         return True
 
-    def note_lease(self, job_id: str, token: str | None, lease_ms: int) -> None:
-        """Sets the lease that the next owner gives the run, if this process holds the run. A short
-        lease is lengthened, because it cannot be renewed until the takeover has ended."""
-        with self._lock:
-            run = self._runs.get(token)
-            if run is not None and run.job_id == job_id:
-                self._runs[token] = run._replace(lease_ms=max(lease_ms, MIN_LEFT_MS))
-
     def run_ended(self, token: str) -> None:
         """Forgets a run that the owner has ended."""
         with self._lock:
-            self._forget(token)
-
-    def _forget(self, token: str | None) -> Run | None:
-        return self._runs.pop(token, None) or self._unstarted.pop(token, _NO_RUN)[0]
+            self._runs.pop(token, None)
+            self._unstarted.pop(token, None)
 
     # -- calls -------------------------------------------------------------------------------
 
@@ -547,7 +537,7 @@ class OwnerCalls:
             # The earlier owner may have made the change, and so have caused this refusal. For a
             # call that ends a run, the next owner recognizes that case only if this process held
             # the run.
-            if replay is not Replay.RESENT or (ends and not call.runs):
+            if replay is not Replay.RESENT or (ends and not call.ends_run):
                 raise StorageError(_IN_DOUBT)
         return _result(request, *reply)
 
@@ -573,8 +563,10 @@ class OwnerCalls:
         self._has_changed = True
         with self._lock:
             for token in ends:
-                if (run := self._forget(token)) is not None:
-                    call.runs.append(run)
+                if (run := self._runs.pop(token, None)) is not None:
+                    call.started.append(run.token)
+                if run or self._unstarted.pop(token, None):
+                    call.ends_run = True
                 # This `continue` keeps the loop safe from Ctrl-C (see locking.md).
                 continue
             if call.reply is None:
@@ -611,7 +603,6 @@ class OwnerCalls:
 
     def _attempt(self, call: PendingCall, link: Link, waits: float) -> None:
         """Gets this owner's reply to the call, or notes that the owner has exited."""
-        call.link = link
         try:
             if call.overdue is None:
                 unjournaled = self._unjournaled
@@ -684,7 +675,7 @@ class OwnerCalls:
             self._pending.pop(call, None)
             if call in self._unjournaled:
                 self._unjournaled = tuple(other for other in self._unjournaled if other is not call)
-            if not ok and call.runs and _is_accepted(result):
+            if not ok and call.ends_run and _is_accepted(result):
                 self._unjournaled += (call,)
         return bool(ok)
 
@@ -701,6 +692,10 @@ def _is_accepted(result: Any) -> bool:
 
 def _is_refusal(result: Any) -> bool:
     """Whether the result is a refusal that a change could get because it was made already."""
+    if isinstance(result, FailResult):
+        result = result.outcome
+    if isinstance(result, Outcome):
+        return not result.applied
     return result is False or isinstance(result, (JobNotFoundError, JobStateError, LockError))
 
 

@@ -13,7 +13,7 @@ from bunqueue_py.engines.interface import Engine
 from bunqueue_py.engines.operations import Operations
 from bunqueue_py.engines.rules.errors import job_without_run_error
 from bunqueue_py.engines.shared.connected.calls import OwnerCalls
-from bunqueue_py.engines.shared.owner.handlers import PeerRuns
+from bunqueue_py.engines.shared.owner.runs import PeerRuns
 from bunqueue_py.engines.shared.protocol import Request, RunCancelled
 from bunqueue_py.errors import LockError
 from bunqueue_py.model.cancel import CLOSING, LOCK_LOST, Cancellation

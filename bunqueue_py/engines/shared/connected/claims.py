@@ -1,13 +1,13 @@
 """`Claims`: how a connected process takes jobs.
 
 A claim passes from `SharedEngine` through `Claims` to `OwnerCalls`, which sends it and remembers
-the runs for the next owner. In the owner's process, `PeerRuns` in `handlers.py` answers it. Acks
-that come with a claim take the same path. Other acks are sent by `SharedEngine.ack_batch`.
+the runs. In the owner's process, `PeerRuns` answers it. Acks that come with a claim take the same
+path. Other acks are sent by `SharedEngine.ack_batch`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -17,11 +17,13 @@ from weakref import WeakValueDictionary
 from bunqueue_py._util.concurrency.locks import LEAF, make_lock
 from bunqueue_py._util.concurrency.thread_pool import ThreadPool
 from bunqueue_py._util.cpython import running_loop
-from bunqueue_py.engines.interface import ClaimSpec, Engine, FinishAckAndClaim, WaitHandle
+from bunqueue_py.engines.base import EngineThreads
+from bunqueue_py.engines.interface import ClaimSpec, FinishAckAndClaim, WaitHandle
 from bunqueue_py.engines.shared.connected.calls import OwnerCalls
+from bunqueue_py.engines.shared.connected.heartbeats import Heartbeats
 from bunqueue_py.engines.shared.connected.waits import SLICE_MS
 from bunqueue_py.engines.shared.connected.workers import Workers
-from bunqueue_py.engines.shared.owner.handlers import PeerRuns
+from bunqueue_py.engines.shared.owner.runs import PeerRuns
 from bunqueue_py.engines.shared.protocol import Claim, Request, RunProgressed, RunRevoked
 from bunqueue_py.engines.values import AckItems
 from bunqueue_py.errors import ManagerClosedError, StorageError
@@ -53,11 +55,12 @@ class Claims:
 
     def __init__(
         self,
-        engine: Engine,
+        engine: EngineThreads,
         calls: OwnerCalls,
         numbers: Iterator[int],
         workers: Workers,
         worker_calls: ThreadPool,
+        show_presence: Callable[[], None],
     ) -> None:
         self._engine = engine
         self._calls = calls
@@ -68,6 +71,11 @@ class Claims:
         self._threads = ThreadPool("waits", MAX_WAITS, serves_application=False)
         #: the workers' callbacks for notices, by `Claim.holder_number`
         self._holders = WeakValueDictionary[int, Holder]()
+        self.heartbeats = Heartbeats(engine, calls, self._living_holders, show_presence)
+
+    def _living_holders(self) -> list[Holder]:
+        holders = [reference() for reference in self._holders.valuerefs()]
+        return [holder for holder in holders if holder is not None]
 
     def new_handle(self, group: GroupChoice = ANY) -> Handle:
         return Handle(next(self._numbers), group)
@@ -102,6 +110,8 @@ class Claims:
             wants_progress = holder.on_progress is not None
             if self._holders.get(holder_number) is None:
                 self._holders[holder_number] = holder
+                if wanted.lease_ms is not None:
+                    self.heartbeats.send_within(wanted.lease_ms)
         # The arguments are positional, because keywords would double the cost of this call, which
         # every claim makes.
         return Claim(

@@ -2,11 +2,10 @@
 
 from __future__ import annotations
 
-import threading
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 
-from bunqueue_py.engines.interface import Engine, EventSubscription
+from bunqueue_py.engines.interface import EventSubscription
 from bunqueue_py.engines.rules.health import late_listeners
 from bunqueue_py.engines.rules.stats import listener_stats
 from bunqueue_py.engines.runtime.subscriptions import Subscription, Subscriptions
@@ -29,40 +28,26 @@ class _Listener:
     queue: str | None
     types: frozenset[str] | None
     counted: Subscription | None
-    move_lock: threading.RLock
     await_events: Callable[[], bool]
-    #: the subscription to this process's own engine, once the process has become the owner
-    moved: EventSubscription | None = None
 
     def request(self) -> Request[None]:
         return Request(PeerReaders.listen, self.number, self.queue, self.types)
 
     def set_types(self, types: frozenset[str] | None) -> None:
-        with self.move_lock:
-            self.types = types
-            if self.moved is not None:
-                return self.moved.set_types(types)
+        self.types = types
         self.calls.repeatable(Request(PeerReaders.set_types, self.number, types))
 
     def __call__(self) -> None:
         # Wait for the events that are on the way, unless the inbox has no buffer. Such an inbox may
         # unsubscribe from within its own `offer`, under a shard's lock or on the thread that
-        # receives events. This method must not wait for `move_lock` either.
+        # receives events.
         has_reader = self.number in self.listeners and self.inbox.buffer is not None
         is_owner_silent = has_reader and not self.await_events()
-        self.leave_owner(later=is_owner_silent)
-        if self.moved is not None:
-            self.moved()
-
-    def leave_owner(self, *, later: bool = False) -> bool:
-        """Unsubscribes at the owner; with `later`, without waiting for the owner's reply. Returns
-        False if the listener had left already."""
         if self.listeners.pop(self.number, None) is None:
-            return False
+            return
         if self.counted is not None:
             self.counted()
-        self.calls.best_effort(Request(PeerReaders.unlisten, self.number), later=later)
-        return True
+        self.calls.best_effort(Request(PeerReaders.unlisten, self.number), later=is_owner_silent)
 
 
 class Listeners:
@@ -76,10 +61,6 @@ class Listeners:
         self._listeners: dict[int, _Listener] = {}
         #: The owner publishes the events. This only counts this process's listeners for metrics.
         self._subscriptions = Subscriptions()
-        #: set once this process has become the owner
-        self.own_engine: Engine | None = None
-        #: A takeover needs this lock, so nobody may hold it while waiting for an owner.
-        self._move_lock = threading.RLock()
 
     def __len__(self) -> int:
         return len(self._listeners)
@@ -89,51 +70,25 @@ class Listeners:
         for listener in list(self._listeners.values()):
             self._calls.ask(link, listener.request())
 
-    def move_to(self, engine: Engine) -> None:
-        """Moves the listeners to this process's own engine. Sets each listener's `moved` first, so
-        that if another thread unsubscribes meanwhile, either that thread or this method ends the
-        new subscription."""
-        with self._move_lock:
-            self.own_engine = engine
-            for listener in list(self._listeners.values()):
-                listener.moved = engine.listen(listener.inbox, listener.queue, listener.types)
-                if not listener.leave_owner():  # Another thread has just unsubscribed.
-                    listener.moved()
-                # This `continue` keeps the loop safe from Ctrl-C (see locking.md).
-                continue
-
     def listen(
         self, inbox: Inbox, queue: str | None, types: frozenset[str] | None
     ) -> EventSubscription:
-        with self._move_lock:
-            if self.own_engine is not None:
-                return self.own_engine.listen(inbox, queue, types)
-            counted = self._subscriptions.add(inbox, queue, types)
-            number = next(self._numbers)
-            listener = self._listeners[number] = _Listener(
-                self._calls,
-                self._listeners,
-                number,
-                inbox,
-                queue,
-                types,
-                counted,
-                self._move_lock,
-                self._await_events,
-            )
+        counted = self._subscriptions.add(inbox, queue, types)
+        number = next(self._numbers)
+        listener = self._listeners[number] = _Listener(
+            self._calls, self._listeners, number, inbox, queue, types, counted, self._await_events
+        )
         try:
             self._calls.repeatable(listener.request())
         except BaseException:
             listener()  # Otherwise the next owner would fill an inbox that nobody reads.
             raise
-        if listener.moved is not None:  # The request may have arrived after the move's `unlisten`.
-            self._calls.best_effort(Request(PeerReaders.unlisten, number))
         return listener
 
     def stop_new_events(self, listener: object) -> bool:
         """Tells the owner to queue no more events for the listener. Those on the way still arrive.
         Returns False if the listener does not get its events from an owner, or has no reader."""
-        if not isinstance(listener, _Listener) or listener.moved or listener.inbox.is_abandoned:
+        if not isinstance(listener, _Listener) or listener.inbox.is_abandoned:
             return False
         listener.types = frozenset()  # A new owner must not send events either.
         if listener.counted is not None:

@@ -1,71 +1,44 @@
 """What the owner keeps for one connected process, and the handlers of that process's requests.
 
-`Peer` has one object of each `Peer...` class. Their `state` is the copy of the owner's `State` that
-`Peer.__init__` adapts to the process.
+`Peer` has one object of each `Peer...` class here and in `runs.py`. Their `state` is the copy of
+the owner's `State` that `Peer.__init__` adapts to the process.
 """
 
 from __future__ import annotations
 
 import threading
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
-from functools import partial
-from itertools import count, islice
+from itertools import islice
 from typing import Any
-from weakref import WeakValueDictionary
 
-from bunqueue_py._util.concurrency.locks import LEAF, make_lock
-from bunqueue_py.engines.interface import ClaimSpec, EventSubscription
+from bunqueue_py.engines.interface import EventSubscription
 from bunqueue_py.engines.memory.engine import MemoryEngine
 from bunqueue_py.engines.memory.operations import MemoryOperations
-from bunqueue_py.engines.memory.ops import ack, locking, pull, push, start, workers
+from bunqueue_py.engines.memory.ops import locking, push, workers
 from bunqueue_py.engines.memory.ops.control import queue_changes
 from bunqueue_py.engines.memory.ops.persistence import retention
 from bunqueue_py.engines.memory.ops.queries import query, wait
-from bunqueue_py.engines.memory.ops.workflows.dependencies import dependency_status
-from bunqueue_py.engines.memory.registries.dependencies import DEAD
 from bunqueue_py.engines.memory.state import State
-from bunqueue_py.engines.operations import RESULT_IF_ENDED, Operations
-from bunqueue_py.engines.rules.lost_jobs import needs_isolation
 from bunqueue_py.engines.runtime.retention import NamedRetention
-from bunqueue_py.engines.runtime.waiters import Waiter
 from bunqueue_py.engines.runtime.worker_registry import RunningHandler, WorkerEntry
 from bunqueue_py.engines.shared.owner.notices import Forwarder, Notices
 from bunqueue_py.engines.shared.owner.takeover import Takeover
 from bunqueue_py.engines.shared.protocol import (
-    AckedAndClaimed,
     Claim,
     R,
-    Run,
-    RunCancelled,
-    RunProgressed,
-    RunRevoked,
     WatchEnded,
     WorkerReport,
+    early_message,
     message,
-    report_message,
 )
-from bunqueue_py.engines.values import APPLIED, AckItems, FailResult
-from bunqueue_py.errors import (
-    BulkAddError,
-    BunqueueError,
-    LockError,
-    ManagerClosedError,
-    StorageError,
-    StorageFullError,
-)
+from bunqueue_py.engines.values import AckItems
+from bunqueue_py.errors import BulkAddError, BunqueueError, StorageError, StorageFullError
 from bunqueue_py.job import Job
-from bunqueue_py.model.cancel import Holder, reason_for_handler
-from bunqueue_py.model.job_record import COMPLETED
 from bunqueue_py.storage.sqlite.storage import SqliteStorage
-from bunqueue_py.types import JobState, Outcome
+from bunqueue_py.types import JobState
 
 PAGE = 100
 """How many jobs of `iter_jobs` are sent in one reply."""
-
-MAX_CANCELLED = 10_000
-"""How many cancelled waits of a process are remembered. A cancellation can overtake its claim,
-because the two use different connections."""
 
 
 class CurrentChange(threading.local):
@@ -224,15 +197,17 @@ class RemoteWorker:
 class PeerWorkers:
     """The workers of a process, which the owner lists beside its own."""
 
-    def __init__(self, engine: MemoryEngine, pid: int, takeover: Takeover) -> None:
+    def __init__(self, engine: MemoryEngine, pid: int, process: int) -> None:
         self._state = engine.state
         self._pid = pid
-        self._takeover = takeover
+        self._process = process
+        #: Without threads, time jumps, and an idle process sends no heartbeats meanwhile.
+        self._hears_idle_workers = engine.runs_threads
         self._entries: dict[int, WorkerEntry] = {}
         #: the queue of each worker that limits the concurrency of groups
         self._limited_queues: dict[int, str] = {}
 
-    @report_message
+    @early_message
     def attach(
         self,
         worker_id: str,
@@ -246,7 +221,9 @@ class PeerWorkers:
         host = worker_id.partition(":")[0]
         status = RemoteWorker(name, report, now)
         entry = WorkerEntry(worker_id, queue, status, host, self._pid, now - age_ms, declarations)
+        entry.process = self._process
         self._entries[report.number] = entry
+        self.note_heartbeat()
         workers.worker_joined(self._state, entry)
 
     @message
@@ -257,11 +234,10 @@ class PeerWorkers:
                 assert isinstance(entry.status, RemoteWorker)
                 entry.status.update(report, self._state.now())
 
-    def postpone_removal(self) -> None:
-        """Keeps the stale workers of a frozen process, whose removal would requeue their jobs."""
-        for entry in list(self._entries.values()):
-            if entry.stale_ms is not None:
-                entry.suspected_ms = self._state.now()
+    def note_heartbeat(self) -> None:
+        if self._hears_idle_workers:
+            for entry in list(self._entries.values()):
+                entry.heard_ms = self._state.now()
 
     def senders_of(self, claim: Claim) -> list[RemoteWorker]:
         """The workers that may have sent the claim. There are several if they share a name."""
@@ -277,11 +253,9 @@ class PeerWorkers:
         entry = self._entries.pop(number, None)
         if entry is not None:
             workers.worker_left(self._state, entry, "died" if died else "closed")
-            # During a takeover, jobs under this name may belong to a worker that has yet to attach.
-            if self._takeover.ended.is_set():
-                workers.release_lost(self._state, entry)
+            workers.release_lost(self._state, entry)
 
-    @report_message
+    @early_message
     def limit_groups(self, queue: str, worker: int, bound: int | None) -> None:
         """Sets the concurrency that a worker wants for each group without a limit of its own.
         `None` removes the worker's setting."""
@@ -300,277 +274,6 @@ class PeerWorkers:
             self.detach(number, died=died)
 
 
-class PeerRuns:
-    """The claims of a process, and its runs, including those that an earlier owner started."""
-
-    def __init__(
-        self,
-        engine: MemoryEngine,
-        state: State,
-        *,
-        notices: Notices,
-        takeover: Takeover,
-        changes: PeerChanges,
-        workers: PeerWorkers,
-    ) -> None:
-        self._engine = engine
-        self._state = state
-        self._notices = notices
-        self._takeover = takeover
-        self._changes = changes
-        self._workers = workers
-        self._lock = make_lock("claims of a peer", LEAF)
-        self._numbers = count(1)
-        #: the claims that wait for jobs, each with its queue
-        self._waiters: dict[int, tuple[str, Waiter]] = {}
-        self._cancelled: dict[int, None] = {}
-        self._is_disconnected = False
-        #: Each `Holder` stays here for as long as a run refers to it.
-        self._holders = WeakValueDictionary[tuple[int, str], Holder]()
-        self.adopted_tokens: set[str] = set()
-        #: The runs for which the process is about to resend an ack, a failure or another call that
-        #: ends a run, by token.
-        self._ending: dict[str | None, Run] = {}
-
-    @message
-    def claim(self, claim: Claim, reports: list[WorkerReport]) -> tuple[list[Job], bool]:
-        """Returns the jobs, and whether the process must send `begin` because the `active` event
-        has a listener. `reports` come with the claim to save an `update_workers` request."""
-        self._workers.update_workers(reports)
-        # Every claim needs a number, so that `cancel_all_waits` finds it.
-        number = claim.wait_number or -next(self._numbers)
-        waiter = Waiter(claim.group)
-        with self._lock:
-            self._waiters[number] = claim.queue, waiter
-            waiter.cancelled = self._is_disconnected or number in self._cancelled
-        try:
-            return self._take_jobs(claim, self._workers.senders_of(claim), waiter)
-        finally:
-            with self._lock:
-                self._waiters.pop(number, None)
-
-    @message
-    def ack_and_claim(
-        self,
-        items: list[tuple[str, str | None, bytes | None]],
-        claim: Claim,
-        reports: list[WorkerReport],
-    ) -> AckedAndClaimed:
-        """Completes jobs, journals that, and makes a claim that does not wait. If the claim fails,
-        the reply has no jobs, and the worker gets the error from its next ordinary claim."""
-        outcomes, problem = self._changes.make(ack.ack_batch, [self._state, items], {}, [])
-        senders = self._workers.senders_of(claim)
-        for worker in senders:
-            worker.note_acks(items)
-        if reports:
-            self._workers.update_workers(reports)
-        # Count these completions, which no report includes yet. If several workers share the name,
-        # wait for the sender's next report instead. A count that was added to the wrong worker
-        # would stay, since that worker has nothing new to report.
-        if len(senders) == 1:
-            for outcome in outcomes:
-                senders[0].processed += outcome.applied
-        if self._takeover.ended.is_set() and not self._is_disconnected:
-            try:
-                return outcomes, problem, *self._take_jobs(claim, senders)
-            except BunqueueError:
-                pass
-        return outcomes, problem, [], False
-
-    def _take_jobs(
-        self, claim: Claim, senders: list[RemoteWorker], waiter: Waiter | None = None
-    ) -> tuple[list[Job], bool]:
-        """Pulls jobs and journals the change. Returns the jobs, and whether the `active` event has
-        a listener."""
-        self._changes.check_can_journal()
-        holder = claim.holder
-        if claim.holder_number is not None:
-            holder = self._holder(
-                claim.holder_number, holder or "", wants_progress=claim.wants_progress
-            )
-        prefetch = not claim.start_all
-        wanted = ClaimSpec(claim.queue, claim.limit, claim.lease_ms, holder, prefetch, claim.group)
-        jobs = pull.take(self._state, wanted, waiter, claim.timeout_ms)
-        # Journal first: the next owner adopts a run only if it finds the job pending or active.
-        if not self._changes.journal():
-            self.requeue(jobs)
-            raise self._changes.unjournaled_error(accepted=False)
-        if claim.holder_number is None:
-            self._watch_pulled(jobs)
-        else:
-            # The jobs count as held by the worker until its next report arrives.
-            for worker in senders:
-                worker.active += len(jobs)
-        return jobs, self._state.events.active is not None
-
-    def _watch_pulled(self, jobs: list[Job]) -> None:
-        """Arranges a notice for when another call ends the run of one of these manually pulled
-        jobs. They have no worker to notify, so the process would otherwise still report the run to
-        the next owner."""
-        for job in jobs:
-            with suppress(BunqueueError):  # The owner is closing.
-                self.watch_cancellation(job._id, str(job.token))
-
-    def requeue(self, jobs: list[Job]) -> None:
-        """Releases claimed jobs that the process will never receive."""
-        with suppress(ManagerClosedError):  # The close or the next owner requeues them.
-            workers.release_unstarted(self._engine.state, [(job._id, job.token) for job in jobs])
-
-    def _holder(self, number: int, name: str, *, wants_progress: bool) -> Holder:
-        """Returns the `Holder` for a worker of the process. Its callbacks send notices."""
-        holder = self._holders.get((number, name))
-        if holder is None:
-            holder = self._holders[number, name] = Holder(name)
-            holder.is_local = False
-            holder.on_end = partial(self._send_revoked, number)
-        holder.on_progress = partial(self._send_progressed, number) if wants_progress else None
-        return holder
-
-    def _send_revoked(self, holder_number: int, job_id: str, token: str, reason: str) -> None:
-        self._notices.offer(RunRevoked(holder_number, job_id, token, reason))
-
-    def _send_progressed(self, holder_number: int, job_id: str, token: str) -> None:
-        self._notices.offer(RunProgressed(holder_number, job_id, token))
-
-    @message
-    def cancel_wait(self, number: int) -> None:
-        with self._lock:
-            self._cancelled[number] = None
-            if len(self._cancelled) > MAX_CANCELLED:
-                del self._cancelled[next(iter(self._cancelled))]
-            waiting = self._waiters.get(number)
-        if waiting is not None:
-            pull.cancel_wait(self._engine.state, *waiting)
-
-    def cancel_all_waits(self) -> None:
-        """Ends the claims that wait now, and lets no later claim wait."""
-        with self._lock:
-            self._is_disconnected = True
-            waiters = list(self._waiters.values())
-        for queue, waiter in waiters:
-            pull.cancel_wait(self._engine.state, queue, waiter)
-
-    @message
-    def begin(self, job_id: str, token: str) -> bool:
-        """Starts a prefetched or an isolated job."""
-        record = self._state.index.get(job_id)
-        if record is not None and needs_isolation(record.extras):
-            return start.start_isolated(self._state, job_id, token)
-        return start.begin_handler(self._state, job_id, token)
-
-    @message
-    def mark_begun(self, items: list[tuple[str, str | None]]) -> None:
-        """Marks the handlers as running: if the process dies now, the runs count as attempts."""
-        for job_id, token in items:
-            record = self._state.index.get(job_id)
-            delivery = None if record is None else record.delivery
-            if delivery is not None and delivery.token == token:
-                delivery.begun = True
-        self._engine.mark_begun(items)
-        self._changes.journal()
-
-    @message
-    def watch_cancellation(self, job_id: str, token: str) -> str | None:
-        """Returns why the run is cancelled, if it is. A later cancellation sends a notice."""
-        cancellation = workers.cancellation_of(self._engine.state, job_id, token)
-        cancellation.call_when_set(lambda reason: self._notices.offer(RunCancelled(token, reason)))
-        return cancellation.reason
-
-    # -- the runs that an earlier owner started ----------------------------------------------
-
-    @report_message
-    def adopt(self, runs: list[Run], ending: list[Run]) -> None:
-        """Lets the process continue the `runs` that it began under an earlier owner. `ending`: the
-        runs for which it will resend a call that ends them, such as an ack."""
-        self._ending = {run.token: run for run in ending}
-        with self._takeover.reporting():
-            for run in runs:
-                reason = self._adopt(run)
-                if reason is not None:
-                    self._announce_end(run, reason)
-
-    def _announce_end(self, run: Run, reason: str) -> None:
-        """Tells the handler and the worker that their run has ended. The earlier owner may have
-        exited before it sent these notices, and the handler would then never stop."""
-        self._notices.offer(RunCancelled(run.token, reason_for_handler(reason)))
-        if run.holder_number is not None:
-            self._notices.offer(RunRevoked(run.holder_number, run.job_id, run.token, reason))
-
-    def _adopt(self, run: Run, *, has_started: bool = True) -> str | None:
-        """Lets a run of an earlier owner continue. Returns `None`, or the reason why it cannot."""
-        self.adopted_tokens.add(run.token)
-        holder = run.holder
-        if run.holder_number is not None:
-            holder = self._holder(run.holder_number, holder or "", wants_progress=True)
-        reason = self._takeover.adopt(run, holder, has_started=has_started)
-        with suppress(BunqueueError):  # The run could not be adopted.
-            self.watch_cancellation(run.job_id, run.token)
-        return reason
-
-    @report_message
-    def end_report(self) -> None:
-        self._takeover.reported()
-
-    @contextmanager
-    def _adopted_to_end(
-        self, job_id: str, token: str | None, *, has_started: bool = True
-    ) -> Iterator[bool]:
-        """Adopts a run so that a resent call, such as an ack, can end it. Yields whether the run's
-        job exists and is not completed.
-
-        The caller must end the run inside the block, which delays other processes' reports. A later
-        run of the same job would be refused if it were reported while this run is active."""
-        with self._takeover.reporting():
-            if token in self._ending:
-                self._adopt(self._ending.pop(token), has_started=has_started)
-            record = self._state.index.get(job_id)
-            yield record is not None and record.state != COMPLETED
-
-    def end_again(
-        self, name: str, end: Callable[..., object], *args: Any, **options: Any
-    ) -> object:
-        """Answers a resent operation that is declared with `ends_run`."""
-        job_id, token = args[:2]
-        was_held = token in self._ending
-        with self._adopted_to_end(job_id, token) as can_end:
-            try:
-                if can_end:
-                    return end(*args, **options)
-            except LockError:
-                # If the process held the run until this call, the error means that the earlier
-                # owner has applied the call already. An `ack` is the exception: if it had been
-                # applied, the job would be completed.
-                if not was_held or name == Operations.ack.__name__:
-                    raise
-        result = RESULT_IF_ENDED[name]
-        if isinstance(result, FailResult) and dependency_status(self._state, job_id).kind == DEAD:
-            return result._replace(will_retry=False)
-        return result
-
-    def ack_batch_again(self, items: AckItems) -> tuple[list[Outcome], StorageError | None]:
-        outcomes = []
-        problem = None
-        for job_id, token, result in items:
-            outcome = APPLIED
-            with self._adopted_to_end(job_id, token) as can_end:
-                if can_end:
-                    (outcome,), error = ack.ack_batch(self._state, [(job_id, token, result)])
-                    problem = error or problem
-            outcomes.append(outcome)
-        return outcomes, problem
-
-    def ack_and_claim_again(self, items: AckItems, *_: object) -> AckedAndClaimed:
-        """Answers a resent `ack_and_claim`. Applies the acks but claims nothing, because the thread
-        that resends the call runs no jobs."""
-        return *self.ack_batch_again(items), [], False
-
-    def release_unstarted_again(self, items: Sequence[tuple[str, str | None]]) -> None:
-        for job_id, token in items:
-            with self._adopted_to_end(job_id, token, has_started=False) as can_end:
-                if can_end:
-                    workers.release_unstarted(self._state, [(job_id, token)])
-
-
 class PeerReaders:
     """What a process reads over time: events, the results that it awaits, and pages of jobs."""
 
@@ -586,16 +289,15 @@ class PeerReaders:
         self._watches: dict[int, Callable[[], object]] = {}
         self._iterators: dict[int, Iterator[Job]] = {}
 
-    @report_message
+    @early_message
     def listen(self, number: int, queue: str | None, types: frozenset[str] | None) -> None:
-        # A listener that starts during a takeover is sent twice: by `listen` and in the report.
+        # A listener that starts during a takeover is sent twice: by `listen` and by `introduce`.
         self.unlisten(number)
         forwarder = Forwarder(self._notices, number)
         self._subscriptions[number] = self._engine.listen(forwarder, queue, types)
 
     @message
     def set_types(self, number: int, types: frozenset[str] | None) -> None:
-        # A process that becomes the owner moves its listeners, instead of registering them here.
         if subscription := self._subscriptions.get(number):
             subscription.set_types(types)
 
@@ -620,13 +322,12 @@ class PeerReaders:
         if has_ended:
             self._watches.pop(number, None)
 
-    @report_message
+    @early_message
     def watch_again(self, number: int, job_id: str) -> None:
         """Sends `WatchEnded` when the job has finished, for a coroutine that began to wait under an
         earlier owner. An error goes into that notice too, instead of the reply."""
         try:
-            with self._takeover.reporting():
-                self.watch(number, job_id)
+            self.watch(number, job_id)
         except BunqueueError as error:
             self._notices.offer(WatchEnded(number, error=error))
 

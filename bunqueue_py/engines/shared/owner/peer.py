@@ -8,7 +8,6 @@ import threading
 from collections.abc import Callable
 from dataclasses import fields, replace
 from functools import partial
-from itertools import count
 from typing import Any
 
 from bunqueue_py._util.loggers import get_logger
@@ -17,7 +16,7 @@ from bunqueue_py._util.version import VERSION
 from bunqueue_py.config import RETENTION_DEFAULTS, ManagerConfig
 from bunqueue_py.engines.memory.engine import MemoryEngine
 from bunqueue_py.engines.memory.operations import MemoryOperations
-from bunqueue_py.engines.memory.ops import locking, stall_detection
+from bunqueue_py.engines.memory.ops import locking, processes
 from bunqueue_py.engines.operations import REPLAY, RESULT_IF_ENDED, Operations, OutboxOperations
 from bunqueue_py.engines.runtime.webhooks import Webhooks
 from bunqueue_py.engines.shared.add_request import ADD, pack_added, unpack_options
@@ -28,14 +27,14 @@ from bunqueue_py.engines.shared.owner.handlers import (
     CurrentChange,
     PeerChanges,
     PeerReaders,
-    PeerRuns,
     PeerWorkers,
 )
 from bunqueue_py.engines.shared.owner.notices import Notices
+from bunqueue_py.engines.shared.owner.runs import PeerRuns
 from bunqueue_py.engines.shared.owner.takeover import Takeover
 from bunqueue_py.engines.shared.protocol import (
+    EARLY_MESSAGES,
     MESSAGES,
-    REPORT_MESSAGES,
     Handshake,
     Notice,
     Packed,
@@ -56,6 +55,7 @@ ENGINE_CALLS = "health", "next_due", "backup", "verify", "new_worker_name", "has
 """The methods of `MemoryEngine` that only the owner can answer."""
 _CLAIM = PeerRuns.claim.__name__
 _ACK_AND_CLAIM = PeerRuns.ack_and_claim.__name__
+_RELEASE_UNSTARTED = Operations.release_unstarted.__name__
 _STARTS_JOBS = _CLAIM, _ACK_AND_CLAIM, PeerRuns.begin.__name__
 
 
@@ -70,13 +70,14 @@ def settings_of(config: ManagerConfig) -> dict[str, str]:
 
 class Peer:
     """Passes each request of one process to its handler, and cleans up when the process exits.
-    `deliver` sends a notice to the process."""
+    `process` is its process number, and `deliver` sends a notice to it."""
 
     def __init__(
         self,
         engine: MemoryEngine,
         number: int,
         pid: int,
+        process: int,
         takeover: Takeover,
         deliver: Callable[[list[Any], list[bytes]], None],
     ) -> None:
@@ -84,10 +85,16 @@ class Peer:
         self._takeover = takeover
         self._deliver = deliver
         self.pid = pid
+        self._process = process
         config = engine.state.config
         limit = engine.state.max_data_bytes
         self.handshake = Handshake(
-            number, os.getpid(), limit, engine.state.retention.named, settings_of(config)
+            number,
+            os.getpid(),
+            limit,
+            engine.state.retention.named,
+            settings_of(config),
+            engine.state.periods.worker_stale_after,
         )
         self.connections: set[Connection] = set()
         self._is_disconnected = False
@@ -98,17 +105,15 @@ class Peer:
         self._codec = Codec()
         #: Notices are queued under shard locks, so a separate thread sends them.
         self.notices = Notices(f"peer-{number}", self._send_notice, engine.clock.timeline_ms)
-        self._token_prefix = f"{engine.state.new_token()}."
-        tokens = count(1)
         current = CurrentChange()
         # The process's requests use the owner's state, except that data and results stay encoded,
-        # tokens get a prefix that identifies the process, and new jobs get the ids that it chose.
+        # runs get the number of the process, and new jobs get the ids that it chose.
         state = replace(
             engine.state,
             dumps=Encoded.dumps,
             dumps_result=Encoded.dumps,
             loads=Encoded,
-            new_token=lambda: f"{self._token_prefix}{next(tokens)}",
+            process=process,
             new_id=lambda: (
                 current.unused_ids.pop() if current.unused_ids else engine.state.new_id()
             ),
@@ -116,7 +121,7 @@ class Peer:
             manager=None,
         )
         self._changes = PeerChanges(engine, state, current)
-        self._workers = PeerWorkers(engine, pid, takeover)
+        self._workers = PeerWorkers(engine, pid, process)
         self.readers = PeerReaders(engine, state, self.notices, takeover)
         self._runs = PeerRuns(
             engine,
@@ -131,7 +136,7 @@ class Peer:
         self._run_endings: dict[str, Callable[..., object]] = {
             Operations.ack_batch.__name__: self._runs.ack_batch_again,
             _ACK_AND_CLAIM: self._runs.ack_and_claim_again,
-            Operations.release_unstarted.__name__: self._runs.release_unstarted_again,
+            _RELEASE_UNSTARTED: self._handlers[_RELEASE_UNSTARTED],
         }
         for name in RESULT_IF_ENDED:
             self._run_endings[name] = partial(self._runs.end_again, name, self._handlers[name])
@@ -155,7 +160,9 @@ class Peer:
         return getattr(self._engine.webhooks, name)(*args)
 
     def start(self) -> None:
-        """Begins to send notices. Without threads, the caller drains `notices` instead."""
+        """Registers the process as connected, and begins to send notices. Without threads, the
+        caller drains `notices` instead."""
+        self._engine.state.processes.connected[self._process] = self
         if self._engine.runs_threads:
             self.notices.start()
 
@@ -195,8 +202,8 @@ class Peer:
         """Runs a request in the format of `Request.values`, and returns a packed `Reply`."""
         name, mode, ids = values[:3]
         takeover = self._takeover
-        if not takeover.ended.is_set() and mode != "resend" and name not in REPORT_MESSAGES:
-            (takeover.ended if name == _CLAIM else takeover.opened).wait()
+        if not takeover.ended.is_set() and mode != "resend" and name not in EARLY_MESSAGES:
+            takeover.ended.wait()
         if self._is_disconnected:
             raise Disconnected
         try:
@@ -243,7 +250,7 @@ class Peer:
 
     def disconnect(self) -> None:
         """Ends the connections. The runs of the process continue: if the owner is closing, the
-        process reports them to the next owner."""
+        next owner restores them."""
         self.stop_answering()
         self.notices.end()
         for connection in list(self.connections):
@@ -256,23 +263,23 @@ class Peer:
         self.readers.forget_all()
         try:
             self._workers.clear_group_limits()
-            if not clean_exit:
-                why = f"process {self.pid}, which ran it, has died"
-                stall_detection.end_runs_of_process(self._engine.state, self.holds_token, why)
+            self._end_runs(clean_exit=clean_exit)
             self._workers.detach_all(died=not clean_exit)
         except (ManagerClosedError, StorageError):
             pass  # The owner is closing. It requeues the jobs, or else the next owner does.
         finally:
             self.has_exited.set()
 
-    def extend_locks(self, frozen_ms: int) -> None:
-        """Extends the leases of a frozen process by `frozen_ms`, and keeps its stale workers."""
-        stall_detection.extend_leases(self._engine.state, self.holds_token, frozen_ms)
-        self._workers.postpone_removal()
-
-    def holds_token(self, token: str) -> bool:
-        """Whether the token is that of a run which this process has claimed or reported."""
-        return token.startswith(self._token_prefix) or token in self._runs.adopted_tokens
+    def _end_runs(self, *, clean_exit: bool) -> None:
+        state = self._engine.state
+        if state.processes.connected.get(self._process) is not self:
+            return  # The process has connected again, and so keeps its runs.
+        del state.processes.connected[self._process]
+        if clean_exit:
+            processes.requeue_runs_of_closed(state, self._process)
+        else:
+            why = f"process {self.pid}, which ran it, has died"
+            processes.end_runs_of_dead(state, self._process, why)
 
 
 def _unknown_operation_error(name: str) -> StorageError:

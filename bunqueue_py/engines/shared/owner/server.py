@@ -21,6 +21,7 @@ from bunqueue_py.engines.shared.owner.peer import Peer
 from bunqueue_py.engines.shared.owner.takeover import Takeover
 from bunqueue_py.engines.shared.protocol import PROTOCOL, Greeting, GreetingReply, this_process
 from bunqueue_py.errors import StorageError
+from bunqueue_py.storage.sqlite import presence
 from bunqueue_py.storage.sqlite.database import VERSION as SCHEMA
 from bunqueue_py.storage.sqlite.storage import SqliteStorage
 
@@ -68,10 +69,7 @@ class Server:
         engine.is_shared = True
         engine.serves_others = self._serves_others
         engine.joined = lambda: tuple(peer.pid for peer in list(self._peers.values()))
-        engine.is_alone = lambda: not (takeover.expects_reports() or self._count_foreign_peers())
-        engine.runs_elsewhere = lambda token: any(
-            peer.holds_token(token) for peer in list(self._peers.values())
-        )
+        engine.is_alone = lambda: not (takeover.expects_processes() or self._count_foreign_peers())
 
     def _count_foreign_peers(self) -> int:
         """How many peers are not managers of this process."""
@@ -80,7 +78,7 @@ class Server:
 
     def _serves_others(self, process: str | None) -> bool:
         users = {self._parent or this_process(), *self._processes.copy().values()}
-        return self._takeover.expects_reports() or users != {process or this_process()}
+        return self._takeover.expects_processes() or users != {process or this_process()}
 
     def start(self) -> None:
         spawn("share", self._accept)
@@ -94,7 +92,7 @@ class Server:
         if listening is None:
             return
         # Count all peers, including the other managers of this process. They survive a close,
-        # unlike a kill, and so will report to the next owner too.
+        # unlike a kill, and so will connect to the next owner too.
         self._write_count(len(peers))
         listening.close()
         for peer in peers:
@@ -181,7 +179,15 @@ class Server:
         """Serves the connection for notices. It stays open as long as the process lives, so its
         end tells the owner that the process has exited."""
         number = next(self._numbers)
-        peer = Peer(self.engine, number, greeting.pid, self._takeover, connection.send)
+        presence.prepare_file(self._database)
+        peer = Peer(
+            self.engine,
+            number,
+            greeting.pid,
+            greeting.process_number,
+            self._takeover,
+            connection.send,
+        )
         peer.connections.add(connection)
         with self._lock:
             if self._listener is None:
@@ -200,7 +206,7 @@ class Server:
         except Disconnected:
             pass
         finally:
-            # A closing owner keeps its count of peers: the next owner waits for that many reports.
+            # A closing owner keeps its count of peers: the next owner waits for that many.
             if self._listener is not None:
                 with self._lock:
                     self._peers.pop(number, None)
@@ -210,7 +216,7 @@ class Server:
             self.peers_of_parent.discard(peer)
 
     def count_peers(self) -> None:
-        """Records how many peers will report to the next owner if this process is killed."""
+        """Records how many peers will connect to the next owner if this process is killed."""
         with self._lock:
             if self._listener is not None:
                 self._write_count(self._count_foreign_peers())
@@ -218,7 +224,7 @@ class Server:
     def _write_count(self, peers: int) -> None:
         """Writes the count to the lock file. During a takeover, the earlier count stays."""
         storage = self.engine.state.storage
-        if isinstance(storage, SqliteStorage) and self._takeover.opened.is_set():
+        if isinstance(storage, SqliteStorage) and self._takeover.ended.is_set():
             storage.count_peers(peers)
 
     def _refusal(self, greeting: Greeting) -> GreetingReply | None:

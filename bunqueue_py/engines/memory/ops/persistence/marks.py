@@ -20,7 +20,7 @@ from bunqueue_py.engines.memory.shard.records import JobRecord
 from bunqueue_py.engines.memory.shard.shard import Shard
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.model.deduplication import DedupPolicy
-from bunqueue_py.model.job_record import COMPLETED, FAILED
+from bunqueue_py.model.job_record import COMPLETED, FAILED, lock_of, previous_token
 from bunqueue_py.model.logs import LOG_KIND, LogLine
 from bunqueue_py.model.payloads import OnDisk, PendingCopy, in_memory
 from bunqueue_py.model.rows import INLINE_BYTES, stored_row
@@ -90,11 +90,14 @@ def mark_deleted(queue: QueueState, record: JobRecord, *, sizes_known: bool = Tr
         mark_steps_deleted(queue, record.id, record.extras.steps.rows)
 
 
-def mark_prefetched(queue: QueueState, job_ids: list[str]) -> None:
+def mark_prefetched(queue: QueueState, job_ids: list[str], process: int) -> None:
     """Saves the ids of the jobs that a worker has just prefetched, in one row of the file.
 
     The jobs' own rows still say that they are pending. So after a crash, only this row shows which
     jobs the worker held. Reuses the row of an earlier prefetch whose jobs are no longer active.
+
+    For a connected `process`, the row also has the lock and each job's token. The row stays when a
+    job is requeued, so it also has the job's previous token, which tells whether that has happened.
     """
     shard = queue.shard
     assert shard.dirty is not None
@@ -105,7 +108,13 @@ def mark_prefetched(queue: QueueState, job_ids: list[str]) -> None:
             break
         number += 1
     shard.prefetches[number : number + 1] = [(queue.name, job_ids)]
-    shard.dirty.mark_metadata(PREFETCH_KIND, f"{shard.index}.{number}", job_ids)
+    body: object = job_ids
+    if process:
+        records = [queue.active[job_id] for job_id in job_ids]
+        assert records[0].delivery is not None
+        jobs = [(record.id, record.last_token, previous_token(record)) for record in records]
+        body = {"lock": lock_of(records[0].delivery), "jobs": jobs}
+    shard.dirty.mark_metadata(PREFETCH_KIND, f"{shard.index}.{number}", body)
 
 
 def mark_prefetches_deleted(shard: Shard) -> None:

@@ -1,4 +1,4 @@
-"""A manager can change its engine: queues, workers and listeners continue with the new one."""
+"""A manager that takes a file over keeps its engine, and its workers and listeners continue."""
 
 import asyncio
 import threading
@@ -8,26 +8,10 @@ from unittest.mock import Mock
 
 import pytest
 
-from bunqueue_py import (
-    BatchOptions,
-    Job,
-    JobNotFoundError,
-    Queue,
-    QueueEvents,
-    QueueManager,
-    StorageError,
-    Worker,
-)
+from bunqueue_py import BatchOptions, Job, Queue, QueueEvents, QueueManager, StorageError, Worker
 from tests.support.waiting import TIMEOUT, until
 
 pytestmark = pytest.mark.threads
-
-
-def change_engine(manager: QueueManager) -> None:
-    """Gives the manager an engine that has no jobs yet, and ends the one that it had."""
-    old = manager.backend
-    manager._switch_engine(QueueManager().backend)
-    old.close(None)  # type: ignore[attr-defined]
 
 
 @pytest.fixture
@@ -40,7 +24,8 @@ def owner_and_heir(tmp_path):
 def take_over(owner: QueueManager, heir: QueueManager) -> None:
     old = heir.backend
     owner.close()
-    until(lambda: heir.backend is not old, "the heir owns the file")
+    until(lambda: heir._sharing._owned, "the heir owns the file")
+    assert heir.backend is old
 
 
 def double(job: Job) -> int:
@@ -69,32 +54,32 @@ KINDS: dict[str, tuple[Callable[..., Any], dict[str, Any]]] = {
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_a_worker_continues_with_the_new_engine(manager: QueueManager, kind: str) -> None:
+def test_a_worker_continues(owner_and_heir, kind: str) -> None:
+    owner, manager = owner_and_heir
     queue = Queue("q", manager)
     handler, options = KINDS[kind]
     with Worker(queue, handler, name="ada", group_concurrency=2, **options) as worker:
         assert queue.add("before", 1).result(timeout=TIMEOUT) == 2
-        for n in range(3):
-            change_engine(manager)
-            assert queue.add("after", n).result(timeout=TIMEOUT) == 2 * n
-            assert [info.name for info in manager.workers.list()] == ["ada"]
+        take_over(owner, manager)
+        assert queue.add("after", 2).result(timeout=TIMEOUT) == 4
+        assert [info.name for info in manager.workers.list()] == ["ada"]
         assert worker.close(timeout=TIMEOUT)
     assert manager.workers.list() == []
 
 
 @pytest.mark.slow
-def test_a_worker_with_processes_continues_with_the_new_engine(manager: QueueManager) -> None:
+def test_a_worker_with_processes_continues(owner_and_heir) -> None:
+    owner, manager = owner_and_heir
     queue = Queue("q", manager)
     with Worker(queue, double, executor="process"):
         # a process takes its time to start
         assert queue.add("before", 1).result(timeout=60) == 2
-        change_engine(manager)
+        take_over(owner, manager)
         assert queue.add("after", 3).result(timeout=60) == 6
 
 
-def test_a_running_handler_can_end_after_the_change(
-    manager: QueueManager,
-) -> None:
+def test_running_and_prefetched_jobs_run_once(owner_and_heir) -> None:
+    owner, manager = owner_and_heir
     queue = Queue("q", manager)
     began, go, ran = threading.Event(), threading.Event(), []
 
@@ -102,23 +87,23 @@ def test_a_running_handler_can_end_after_the_change(
         if job.name == "long":
             began.set()
             assert go.wait(TIMEOUT)
-        ran.append(job.name)
+        ran.append(job.data)
 
-    queue.add_bulk([("long", 0), *[("never begun", i) for i in range(5)]])
+    queue.add_bulk([("long", 0), *[("short", i) for i in range(1, 6)]])
     with Worker(queue, handler, prefetch=6):
         assert began.wait(TIMEOUT)
-        change_engine(manager)
-        after = queue.add("after")
+        take_over(owner, manager)
         go.set()
-        after.result(timeout=TIMEOUT)
-    assert ran == ["long", "after"]
+        queue.wait_until_empty(TIMEOUT)
+    assert ran == [0, 1, 2, 3, 4, 5]
 
 
-def test_a_paused_worker_stays_paused_after_the_change(manager: QueueManager) -> None:
+def test_a_paused_worker_stays_paused(owner_and_heir) -> None:
+    owner, manager = owner_and_heir
     queue = Queue("q", manager)
     with Worker(queue, double) as worker:
         worker.pause()
-        change_engine(manager)
+        take_over(owner, manager)
         job = queue.add("after", 4)
         assert worker.is_paused
         assert queue.counts().waiting == 1
@@ -126,7 +111,7 @@ def test_a_paused_worker_stays_paused_after_the_change(manager: QueueManager) ->
         assert job.result(timeout=TIMEOUT) == 8
 
 
-def test_listeners_of_a_worker_get_events_of_the_new_engine(owner_and_heir) -> None:
+def test_listeners_of_a_worker_get_events_of_the_new_owner(owner_and_heir) -> None:
     owner, manager = owner_and_heir
     queue, drained, done = Queue("q", manager), threading.Event(), list[Any]()
     worker = Worker(queue, double)
@@ -139,21 +124,18 @@ def test_listeners_of_a_worker_get_events_of_the_new_engine(owner_and_heir) -> N
         until(lambda: done == [10], "it tells of the job")
 
 
-def test_queues_and_jobs_use_the_new_engine(manager: QueueManager) -> None:
+def test_queues_jobs_and_metrics_continue(owner_and_heir) -> None:
+    owner, manager = owner_and_heir
     queue = Queue("q", manager)
     job = queue.add("before")
-    change_engine(manager)
-    assert queue.counts().waiting == 0
-    with pytest.raises(JobNotFoundError):
-        job.refresh()
-    queue.add("after")
-    assert queue.counts().waiting == 1
-    assert manager.stats().counts.waiting == 1
+    take_over(owner, manager)
+    assert job.refresh().state == "waiting"
+    assert queue.counts().waiting == manager.stats().counts.waiting == 1
     assert 'bunqueue_jobs{queue="q",state="waiting"} 1' in manager.metrics.render_prometheus()
     assert manager.health().ok
 
 
-def test_listeners_of_the_manager_get_events_of_the_new_engine(owner_and_heir) -> None:
+def test_listeners_of_the_manager_get_events_of_the_new_owner(owner_and_heir) -> None:
     owner, manager = owner_and_heir
     queue = Queue("q", manager)
     of_queue, of_manager = list[str](), list[str]()
@@ -197,31 +179,6 @@ def test_an_async_iterator_outlasts_a_takeover_and_ends_at_the_close(owner_and_h
             assert await asyncio.wait_for(reading, TIMEOUT) == expected
 
     asyncio.run(main())
-
-
-def test_listeners_may_change_just_before_and_after_their_move(owner_and_heir, monkeypatch):
-    owner, manager = owner_and_heir
-    queue, heard = Queue("q", manager), list[str]()
-    move = manager.backend.move_listeners_to
-
-    def note(event):
-        heard.append(event.type)
-
-    def move_between_changes(engine):
-        events.on("active", note)
-        manager.events.subscribe(note, types="paused")
-        move(engine)
-        events.on("completed", note)
-
-    monkeypatch.setattr(manager.backend, "move_listeners_to", move_between_changes)
-    with QueueEvents(queue) as events:
-        events.on("pushed", note)
-        take_over(owner, manager)
-        queue.add("after")
-        manager.ack(manager.pull(queue))
-        queue.pause()
-        manager.close()
-    assert sorted(heard) == ["active", "completed", "paused", "pushed"]
 
 
 def test_a_subscription_that_has_raised_does_not_begin_at_a_takeover(owner_and_heir, monkeypatch):
