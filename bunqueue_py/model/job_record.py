@@ -578,7 +578,7 @@ class ExtrasRow(NamedTuple):
     """An immutable copy of a `JobExtras`, for snapshots and storage.
 
     - `last_run`: the last entry of `retired`.
-    - `lock`: only in the stored row of a job that a connected process holds.
+    - `run_lock`: only in the stored row of a job that a connected process holds.
     """
 
     by_wall_clock: bool = False
@@ -600,7 +600,7 @@ class ExtrasRow(NamedTuple):
     failed_job: str | None = None
     refused_ms: int | None = None
     last_run: tuple[str, bool] | None = None
-    lock: RunLock | None = None
+    run_lock: RunLock | None = None
     unknown: tuple[tuple[str, Any], ...] = ()
 
 

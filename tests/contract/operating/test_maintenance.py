@@ -243,8 +243,14 @@ def test_health_lists_each_task_and_when_it_ran(manager: QueueManager, clock: Vi
     report = manager.health()
     assert report.ok
     assert report.problems == ()
-    names = ["deadlines", "schedules", "dependencies", "clean-up", "workers", "counts", "failures"]
-    assert [task.name for task in report.tasks] == [*names, "checks", "expiries"]
+    names = ["deadlines", "schedules", "dependencies", "clean-up", "workers", "processes"]
+    assert [task.name for task in report.tasks] == [
+        *names,
+        "counts",
+        "failures",
+        "checks",
+        "expiries",
+    ]
     assert all(task.last_run is None for task in report.tasks)
     assert report.storage.error is None
     assert report.storage.persistent is (manager.stats().storage is not None)
@@ -314,7 +320,7 @@ def test_periods_are_durations_and_a_worker_is_stale_before_it_is_removed() -> N
     assert config.periods().cleanup_interval == 60_000
     assert config.periods().empty_queue_after is None
     with pytest.raises(ValidationError, match="worker_removed_after must be more than"):
-        ManagerConfig(worker_stale_after=90)
+        ManagerConfig(worker_stale_after=1800)
     with pytest.raises(ValidationError, match="worker_removed_after"):
         ManagerConfig(worker_removed_after=8 * 86_400)
 

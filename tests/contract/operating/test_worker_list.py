@@ -90,11 +90,11 @@ def test_an_idle_worker_never_becomes_stale(manager: QueueManager, clock: Virtua
 
 
 @pytest.mark.not_on("shared", reason="it fakes the status of a worker in the owner")
-@pytest.mark.differs_on("postgres", "Stale workers", reason="their jobs wait for the leases")
-def test_a_busy_worker_without_heartbeats_is_stale_after_30_s_and_removed_after_90_s(
+@pytest.mark.differs_on("postgres", "Stale workers", reason="it is removed after 90 s")
+def test_a_busy_worker_without_heartbeats_is_stale_after_30_s_and_removed_after_30_minutes(
     manager: QueueManager, clock: VirtualClock, received: list[JobEvent]
 ) -> None:
-    """Its jobs are released then, even if their locks have not expired."""
+    """Its jobs keep their longer locks."""
     status = FakeStatus()
     worker_id = join(manager, status)
     Queue("q", manager).add("n")
@@ -108,14 +108,13 @@ def test_a_busy_worker_without_heartbeats_is_stale_after_30_s_and_removed_after_
     assert reasons(received) == [("worker_joined", None), ("health", "worker_stale")]
     assert received[-1].subject == worker_id
     assert any("silent" in problem for problem in manager.health().problems)
-    watch(manager, clock, 57)
-    assert held.refresh().state == "active"
+    clock.advance(seconds=1_700)
+    watch(manager, clock, 67)
+    assert manager.workers.list() != []
     watch(manager, clock, 2)
     assert manager.workers.list() == []
-    assert reasons(received)[2:] == [("worker_left", "silent"), ("released", None)]
-    assert held.refresh().state == "waiting"
-    assert (held.attempts_made, held.stall_count) == (0, 0)
-    assert not manager.ack(held).applied
+    assert reasons(received)[2:] == [("worker_left", "silent")]
+    assert manager.ack(held).applied
 
 
 @pytest.mark.not_on("shared", reason="it fakes the status of a worker in the owner")
