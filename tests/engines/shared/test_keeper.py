@@ -37,7 +37,8 @@ def pid_of_handler():
 
 
 def side_files():
-    return sorted(file.name for file in Path().glob("jobs.db?*"))
+    """The files that a close deletes."""
+    return sorted({file.name for file in Path().glob("jobs.db?*")} - {"jobs.db.processes"})
 
 
 # -- who gets a keeper -----------------------------------------------------------------------------
