@@ -22,6 +22,7 @@ from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.runtime.retention import NamedRetention
 from bunqueue_py.engines.runtime.worker_registry import RunningHandler, WorkerEntry
 from bunqueue_py.engines.shared.owner.notices import Forwarder, Notices
+from bunqueue_py.engines.shared.owner.request_checks import check_new_ids
 from bunqueue_py.engines.shared.owner.takeover import Takeover
 from bunqueue_py.engines.shared.protocol import (
     Claim,
@@ -32,7 +33,13 @@ from bunqueue_py.engines.shared.protocol import (
     message,
 )
 from bunqueue_py.engines.values import AckItems
-from bunqueue_py.errors import BulkAddError, BunqueueError, StorageError, StorageFullError
+from bunqueue_py.errors import (
+    BulkAddError,
+    BunqueueError,
+    StorageError,
+    StorageFullError,
+    ValidationError,
+)
 from bunqueue_py.job import Job
 from bunqueue_py.storage.sqlite.storage import SqliteStorage
 from bunqueue_py.types import JobState
@@ -72,6 +79,7 @@ class PeerChanges:
 
     def add(self, job_id: str, queue: str, name: str, data: bytes, options: dict[str, Any]) -> Job:
         """Adds one job with the given id, and journals it. See `add_request.py`."""
+        self._check_ids((job_id,))
         if not self._current.is_resent:
             self.check_can_journal()
         try:
@@ -101,6 +109,8 @@ class PeerChanges:
         self, handler: Callable[..., R], args: list[Any], options: dict[str, Any], ids: list[str]
     ) -> R:
         """Calls the request's handler, and journals what it has changed. New jobs get the `ids`."""
+        if ids:
+            self._check_ids(ids)
         unused = self._current.unused_ids = ids[::-1]
         try:
             result = handler(*args, **options)
@@ -130,6 +140,11 @@ class PeerChanges:
             return self.make(handler, args, options, ids)
         finally:
             self._current.is_resent = False
+
+    def _check_ids(self, ids: Sequence[str]) -> None:
+        check_new_ids(ids)
+        if not self._state.index.keys().isdisjoint(ids):
+            raise ValidationError("a request is malformed: a new job has the id of another job")
 
     def journal(self) -> bool:
         """Journals all changes so far, and returns whether they would survive a kill. Returns True

@@ -8,16 +8,23 @@ import threading
 from collections.abc import Callable
 from dataclasses import fields, replace
 from functools import partial
-from typing import Any
+from typing import Any, get_args
 
 from bunqueue_py._util.loggers import get_logger
 from bunqueue_py._util.reprs import shown
 from bunqueue_py._util.version import VERSION
 from bunqueue_py.config import RETENTION_DEFAULTS, ManagerConfig
+from bunqueue_py.engines.job_calls import JobCalls
 from bunqueue_py.engines.memory.engine import MemoryEngine
 from bunqueue_py.engines.memory.operations import MemoryOperations
 from bunqueue_py.engines.memory.ops import locking, processes
-from bunqueue_py.engines.operations import REPLAY, RESULT_IF_ENDED, Operations, OutboxOperations
+from bunqueue_py.engines.operations import (
+    REPLAY,
+    RESULT_IF_ENDED,
+    Operations,
+    OutboxOperations,
+    Queries,
+)
 from bunqueue_py.engines.runtime.webhooks import Webhooks
 from bunqueue_py.engines.shared.add_request import ADD, pack_added, unpack_options
 from bunqueue_py.engines.shared.codec import Codec, Encoded
@@ -30,12 +37,14 @@ from bunqueue_py.engines.shared.owner.handlers import (
     PeerWorkers,
 )
 from bunqueue_py.engines.shared.owner.notices import Notices
+from bunqueue_py.engines.shared.owner.request_checks import check_arguments
 from bunqueue_py.engines.shared.owner.runs import PeerRuns
 from bunqueue_py.engines.shared.owner.takeover import Takeover
 from bunqueue_py.engines.shared.protocol import (
     EARLY_MESSAGES,
     MESSAGES,
     Handshake,
+    Mode,
     Notice,
     Packed,
     WatchEnded,
@@ -55,6 +64,15 @@ ENGINE_CALLS = "health", "next_due", "backup", "verify", "new_worker_name", "has
 """The methods of `MemoryEngine` that only the owner can answer."""
 _CLAIM = PeerRuns.claim.__name__
 _ACK_AND_CLAIM = PeerRuns.ack_and_claim.__name__
+_MODES = get_args(Mode)
+_DECLARATIONS: dict[str, Callable[..., object]] = {
+    **{
+        name: getattr(OutboxOperations, name, None) or getattr(JobCalls, name)
+        for name in OPERATIONS - Queries.__abstractmethods__
+    },
+    **{method.__name__: method for method in MESSAGES},
+}
+"""The signatures of the requests that may change something and do not check their arguments."""
 _RELEASE_UNSTARTED = Operations.release_unstarted.__name__
 _STARTS_JOBS = _CLAIM, _ACK_AND_CLAIM, PeerRuns.begin.__name__
 
@@ -178,10 +196,11 @@ class Peer:
     def serve(self, connection: Connection) -> None:
         """Answers the next request of that connection."""
         values, blobs = connection.receive()
-        if values[1] != "call" or values[0] in _STARTS_JOBS:
+        name, mode = values[:2] if len(values) > 1 else ("", "")
+        if mode != "call" or name in _STARTS_JOBS:
             self.changing.add(connection)
         try:
-            self._send_reply(connection, values[0], self.answer(values, blobs))
+            self._send_reply(connection, name, self.answer(values, blobs))
         finally:
             self.changing.discard(connection)
 
@@ -200,6 +219,10 @@ class Peer:
 
     def answer(self, values: list[Any], blobs: list[bytes]) -> Packed:
         """Runs a request in the format of `Request.values`, and returns a packed `Reply`."""
+        if len(values) < 5 or not (
+            type(values[0]) is type(values[2]) is str and values[1] in _MODES
+        ):
+            return self._codec.pack((False, ValidationError("a request is malformed")))
         name, mode, ids = values[:3]
         takeover = self._takeover
         if not takeover.ended.is_set() and mode != "resend" and name not in EARLY_MESSAGES:
@@ -215,6 +238,8 @@ class Peer:
             options, *args = self._codec.unpack(values[3:], blobs)
             handler = self._handlers[name]
             options = options or {}
+            if name in _DECLARATIONS:
+                check_arguments(_DECLARATIONS[name], args, options)
             if mode == "call":
                 result = handler(*args, **options)
             elif mode == "resend":

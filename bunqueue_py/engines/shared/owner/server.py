@@ -18,6 +18,7 @@ from bunqueue_py.engines.memory.engine import MemoryEngine
 from bunqueue_py.engines.shared.ipc.channel import Connection, listen
 from bunqueue_py.engines.shared.ipc.transport import Disconnected, Listener
 from bunqueue_py.engines.shared.owner.peer import Peer
+from bunqueue_py.engines.shared.owner.request_checks import check_for
 from bunqueue_py.engines.shared.owner.takeover import Takeover
 from bunqueue_py.engines.shared.protocol import PROTOCOL, Greeting, GreetingReply, this_process
 from bunqueue_py.errors import StorageError
@@ -157,6 +158,8 @@ class Server:
             refusal = self._refusal(greeting)
             if refusal is not None:
                 connection.send(refusal, [])
+                return
+            if not check_for(Greeting)(greeting):
                 return
             if not greeting.peer:
                 self._serve_notices(connection, greeting)
