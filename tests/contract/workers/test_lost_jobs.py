@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from bunqueue_py import BatchOptions, Queue, StorageError, Worker
+from bunqueue_py import BatchOptions, ManagerConfig, Queue, StorageError, Worker
 from bunqueue_py.model.cancel import Holder
 from bunqueue_py.workers.executors import isolation
 from bunqueue_py.workers.executors.batches import ThreadBatchExecutor
@@ -19,11 +19,15 @@ KINDS = ("threads", "async", "batch", "async batch")
 ONLY_IN_THE_WORKER = pytest.mark.not_on("postgres", reason="the engine has no part in this")
 
 
+@pytest.fixture
+def config():
+    """A silent worker loses its jobs when their locks expire."""
+    return ManagerConfig(worker_stale_after=20, worker_removed_after=30)
+
+
 def claim(queue, limit):
     backend = queue.manager.backend
     owner = Holder("w")
-    owner.on_end = lambda *run: None
-    owner.on_progress = None
     return claim_with_prefetch(backend, queue.name, limit, holder=owner, timeout_ms=0)
 
 

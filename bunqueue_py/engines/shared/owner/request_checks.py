@@ -46,7 +46,7 @@ _TEXTS: dict[str, Check] = {
     **dict.fromkeys(("group", "name", "schedule_id"), _is_name),
     "level": tuple(LOG_LEVELS).__contains__,
 }
-"""The same for texts."""
+"""The same for texts, but only in parameters. A field of that name is the term of a filter."""
 
 
 def check_arguments(
@@ -110,7 +110,8 @@ def check_for(hint: Any, name: str = "") -> Check:
         return lambda value: isinstance(value, kinds) and all(map(item, value))
     if hasattr(hint, "_fields"):
         fields = get_type_hints(hint).items()
-        return _check_for_fields(hint, [check_for(each, field) for field, each in fields])
+        checks = [check_for(each, "" if field in _TEXTS else field) for field, each in fields]
+        return _check_for_fields(hint, checks)
     if hint is Any:
         return lambda value: True
     kind = origin or hint
