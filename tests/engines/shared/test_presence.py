@@ -18,7 +18,7 @@ import shutil
 
 def render(job):
     if job.name == "copy":
-        shutil.copy(path + ".processes", os.devnull)
+        shutil.copyfile(path + ".processes", path + ".copy")
         time.sleep(1)
     say("began"); input()
     return "first run"
