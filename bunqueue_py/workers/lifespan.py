@@ -12,7 +12,7 @@ import threading
 from collections.abc import Callable, Iterable, Sequence
 from concurrent import futures
 from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
-from contextvars import Context
+from contextvars import Context, ContextVar
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
@@ -40,6 +40,9 @@ FORCED_S = 1.0
 LOOP_S = 0.25
 """The least time that a close allows the shared event loop to end, if there are no lifespan
 functions."""
+
+_CURRENT: ContextVar[Lifespan | None] = ContextVar("bunqueue_py lifespan", default=None)
+"""The lifespan whose function is running. `asyncio.to_thread` passes it on."""
 
 
 class Lifespan:
@@ -146,6 +149,14 @@ class Lifespan:
             text = "the workers are closed, but their lifespan or event loop has not ended"
             _log.warning(text)
 
+    @property
+    def runs_caller(self) -> bool:
+        """Whether the lifespan could not end while the caller blocks."""
+        if self._thread is None or self.ended.done():
+            return False
+        is_on_loop = self._loop is not None and running_loop() is self._loop.loop
+        return is_on_loop or _CURRENT.get() is self
+
     def worker_ended(self, worker: Worker) -> None:
         """Closes the lifespan if this was its last running worker. Any thread may call this, also
         several times for one worker."""
@@ -173,13 +184,15 @@ class Lifespan:
 
     def _run_first_half(self, function: Callable[[], Any]) -> Callable[[], object]:
         """Runs the function up to its `yield`. Returns a callable that runs the rest."""
+        context = Context()
+        context.run(_CURRENT.set, self)
         if is_async_hook(function):
             assert self._loop is not None
-            held = _HeldOpen(function, self._loop, self._close_workers)
+            held = _HeldOpen(function, context, self._loop, self._close_workers)
             held.open(self._all_ended)
             return held.close
         block = contextmanager(function)()
-        run: Callable[..., object] = Context().run
+        run: Callable[..., object] = context.run
         if not self._is_harness:
             run = like_a_request(run)
         run(block.__enter__)
@@ -217,12 +230,14 @@ class _HeldOpen:
     def __init__(
         self,
         function: Callable[[], Any],
+        variables: Context,
         loop: SharedLoop,
         on_early_error: Callable[[BaseException], None],
     ) -> None:
         import asyncio
 
         self._context = asynccontextmanager(function)()
+        self._variables = variables
         self._loop = loop
         self._on_early_error = on_early_error
         self._may_close = asyncio.Event()
@@ -249,7 +264,7 @@ class _HeldOpen:
         import asyncio
 
         is_open: asyncio.Future[None] = asyncio.get_running_loop().create_future()
-        self._task = Context().run(asyncio.create_task, self._hold(is_open))
+        self._task = self._variables.run(asyncio.create_task, self._hold(is_open))
         outcomes = [is_open, self._task]
         await asyncio.wait([*outcomes, awaitable(aborted)], return_when=asyncio.FIRST_COMPLETED)
         if not is_open.done():

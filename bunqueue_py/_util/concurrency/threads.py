@@ -46,7 +46,7 @@ def library_thread() -> LibraryThread | None:
 
 def spawn(
     name: str,
-    target: Callable[[], None],
+    target: Callable[[], object],
     *,
     never_waits: bool = False,
     serves_application: bool = False,

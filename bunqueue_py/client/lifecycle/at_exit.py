@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING
 
 from bunqueue_py._util import cpython
 from bunqueue_py._util.concurrency import forks
-from bunqueue_py._util.concurrency.threads import LibraryThread
+from bunqueue_py._util.concurrency.threads import LibraryThread, wait_for_event
 from bunqueue_py._util.gc_tuning import call_with_collector_paused
 from bunqueue_py._util.loggers import get_logger
 from bunqueue_py._util.process_role import in_multiprocessing_child
@@ -28,7 +28,8 @@ if TYPE_CHECKING:
 _log = get_logger("bunqueue_py.manager")
 
 EXIT_TIMEOUT = 5.0
-"""The timeout, in seconds, for closing a manager that is still open when the program ends."""
+"""How many seconds a manager gets at the program's exit for its listeners and its storage, after
+its workers have closed."""
 _POLL_SECONDS = 0.01
 
 _opened: weakref.WeakKeyDictionary[QueueManager, None] = weakref.WeakKeyDictionary()
@@ -54,7 +55,35 @@ class AtExit:
         manager = self._manager()
         if manager is not None:
             with contextlib.suppress(ForkedManagerError):
-                manager.close(EXIT_TIMEOUT)
+                _close(manager)
+
+
+def close_workers_at_exit(manager: QueueManager) -> None:
+    """Closes the manager's workers, each within its `close_timeout`. Ctrl-C ends that wait, also
+    for the workers of the other managers."""
+    manager._engine.check_not_forked()
+    try:
+        if (closing := manager._closing_of_workers(None, at_exit=True)) is not None:
+            closing.finish()
+    except KeyboardInterrupt:
+        for each in _managers():
+            if not each.backend.is_forked and (
+                closing := each._closing_of_workers(0, at_exit=True)
+            ):
+                closing.finish()
+        raise
+
+
+def _close(manager: QueueManager) -> None:
+    manager._engine.check_not_forked()
+    if manager._closed is None:
+        (manager._sharing or manager._engine).begin_to_close()
+    try:
+        close_workers_at_exit(manager)
+        if manager._closed is not None:
+            wait_for_event(manager._closed, None)  # Another thread has begun the close.
+    finally:
+        manager._close(round(EXIT_TIMEOUT * 1000), at_exit=True)
 
 
 @cache
@@ -83,14 +112,16 @@ def _before_pools_end() -> None:
     managers = [
         manager
         for manager in _managers()
-        if not manager.backend.is_forked and manager._engine.attached()
+        if not manager.backend.is_forked and manager._open_workers
     ]
     if managers and not _application_runs(managers):
         for manager in managers:
-            # `close` raises if it cannot save the remaining changes. Ignore that error here: the
-            # `atexit` hook closes the manager again, and reports the error then.
-            with contextlib.suppress(StorageError):
-                manager.close(EXIT_TIMEOUT)
+            try:
+                _close(manager)
+            except StorageError as error:
+                # If the storage is still open, the `atexit` hook tries again and reports it.
+                if not manager._engine.storage_is_open:
+                    _log.error("%s", error)
     if in_multiprocessing_child():
         # A child of `multiprocessing` may never call its `atexit` hooks, but it does wait for
         # non-daemon threads. So such a thread closes the managers.
@@ -121,8 +152,8 @@ def _application_runs(managers: Sequence[QueueManager]) -> bool:
 
 def _pool_tasks_outlast_handlers(managers: Sequence[QueueManager]) -> bool:
     """Whether a `concurrent.futures` pool stays busy while no job handler is running. If so, the
-    pool works for the application rather than for a handler. Pauses the workers so that no new
-    handler starts, and resumes them only when returning True."""
+    pool works for the application rather than for a handler. Pauses the workers meanwhile, so that
+    no new handler starts. Before it returns False, it stops their claims."""
     workers = [worker for manager in managers for worker in manager._engine.attached()]
     workers = [worker for worker in workers if not worker.is_paused]
     for worker in workers:
@@ -131,14 +162,18 @@ def _pool_tasks_outlast_handlers(managers: Sequence[QueueManager]) -> bool:
     timer = threading.Event()
     for _ in range(round(EXIT_TIMEOUT / 2 / _POLL_SECONDS)):
         timer.wait(_POLL_SECONDS)
-        if not any(find_activity()):
-            return False
         idle_polls = 0 if _count_running_handlers(managers) else idle_polls + 1
+        if not any(find_activity()):
+            idle_polls = 0
+            break
         if idle_polls == 10:
-            for worker in workers:
-                worker.resume()
-            return True
-    return False
+            break
+    for manager in managers:
+        if idle_polls < 10 and (closing := manager._closing_of_workers(None, at_exit=True)):
+            closing.begin()
+    for worker in workers:
+        worker.resume()  # A paused worker would not start a job that a handler waits for.
+    return idle_polls == 10
 
 
 def _count_running_handlers(managers: Sequence[QueueManager]) -> int:

@@ -88,10 +88,11 @@ class Runs:
     def claim(self, claim: ClaimSpec) -> tuple[list[Job], int | None]:
         """Claims the jobs that may start now, and returns them. If there are none, the second value
         says in how many ms one may start, if that is known."""
+        function = "claim" if claim.job_id is None else "claim_by_id"
         while True:
             values, until = self.claim_values(claim)
             with self._engine.timed("pull"):
-                reply = self._engine.db.rows("claim", *values, False, if_resent=(*values, True))
+                reply = self._engine.db.rows(function, *values, False, if_resent=(*values, True))
             jobs, wait_ms = self.claimed(claim, reply, until)
             # If every claimed job was unreadable or is gone, others may be ready behind them.
             if jobs or len(reply) == 1:
@@ -118,6 +119,8 @@ class Runs:
             until = now + RESCAN_MS
         only_group = None if claim.group is ANY else claim.group or ""
         tokens = f"{engine.session.id}.{next(self._claim_numbers)}."
+        if claim.job_id is not None:
+            return (queue, claim.job_id, tokens, claim.lease_ms, claim.holder), until
         isolates = isinstance(claim.holder, Holder)  # Only a worker calls `start_isolated`.
         values = queue, limit, only_group, tokens, claim.lease_ms, claim.holder, claim.prefetch
         return (*values, isolates, cursor), until

@@ -157,6 +157,8 @@ class OwnerCalls:
         self._unstarted: dict[str | None, tuple[Run, Link | None]] = {}
         self._slow_owner = SlowOwnerCheck(codec.pack(Request(PeerChanges.ping).values()))
         self.closed = False
+        #: whether new changes are refused, because the manager closes
+        self.is_sealed = False
         #: `use` calls this function with each new link. The function may send only with `ask`: any
         #: other call would wait for `use` to finish, which runs on the same thread.
         self.on_new_owner: Callable[[Link], None] = lambda link: None
@@ -253,12 +255,15 @@ class OwnerCalls:
         self._start_finding()
 
     def flush(self, seconds: float | None) -> None:
-        """Waits until this owner or the next has answered all calls, and until their changes are on
-        disk. Raises `StorageError` or `WaitTimeoutError` after a timeout."""
+        """Waits until this owner or the next has answered the calls so far, and until their changes
+        are on disk. Raises `StorageError` or `WaitTimeoutError` after a timeout."""
         seconds_left = self._timeout_s if seconds is None else seconds
+        # Ignore later calls. Beside threads that keep adding jobs, the wait would never end.
+        pending = list(self._pending.copy())
         while True:
             link = self._link
-            if link is not None and not self._pending and self._has_changed:
+            pending = [call for call in pending if call in self._pending]
+            if link is not None and not pending and self._has_changed:
                 try:
                     self._ask(link, Request(Operations.flush, round(seconds_left * 1000)))
                     return
@@ -269,7 +274,7 @@ class OwnerCalls:
                         f"the last changes may not be on disk: {error}", accepted=True
                     ) from None
             # An owner that has exited has left the answered calls in the file or its journal.
-            unsaved = len(self._pending) + len(self._unjournaled)
+            unsaved = len(pending) + len(self._unjournaled)
             if not unsaved and (self._link is None or not self._has_changed):
                 return
             seconds_left -= _POLL_S
@@ -279,6 +284,13 @@ class OwnerCalls:
                     f"{unsaved:,} of the last calls may not be in the shared file: {reason}"
                 )
             threading.Event().wait(_POLL_S)
+
+    def seal(self, seconds: float | None) -> None:
+        """Refuses new changes, and waits like `flush` for those that are under way."""
+        with self._lock:
+            self.is_sealed = True
+        if self._pending:
+            self.flush(seconds)
 
     def flush_at_exit(self, seconds: float) -> None:
         """Waits until the changes are on disk, unless the manager is closed. Unlike `flush`, it
@@ -572,6 +584,8 @@ class OwnerCalls:
         """Keeps the call for the next owner, unless it has been answered."""
         self._has_changed = True
         with self._lock:
+            if self.is_sealed and call.reply is None and call not in self._pending:
+                raise closed_error()
             for token in ends:
                 if (run := self._forget(token)) is not None:
                     call.runs.append(run)

@@ -115,6 +115,7 @@ class Claims:
             handle.group,
             handle.number,
             not wanted.prefetch,
+            wanted.job_id,
         )
 
     def start_ack_and_claim(

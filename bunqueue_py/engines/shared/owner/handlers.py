@@ -389,7 +389,9 @@ class PeerRuns:
                 claim.holder_number, holder or "", wants_progress=claim.wants_progress
             )
         prefetch = not claim.start_all
-        wanted = ClaimSpec(claim.queue, claim.limit, claim.lease_ms, holder, prefetch, claim.group)
+        wanted = ClaimSpec(
+            claim.queue, claim.limit, claim.lease_ms, holder, prefetch, claim.group, claim.job_id
+        )
         jobs = pull.take(self._state, wanted, waiter, claim.timeout_ms)
         # Journal first: the next owner adopts a run only if it finds the job pending or active.
         if not self._changes.journal():

@@ -1,0 +1,2 @@
+-- This revision only adds the function `claim_by_id`.
+select;
