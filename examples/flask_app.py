@@ -24,8 +24,9 @@ def count_words(text: str) -> dict[str, object]:
     return {"words": Counter(text.lower().split()).most_common(3), "process": os.getpid()}
 
 
-# gunicorn imports this file in each of its processes, unless it is started with --preload
-tasks.workers().start()
+# gunicorn imports this file in each of its processes, unless it is started with --preload.
+# The timeout leaves time to requeue a job before gunicorn kills the process, after 30 seconds.
+tasks.workers(close_timeout=20).start()
 
 
 @app.post("/texts")

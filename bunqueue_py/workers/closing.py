@@ -144,6 +144,8 @@ class Closing:
         if not self._engine.runs_threads and only_starts:
             self.begin()  # Under the Harness, a worker ends when its handler returns.
             return False
+        if not only_starts and any(each._executor.shares_callers_loop for each in self._workers):
+            return self._close_idle_workers()
         if not (self._engine.runs_threads and (only_starts or callers_worker)):
             return self.finish()
         self.begin()
@@ -159,6 +161,14 @@ class Closing:
                 return self._has_succeeded
         return False
 
+    def _close_idle_workers(self) -> bool:
+        """Closes workers that run no handler. Those on the caller's event loop end by themselves,
+        as soon as the loop continues."""
+        others = [each for each in self._workers if not each._executor.shares_callers_loop]
+        self.begin()
+        self.stop_lingering()
+        return not others or self.finish(others)
+
     # -- the sequence --------------------------------------------------------------------------
 
     def begin(self) -> None:
@@ -169,8 +179,10 @@ class Closing:
 
     def stop_claims(self, worker: Worker) -> bool:
         """Returns whether the worker was ever started."""
-        worker._close_deadline = self._deadlines[worker]
-        worker._job_deadlines = self._extended
+        earlier = worker._close_deadline
+        if earlier is None or not self._now() < earlier < self._deadlines[worker]:
+            worker._close_deadline = self._deadlines[worker]
+        worker._job_deadlines.update(self._extended.copy())
         was_started = worker._set_stopping()
         if was_started:
             worker._executor.stop_claims(lingers=self._engine.runs_threads)

@@ -246,3 +246,126 @@ def test_a_thread_that_outlives_the_main_thread_may_still_use_the_manager(tmp_pa
         timeout=60,
     )
     assert (run.returncode, run.stdout, run.stderr) == (0, "2\n", "")
+
+
+LEFT_RUNNING = """
+import asyncio, os, signal, sys, threading, time
+from pathlib import Path
+from bunqueue_py import Queue, QueueManager, StorageError, Worker
+from bunqueue_py.client.lifecycle import at_exit
+
+def work(job):
+    Path("begun").touch()
+    if job.name == "hang":
+        threading.Event().wait()
+    job.cancelled.wait(60)
+    time.sleep(0.5)
+    if job.name == "order":
+        return QueueManager("jobs.db", share="join").push("invoices").result()
+
+async def work_on_thread(job):
+    await asyncio.to_thread(work, job)
+
+def stop(job):
+    manager.close(0)
+    work(job)
+
+def begin(handler, name="work", options={{}}, **job_options):
+    Worker(Queue("q", manager), handler, close_timeout=None, **options).start()
+    job = Queue("q", manager).add(name, attempts=1, **job_options)
+    while not Path("begun").exists():
+        time.sleep(0.005)
+    return job
+
+def outlive_the_main_thread():
+    threading.Thread(target=lambda: (threading.main_thread().join(), time.sleep(0.1))).start()
+
+def press_ctrl_c_in_the_exit():
+    def press():
+        while worker._close_deadline is None:
+            time.sleep(0.005)
+        time.sleep(0.5)
+        os.kill(os.getpid(), signal.SIGINT)
+
+    (worker,) = manager.backend.attached()
+    signal.signal(signal.SIGINT, signal.default_int_handler)
+    threading.Thread(target=press, daemon=True).start()
+
+def fail_to_save():
+    close = manager.backend.close
+    manager.backend.close = lambda deadline: (close(deadline)[0], StorageError("the disk is full"))
+
+if __name__ == "__main__":
+    at_exit.EXIT_TIMEOUT = 0.3  # This is shorter than the handlers.
+    manager = QueueManager("jobs.db", share=True)
+    {program}
+"""
+IN_PROCESS = 'options={"executor": "process"}'
+INVOICES = 'Worker(Queue("invoices", manager), id).start()'
+
+
+def run_to_its_exit(folder: Path, program: str) -> tuple[str, str]:
+    """Returns the state of the program's job, and its error output."""
+    (folder / "script.py").write_text(LEFT_RUNNING.format(program=program))
+    run = subprocess.run(
+        [sys.executable, "script.py"],
+        cwd=folder,
+        env={**os.environ, "PYTHONPATH": str(ROOT)},
+        capture_output=True,
+        text=True,
+        timeout=TIMEOUT,
+    )
+    with QueueManager(folder / "jobs.db") as manager:
+        (job,) = manager.get_jobs("q")
+    return job.state, run.stderr
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "program",
+    [
+        "begin(work)",
+        "begin(work_on_thread)",
+        "begin(stop)",
+        f"begin(work, {IN_PROCESS})",
+        f"begin(work, {IN_PROCESS}); outlive_the_main_thread()",
+        f"{INVOICES}; begin(work, 'order', {IN_PROCESS})",
+        f"{INVOICES}; begin(work_on_thread, 'order')",
+    ],
+)
+def test_the_exit_gives_a_handler_its_close_timeout(tmp_path: Path, program: str) -> None:
+    assert run_to_its_exit(tmp_path, program) == ("completed", "")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("program", "state"),
+    [
+        ("begin(work, 'hang', timeout=0.5)", "failed"),
+        ("begin(work, 'hang').cancel()", "cancelled"),
+        ("begin(stop, 'hang', timeout=0.5)", "failed"),
+    ],
+)
+def test_the_exit_does_not_wait_for_a_run_that_has_ended(
+    tmp_path: Path, program: str, state: str
+) -> None:
+    assert run_to_its_exit(tmp_path, program)[0] == state
+
+
+@pytest.mark.slow
+@pytest.mark.posix
+@pytest.mark.parametrize(
+    "arguments", ["work, 'hang'", "stop, 'hang'", f"work, 'hang', {IN_PROCESS}"]
+)
+def test_ctrl_c_ends_the_wait_of_the_exit(tmp_path: Path, arguments: str) -> None:
+    state, errors = run_to_its_exit(tmp_path, f"begin({arguments}); press_ctrl_c_in_the_exit()")
+    assert (state, "KeyboardInterrupt" in errors) == ("waiting", True)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("handler", ["work", "stop"])
+def test_the_exit_reports_that_the_close_could_not_save(tmp_path: Path, handler: str) -> None:
+    program = (
+        f"manager.close(); manager = QueueManager('jobs.db'); fail_to_save(); begin({handler})"
+    )
+    assert "the disk is full" in run_to_its_exit(tmp_path, program)[1]

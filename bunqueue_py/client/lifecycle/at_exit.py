@@ -65,7 +65,7 @@ def close_workers_at_exit(manager: QueueManager) -> None:
     try:
         if (closing := manager._closing_of_workers(None, at_exit=True)) is not None:
             closing.finish()
-    except KeyboardInterrupt:
+    except BaseException:  # A signal handler, such as gunicorn's, may raise `SystemExit`.
         for each in _managers():
             if not each.backend.is_forked and (
                 closing := each._closing_of_workers(0, at_exit=True)
