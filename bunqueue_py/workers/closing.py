@@ -185,7 +185,8 @@ class Closing:
         worker._job_deadlines.update(self._extended.copy())
         was_started = worker._set_stopping()
         if was_started:
-            worker._executor.stop_claims(lingers=self._engine.runs_threads)
+            has_time = self._now() < self._latest_deadline()
+            worker._executor.stop_claims(lingers=self._engine.runs_threads and has_time)
         return was_started
 
     def finish(self, workers: Sequence[Worker] | None = None) -> bool:
@@ -232,9 +233,11 @@ class Closing:
         if worker in self._late or worker._executor.has_abandoned_handler:
             deadline = min(deadline, soon)
         else:
-            latest = max([*self._deadlines.values(), *self._extended.copy().values()])
-            deadline = max(deadline, min(latest, soon))
+            deadline = max(deadline, min(self._latest_deadline(), soon))
         return None if deadline == inf else int(deadline)
+
+    def _latest_deadline(self) -> float:
+        return max([*self._deadlines.values(), *self._extended.copy().values()])
 
     # -- the second step -----------------------------------------------------------------------
 
@@ -320,5 +323,6 @@ def _awaited_by(handler: _Handler) -> list[str]:
 def _worker_of_caller() -> Worker | None:
     """Returns the worker whose handler makes this call, if any."""
     job = current_job()
-    workers: Iterable[Worker] = getattr(job and job._manager, "_open_workers", ())
+    # In a worker process, the job's manager is a proxy that raises for unknown attributes.
+    workers: Iterable[Worker] = () if job is None else vars(job._manager).get("_open_workers", ())
     return next((each for each in list(workers) if each._executor.job_of_caller()), None)

@@ -103,7 +103,7 @@ def test_every_kind_of_wait_starts_the_job(manager, invoices, wait):
 
 def test_the_children_of_an_awaited_flow_start(manager, invoices):
     def order():
-        flow = FlowNode("sum", "invoices", children=[FlowNode(name, "invoices") for name in "abc"])
+        flow = FlowNode("invoices", "sum", children=[FlowNode("invoices", name) for name in "abc"])
         return FlowProducer(manager).add(flow).job.result(TIMEOUT)
 
     Worker(invoices, render).start()
