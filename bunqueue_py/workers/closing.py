@@ -262,6 +262,8 @@ class Closing:
         """Offers the awaited jobs to their workers, and gives up the handlers whose time is over.
         Returns whether there is still a handler to wait for."""
         with self._serving, fail_fast():
+            for worker in self._late:
+                worker._log_given_up()  # The close of the other workers may take much longer.
             handlers = list(self._handlers(self._workers))
             overdue = [each for each in handlers if each.jobs and not self._has_time(each)]
             if overdue or elapsed.monotonic() >= self._next_search:
