@@ -135,7 +135,9 @@ class PeerRuns:
                 claim.holder_number, holder or "", wants_progress=claim.wants_progress
             )
         prefetch = not claim.start_all
-        wanted = ClaimSpec(claim.queue, claim.limit, claim.lease_ms, holder, prefetch, claim.group)
+        wanted = ClaimSpec(
+            claim.queue, claim.limit, claim.lease_ms, holder, prefetch, claim.group, claim.job_id
+        )
         unlisted = self._unlisted
         jobs = pull.take(self._state, wanted, waiter, claim.timeout_ms)
         # Journal first, or the next owner would not know these runs.
