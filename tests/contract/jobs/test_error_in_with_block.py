@@ -104,13 +104,17 @@ def test_a_problem_of_the_storage_does_not_replace_the_error(caplog):
     assert "no answer" in caplog.text
 
 
-def test_runs_that_are_never_ended_here_are_forgotten(manager, monkeypatch):
-    monkeypatch.setattr(pulled_jobs, "MAX_BATCH", 2)
-    manager.push("q")
-    for _ in range(10):
-        manager.pull("q", owner="first")
-        manager.release_owner("first")
-    assert len(manager._pulled) <= 4
+@pytest.mark.parametrize("pull", PULLS)
+def test_runs_that_have_ended_elsewhere_are_forgotten_and_no_others(pull, monkeypatch):
+    monkeypatch.setattr(pulled_jobs, "_SPARE", 2)
+    errors = {}
+    with ending_with(ValueError("bad"), errors) as manager:
+        manager.pull("q")
+        for _ in range(20):
+            for job in PULLS[pull](manager):
+                manager.backend.release(job.id, job.token, 0)
+        assert len(manager._pulled) <= 6
+    assert list(errors) == ["a"]
 
 
 @pytest.mark.engine_independent

@@ -34,7 +34,7 @@ def between_pages(manager, monkeypatch):
     if engine := postgres_engine(manager):
         ends = [(engine.db, "change")]
     else:
-        ends = [(by_id, "transact"), (queue_changes, "transact")]
+        ends = [(by_id, "transact"), (queue_changes, "transact_queue")]
 
     @contextmanager
     def between_pages(act):

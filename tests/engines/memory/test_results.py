@@ -104,3 +104,16 @@ def test_the_result_of_a_job_retried_meanwhile_is_none_rather_than_expired(
 
         monkeypatch.setattr(ResultStore, "get", retried_first)
         assert manager.get_result(job) is None
+
+
+def test_a_queue_may_have_results_as_long_as_a_tombstone_with_a_result_is_kept() -> None:
+    store = TombstoneStore()
+    store.put("old", ("q", 0, True, None))
+    store.put("plain", ("other", 0, False, None))
+    assert not store.may_have_results("other")
+    for number in range(store.LIMIT + 3 * store.CHUNK):
+        store.put(str(number), ("other", 0, True, None))
+        if number % 500 == 0 and store.get("old"):
+            assert store.may_have_results("q")
+            assert store.of_queue("q", {"old", "0", "unknown"}) == ["old"]
+    assert not store.may_have_results("q")

@@ -9,6 +9,7 @@ from heapq import merge
 from itertools import chain, islice, takewhile
 from operator import attrgetter, itemgetter
 
+from bunqueue_py._util.gc_tuning import call_with_collector_paused
 from bunqueue_py.engines.memory.ops.locking import read
 from bunqueue_py.engines.memory.ops.persistence.payloads import matching, page_with_payloads
 from bunqueue_py.engines.memory.ops.queries import all_jobs
@@ -131,7 +132,9 @@ def _candidates(
     most = _MOST_OLDEST if is_oldest_first and needed <= _MOST_OLDEST else LARGE + 1
     size = needed if scope.until_ms is None else min(needed, most)
     while is_from_start and not has_labels and size <= most:
-        first = list(islice(_first(state, scope, window.order, size), size))
+        find = partial(_first, state, scope, window.order, size)
+        # Each job needs a tuple for a moment, and many would start a full garbage collection.
+        first = call_with_collector_paused(find) if size > LARGE + 1 else find()
         kept = list(dict.fromkeys(filter(keep, first)))
         if len(first) < size or len(kept) >= needed:
             return kept
@@ -173,8 +176,8 @@ def _copies(state: State, scope: Scope, copy: _Copy) -> list[Iterator[Stamped]]:
     return streams
 
 
-def _first(state: State, scope: Scope, order: Order, needed: int) -> Iterator[JobRecord]:
-    """Yields at least the first `needed` jobs in the scope's queue and states."""
+def _first(state: State, scope: Scope, order: Order, needed: int) -> list[JobRecord]:
+    """Returns the first `needed` jobs in the scope's queue and states."""
     until_ms = NO_LIMIT if scope.until_ms is None else scope.until_ms
 
     def copy_oldest(
@@ -189,7 +192,8 @@ def _first(state: State, scope: Scope, order: Order, needed: int) -> Iterator[Jo
         Order.NEWEST: partial(copy_newest, needed=needed),
         Order.SOONEST: partial(copy_soonest, needed=needed),
     }
-    return merged(_copies(state, scope, copies[order]), newest_first=order is Order.NEWEST)
+    streams = _copies(state, scope, copies[order])
+    return list(islice(merged(streams, newest_first=order is Order.NEWEST), needed))
 
 
 def _all(state: State, scope: Scope, window: Window, keep: _Keep) -> Iterable[JobRecord]:
