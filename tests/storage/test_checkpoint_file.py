@@ -244,7 +244,7 @@ def test_a_missing_folder_is_named(tmp_path):
 
 def test_a_sync_also_flushes_the_drives_cache_on_macos(path):
     with closing(Checkpoint(str(path), "json")) as file:
-        assert file._run("PRAGMA checkpoint_fullfsync").fetchone() == (1,)
+        assert file._run("PRAGMA checkpoint_fullfsync") == (1,)
 
 
 def test_a_folder_without_shared_memory_gets_advice(path, monkeypatch):

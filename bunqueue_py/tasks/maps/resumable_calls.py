@@ -346,7 +346,7 @@ class ResumableCalls:
             if number in self._unfinished:
                 return
             if number not in self._failures:
-                data = file.load(number, key) or b""
+                data = file.load_saved(number, key)
                 self.ready.append(self._manager.decode(data))
                 self._ready_bytes += len(data)
             elif self._return_exceptions:
