@@ -2,7 +2,7 @@
 
 import pytest
 
-from bunqueue_py import Queue, QueueManager, Tasks
+from bunqueue_py import Queue, QueueManager, Tasks, ValidationError
 
 
 def test_tasks_shows_its_queues_without_opening_or_showing_its_storage():
@@ -31,16 +31,14 @@ def test_the_parts_of_a_queue_show_its_name(manager):
 
 
 @pytest.mark.parametrize("opened", [QueueManager, lambda path: Tasks(path).manager])
-@pytest.mark.parametrize(("path", "warnings"), [("memory", 1), ("Postgres", 1), ("./memory", 0)])
-def test_a_file_with_the_name_of_a_storage_warns_once(
-    tmp_path, monkeypatch, caplog, opened, path, warnings
-):
-    monkeypatch.setattr("bunqueue_py._util.setting_warnings._warnings", set())
+@pytest.mark.parametrize("path", ["memory", "Postgres"])
+def test_a_new_file_with_the_name_of_a_storage_is_refused(tmp_path, monkeypatch, opened, path):
     monkeypatch.chdir(tmp_path)
+    with pytest.raises(ValidationError, match=r"MemoryStorage\(\)"):
+        opened(path)
+    assert not (tmp_path / path).exists()
+    opened(f"./{path}").close()
     opened(path).close()
-    opened(path).close()
-    assert (tmp_path / path).exists()
-    assert caplog.text.count("MemoryStorage()") == warnings
 
 
 @pytest.mark.parametrize("guess", ["storage", "manager", "path", "url"])

@@ -70,33 +70,47 @@ def test_a_prefix_before_an_address_is_named_as_the_mistake():
 
 @pytest.mark.posix
 @pytest.mark.parametrize(
-    "name", ["jobs.db ", " jobs.db", "jobs.db\t", "jobs.sqlite3 #was old.db", "jobs # the queue"]
+    "name",
+    [
+        *("jobs.db ", " jobs.db", "jobs.db\t", "jobs.sqlite3 #was old.db", "jobs # the queue"),
+        *("jobs.db\r", "jobs.db\n", '"jobs.db"', "'jobs.db'"),
+    ],
 )
-def test_a_stray_space_or_a_comment_gets_one_warning(name, caplog):
-    for _ in range(2):
-        QueueManager(name).close()
-    (message,) = caplog.messages
-    assert "env file" in message
-    assert Path(name).exists()
+def test_a_name_with_stray_characters_is_refused_unless_the_file_exists(name, caplog):
+    with pytest.raises(ValidationError, match="env file"):
+        QueueManager(name)
+    assert not list(Path().iterdir())
+    Path(name).touch()
+    QueueManager(name).close()
+    assert caplog.messages == []
+
+
+@pytest.mark.parametrize("separator", [r":\/\/", ":\\\\", " ://", "/://", ":", ";//", "//"])
+@pytest.mark.parametrize("rest", ["db.invalid/orders", "db", "/orders" + "x" * 100_000], ids=len)
+@pytest.mark.parametrize("opened", [QueueManager, Tasks, SqliteStorage, QueueManager.open_readonly])
+def test_a_mistyped_address_is_refused_without_its_password(opened, separator, rest):
+    address = f"postgresql{separator}ann:sesame@{rest}"
+    with pytest.raises(ValidationError) as caught:
+        opened(address)
+    assert "sesame" not in "".join(traceback.format_exception(caught.value))
+    assert not list(Path().iterdir())
 
 
 @pytest.mark.posix
 @pytest.mark.parametrize(
     "name",
-    ["Order # 7.db", "v1.2 #3.db", " new/jobs.db", "to:ann@shop.org/jobs.db", "at-9:15@home"],
+    ["Order # 7.db", "v1.2 #3.db", " new/jobs.db", "to:ann@shop.org/jobs.db", "Ada's.db"],
 )
 def test_an_unusual_name_opens_without_a_warning(name, caplog):
-    storage = SqliteStorage(name)
     Path(name).parent.mkdir(exist_ok=True)
-    QueueManager(storage).close()
+    QueueManager(SqliteStorage(name)).close()
     assert caplog.messages == []
 
 
 @pytest.mark.posix
-def test_a_file_whose_name_begins_with_jdbc_opens_with_a_warning(caplog, monkeypatch):
-    monkeypatch.setattr("bunqueue_py._util.setting_warnings._warnings", set())
-    QueueManager("jdbc:sqlite:jobs.db").close()
-    assert "begins with jdbc:" in caplog.text
+def test_a_new_file_whose_name_begins_with_jdbc_is_refused():
+    with pytest.raises(ValidationError, match="prefix such as jdbc:"):
+        QueueManager("jdbc:sqlite:jobs.db")
 
 
 def test_a_backup_to_a_dash_warns_and_writes_that_file(capsys, monkeypatch):

@@ -5,7 +5,7 @@ from functools import partial, wraps
 
 import pytest
 
-from bunqueue_py import FlowNode, JobSpec, Queue, QueueManager, Tasks, ValidationError
+from bunqueue_py import FlowNode, JobSpec, Queue, Tasks, ValidationError
 from tests.support.failing import dead_letter
 
 YEAR = 365 * 86_400
@@ -54,20 +54,6 @@ def test_a_retry_function_that_cannot_be_called_warns_once(manager, warnings_wit
         Tasks(manager, **{option: [KeyError, is_temporary]})
     (warning,) = warnings_with(option)
     assert "is_temporary takes (error, job)" in warning
-
-
-@pytest.mark.engine_independent
-@pytest.mark.posix
-@pytest.mark.parametrize(
-    ("name", "expected"),
-    [("jobs.db\r", 1), ("jobs.db\n", 1), ('"jobs.db"', 1), ("'jobs.db'", 1), ("Ada's.db", 0)],
-)
-def test_a_path_with_stray_characters_is_shown_once(tmp_path, warnings_with, name, expected):
-    path = tmp_path / name
-    for _ in range(2):
-        QueueManager(path).close()
-    assert len(warnings_with(repr(str(path)))) == expected
-    assert path.exists()
 
 
 @pytest.mark.parametrize("value", ["", "x" * 257, "a\0"], ids=["empty", "long", "nul"])
