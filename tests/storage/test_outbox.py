@@ -8,7 +8,7 @@ import sqlite3
 import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, suppress
+from contextlib import closing, nullcontext, suppress
 from contextvars import copy_context
 from datetime import timedelta
 
@@ -248,15 +248,15 @@ def test_a_flow_added_in_a_transaction_arrives_complete(manager, shop, width):
     with shop, manager.joining(shop):
         flow = FlowProducer(manager).add(FlowNode("q", "sum", children=children, custom_id="f"))
         FlowProducer(manager).chain([FlowNode("q", "a", 1), FlowNode("q", "b", 2)])
-        assert flow.children[0].job.parent_id == flow.job.id
+    assert flow.children[0].job.parent_id == flow.job.id
     assert arrived(manager) == [1]
     for part in manager.pull_batch("parts", 1000):
         manager.ack(part, part.data)
     assert list(manager.pull("q").children_values().values()) == list(range(width))
 
 
-def test_a_pipeline_with_a_duplicate_custom_id_runs_later_as_the_log_says(shop, caplog):
-    tasks, published = Tasks(), []
+def test_a_pipeline_with_a_duplicate_custom_id_runs_once(shop):
+    tasks, published, jobs = Tasks(), [], []
 
     @tasks.task
     def render(text):
@@ -265,18 +265,19 @@ def test_a_pipeline_with_a_duplicate_custom_id_runs_later_as_the_log_says(shop, 
     @tasks.task
     def publish(page):
         published.append(page)
+        return page
 
     with Harness() as h, tasks.on(h.manager):
         for text in ("first", "second"):
             with shop, h.manager.joining(shop):
-                publish.using(custom_id="home").delay(render.result_of(text))
+                jobs.append(publish.using(custom_id="home").delay(render.result_of(text)))
         h.advance(seconds=20)
-        assert caplog.text.count("duplicate custom_id will run after") == 1
+        assert [job.duplicate for job in jobs] == [False, True]
         with tasks.workers():
             h.run_until_idle()
-            assert published == ["FIRST"]
             h.advance(seconds=10)
-        assert published == ["FIRST", "SECOND"]
+        assert published == ["FIRST"]
+        assert jobs[1].result() == "FIRST"
 
 
 def test_a_refused_add_leaves_the_transaction_intact(manager, shop):
@@ -393,8 +394,9 @@ def errors(caplog):
 
 
 def test_a_refused_outbox_row_is_logged_only_once(manager, shop, clock, caplog):
+    manager.push("q", group="g")
     with shop, manager.joining(shop):
-        manager.push("q", depends_on=["unknown"])
+        manager.push("q", group="g", group_limit=1)
     manager.flush()
     for _ in range(3):
         assert not manager.health().ok
@@ -728,14 +730,15 @@ def test_joining_may_come_before_the_begin_of_sqlalchemy(manager, shop, tmp_path
     assert shop.execute("SELECT * FROM orders").fetchall() == []
 
 
-def test_a_block_that_ends_in_another_context_warns(manager, shop, caplog):
+@pytest.mark.parametrize("error", [None, KeyError("of the route")])
+def test_a_block_that_ends_in_another_context_raises(manager, shop, error):
     with manager.joining(shop), manager.joining(shop):
         assert not shop.in_transaction
-    assert not caplog.records
     block = manager.joining(shop)
     copy_context().run(block.__enter__)
-    copy_context().run(block.__exit__, None, None, None)
-    assert "Enter joining() in the function that adds the jobs" in caplog.text
+    with pytest.raises(ValidationError, match="in the function that adds the jobs") as caught:
+        copy_context().run(block.__exit__, error and type(error), error, None)
+    assert error is None or caught.value.__context__ is error
 
 
 @pytest.mark.parametrize("action", ["ABORT", "ROLLBACK"])
@@ -759,24 +762,24 @@ def test_a_failed_deletion_of_relayed_rows_raises_only_if_the_new_job_is_lost(
 
 @pytest.mark.posix
 @pytest.mark.parametrize(
-    ("version", "mode", "warnings"),
+    ("version", "mode", "is_refused"),
     [
-        ((3, 51, 0), "wal", 1),
-        ((3, 51, 1), "wal", 1),
-        ((3, 51, 1), "delete", 0),
-        ((3, 51, 2), "wal", 0),
-        ((3, 50, 4), "wal", 0),
+        ((3, 51, 0), "wal", True),
+        ((3, 51, 1), "wal", True),
+        ((3, 51, 1), "delete", False),
+        ((3, 51, 2), "wal", False),
+        ((3, 50, 4), "wal", False),
     ],
 )
-def test_joining_warns_of_an_sqlite_that_can_deadlock(
-    version, mode, warnings, tmp_path, monkeypatch, caplog
+def test_joining_refuses_an_sqlite_that_can_deadlock(
+    version, mode, is_refused, tmp_path, monkeypatch
 ):
-    monkeypatch.setattr("bunqueue_py._util.setting_warnings._warnings", set())
     with QueueManager() as manager, closing(sqlite3.connect(tmp_path / "shop.db")) as connection:
         connection.execute(f"PRAGMA journal_mode = {mode}")
         connection.text_factory = bytes if version == (3, 51, 0) else str
         monkeypatch.setattr(sqlite3, "sqlite_version_info", version)
-        for _ in range(2):
-            with connection, manager.joining(connection):
-                manager.push("mail")
-    assert caplog.text.count("can deadlock") == warnings
+        refusal = pytest.raises(ValidationError, match="can deadlock")
+        with refusal if is_refused else nullcontext(), connection, manager.joining(connection):
+            manager.push("mail")
+        manager.flush()
+        assert manager.counts().total == (0 if is_refused else 1)

@@ -16,6 +16,7 @@ from bunqueue_py import (
     FlowProducer,
     GroupFullError,
     JobNotFoundError,
+    JobSpec,
     Queue,
     StorageError,
     ValidationError,
@@ -218,3 +219,40 @@ with QueueManager(PostgresStorage(sys.argv[1], schema=sys.argv[2])) as manager:
 def test_django_transactions(address, schema):
     said = subprocess.check_output([sys.executable, "-c", DJANGO, address, schema], text=True)
     assert said == "[False]\n"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("end", ["commit", "rollback"])
+@pytest.mark.parametrize("same", [{"custom_id": "a"}, {"deduplication": Deduplication("a")}])
+def test_the_job_that_a_duplicate_returns_does_not_start_before_the_commit(
+    manager, connection, same, end
+):
+    first, other = manager.push("q", **same), manager.push("q")
+    with manager.joining(connection):
+        assert manager.push("q", **same).id == first.id
+    assert [job.id for job in manager.pull_batch("q", 2)] == [other.id]
+    getattr(connection, end)()
+    assert manager.pull("q").id == first.id
+
+
+@pytest.mark.slow
+def test_a_duplicate_does_not_lock_a_running_job(manager, connection):
+    manager.push("q", custom_id="a")
+    running = manager.pull("q")
+    with manager.joining(connection):
+        assert manager.push("q", custom_id="a").duplicate
+    assert manager.ack(running).applied
+
+
+@pytest.mark.slow
+def test_more_than_ten_thousand_dependents_are_refused(manager, connection):
+    template = manager.push("templates")
+    mail = JobSpec("send", depends_on=[template])
+    manager.push_batch("mail", [mail] * 9_999)
+    with pytest.raises(FlowError, match="more than 10000 jobs"):
+        manager.push_batch("mail", [mail] * 2)
+    manager.push_batch("mail", [mail])
+    with manager.joining(connection), pytest.raises(FlowError, match="more than 10000 jobs"):
+        manager.push("mail", depends_on=[template])
+    connection.commit()
+    assert manager.counts("mail").total == 10_000

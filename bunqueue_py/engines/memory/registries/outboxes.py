@@ -50,5 +50,5 @@ class Outboxes:
         twice."""
         self.receipts.setdefault(database, set()).add(row_id)
         self.ids[row_id] = job_id
-        if len(self.ids) > _REMEMBERED:
+        while len(self.ids) > _REMEMBERED:
             self.ids.popitem(last=False)

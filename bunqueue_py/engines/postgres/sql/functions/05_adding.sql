@@ -184,6 +184,43 @@ begin
     from shown where id = job_id), '{}');
 end $$;
 
+-- Keeps a job that has not started from starting before the application's transaction ends. The job
+-- stands in for a duplicate, so its handler must see what that transaction has written.
+create or replace function _hold_until_commit(job_id text) returns void language plpgsql as $$
+declare
+  j job;
+begin
+  if (select state from job where id = job_id) < 'active' then
+    select * into j from job where id = job_id for share;
+    if j.state >= 'active' then
+      -- The job has just started. `add_jobs_joined` tries again, which releases the lock.
+      raise unique_violation;
+    end if;
+    -- Workers skip the job until the commit, which must then wake them.
+    perform _note('ready', j.queue) where found;
+  end if;
+end $$;
+
+-- Raises an error if one of the new edges leads to a job for which too many jobs wait. The end of that
+-- job would keep its process busy for so long that other jobs could lose their locks.
+create or replace function _refuse_crowded_dependencies(units jsonb, aliases jsonb) returns void language plpgsql as $$
+declare
+  most constant int := 10000;
+  other_id text;
+begin
+  for other_id in
+    select distinct coalesce(aliases->>(e#>>'{}'), e#>>'{}') from jsonb_path_query(units, '$[*].edges[*][0]') e
+  loop
+    -- The first test needs only the index.
+    if exists (select from edge where other = other_id offset most)
+        and exists (select from edge where other = other_id and status = 'unmet' offset most) then
+      perform _raise(_error('FlowError', format(
+        'depends_on: more than %s jobs would wait for job %s, and its end could cost other jobs their locks. '
+        'Let that job add the others when it runs', most, other_id)));
+    end if;
+  end loop;
+end $$;
+
 -- Adds a unit. Returns null if the unit was added as given. Otherwise returns the `error`, or
 -- describes the job as it is stored now; for a duplicate, that is the original job. `joined` means
 -- that this call runs in a transaction of the application.
@@ -203,6 +240,9 @@ begin
     rival := _rivals(unit, joined);
     prior := rival.prior;
     if rival.duplicate_of is not null then
+      if joined then
+        perform _hold_until_commit(rival.duplicate_of);
+      end if;
       original := _described(rival.duplicate_of);
       if (_rivals(unit, joined)).duplicate_of is distinct from rival.duplicate_of then
         -- The original has just ended, so the new job may no longer be a duplicate.
@@ -363,6 +403,9 @@ begin
       aliases[unit#>>'{jobs,0,0}'] := answer->'id';
     end if;
   end loop;
+  if units @? '$[*].edges' then
+    perform _refuse_crowded_dependencies(units, aliases);
+  end if;
   perform _count_added(queue_name, added);
   return jsonb_build_array(_now(), answers);
 end $$;

@@ -1,0 +1,121 @@
+"""An outbox row is judged once, as a direct add would have been at the commit."""
+
+import sqlite3
+from contextlib import closing, contextmanager
+
+import pytest
+
+from bunqueue_py import (
+    Deduplication,
+    FlowError,
+    FlowNode,
+    FlowProducer,
+    JobStateError,
+    Queue,
+    QueueManager,
+)
+
+
+@pytest.fixture
+def manager(path, clock):
+    with QueueManager(path, clock=clock, background=False) as manager:
+        yield manager
+
+
+@pytest.fixture
+def transaction(manager, tmp_path):
+    @contextmanager
+    def transaction(name="shop.db"):
+        database = sqlite3.connect(tmp_path / name)
+        with closing(database), database, manager.joining(database):
+            yield
+
+    return transaction
+
+
+def add_order(manager, named="receipt"):
+    """Adds a flow in which the job `named` has a custom id, and returns its jobs by name."""
+
+    def node(name, *children):
+        options = {"custom_id": "order-1"} if name == named else {}
+        return FlowNode("q", name, children=children, **options)
+
+    root = node("receipt", node("charge", node("reserve")), node("pack"))
+    jobs, trees = {}, [FlowProducer(manager).add(root)]
+    for tree in trees:
+        jobs[tree.job.name] = tree.job
+        trees += tree.children
+    return jobs
+
+
+@pytest.mark.parametrize("named", ["receipt", "charge", "reserve"])
+def test_a_duplicate_flow_resolves_to_the_existing_jobs(manager, transaction, clock, named):
+    first = add_order(manager, named)
+    with transaction():
+        second = add_order(manager, named)
+        with pytest.raises(JobStateError):
+            _ = second["pack"].id
+        follower = manager.push("after", depends_on=[second["pack"]])
+    assert {name: job.id for name, job in second.items()} == {n: j.id for n, j in first.items()}
+    assert all(job.duplicate for job in second.values())
+    assert list(follower.refresh().depends_on) == [first["pack"].id]
+    ran = []
+    for _ in range(3):
+        while job := manager.pull("q"):
+            ran.append(job.name)
+            manager.ack(job)
+        clock.advance(seconds=6)
+        manager.run_pending()
+    assert sorted(ran) == sorted(first)
+    assert manager.health().ok
+
+
+def test_a_custom_id_twice_in_one_flow_is_refused_at_once(manager, transaction):
+    twice = FlowNode("q", "a", custom_id="x", children=[FlowNode("q", "b", custom_id="x")])
+    with transaction(), pytest.raises(FlowError, match="comes twice"):
+        FlowProducer(manager).add(twice)
+
+
+@pytest.mark.parametrize("in_flow", [False, True])
+def test_an_unknown_dependency_makes_a_dead_letter(manager, transaction, in_flow):
+    with transaction():
+        if in_flow:
+            child = FlowNode("q", "child", depends_on=["nothing"])
+            job = FlowProducer(manager).add(FlowNode("q", "parent", children=[child])).job
+        else:
+            job = manager.push("q", depends_on=["nothing"])
+    assert job.refresh().state == "failed"
+    assert "nothing" in Queue("q", manager).dlq.entries()[0].error
+
+
+def test_a_job_that_cannot_replace_another_becomes_a_dead_letter(manager, transaction):
+    replace = Deduplication("key", mode="replace")
+    old = manager.push("q", "old", deduplication=replace)
+    manager.push("other", depends_on=[old])
+    with transaction():
+        new = manager.push("q", "new", deduplication=replace)
+    assert (old.refresh().state, new.refresh().state) == ("waiting", "failed")
+    assert "cannot be replaced" in new.refresh().error
+
+
+def test_a_row_waits_for_a_dependency_whose_group_is_full(manager, transaction, clock):
+    manager.push("q", group="g")
+    with transaction():
+        first = manager.push("q", group="g", group_limit=1)
+        second = manager.push("after", depends_on=[first])
+    manager.flush()
+    assert manager.counts().total == 1
+    manager.ack(manager.pull("q"))
+    clock.advance(seconds=6)
+    manager.run_pending()
+    assert second.refresh().state == "waiting-children"
+
+
+def test_a_dependency_in_another_outbox_is_taken_first(manager, transaction):
+    with transaction("a.db"):
+        manager.push("earlier")
+    with transaction("b.db"):
+        first = manager.push("q")
+    with transaction("a.db"):
+        second = manager.push("q", depends_on=[first])
+    assert second.refresh().state == "waiting-children"
