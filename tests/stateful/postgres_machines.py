@@ -226,5 +226,5 @@ class PostgresScheduleMachine(OnPostgres, ScheduleMachine):
     def simulate_worker(self, backend: Any) -> None:
         backend.signals.is_awaited = lambda signal: self.model.has_worker
 
-    def come_back(self, ms: int, wall: int, grace: int | None, *edits: Any) -> None:
-        super().come_back(ms, 0, LATE, *edits)
+    def come_back(self, ms: int, grace: int | None, *edits: Any) -> None:
+        super().come_back(ms, LATE, *edits)

@@ -43,6 +43,7 @@ from tests.stateful.model.schedules import (
 from tests.stateful.model.times import datetime_to_ms, ms_to_datetime, optional_datetime
 from tests.support.checks import check
 from tests.support.internals import memory_engine
+from tests.support.storage_check import store_anew
 
 STARTS = [
     datetime(2030, 1, 1, tzinfo=timezone.utc),
@@ -358,14 +359,18 @@ class ScheduleMachine(RuleBasedStateMachine):
         self.clock.set_wall_clock(
             self.clock.now + timedelta(milliseconds=self.wall - self.now + ms)
         )
+        self.model.lead = self.wall - self.now
+        store_anew(self.manager)
         self.step()
 
     @rule(ms=AWAY, wall=st.sampled_from([0, 0, 0, -200_000_000, -5_000, 90_000_000]))
     def restart(self, ms: int, wall: int) -> None:
         if self.on_disk:
             STATISTICS["restart"] += 1
+            if wall and self.set_the_wall_clock is not None:  # PostgreSQL has only one clock.
+                self.set_the_wall_clock(wall)
             self.manager.close()
-            self.come_back(ms, wall, None)
+            self.come_back(ms, None)
 
     @rule(
         name=NAMES,
@@ -382,7 +387,7 @@ class ScheduleMachine(RuleBasedStateMachine):
         STATISTICS["edit across a downtime"] += 1
         if self.on_disk:
             self.manager.close()
-            self.come_back(ms, 0, None, edit)
+            self.come_back(ms, None, edit)
         else:
             self.clock.advance(milliseconds=ms)
             self.put(*edit)
@@ -397,13 +402,10 @@ class ScheduleMachine(RuleBasedStateMachine):
                 shard.status = CLOSED
             self.storage._abandon()
             self.manager.close()
-            self.come_back(ms, 0, LATE)
+            self.come_back(ms, LATE)
 
-    def come_back(self, ms: int, wall: int, grace: int | None, *edits: Any) -> None:
+    def come_back(self, ms: int, grace: int | None, *edits: Any) -> None:
         self.clock.advance(milliseconds=ms)
-        if wall:
-            moment = self.clock.now + timedelta(milliseconds=self.wall - self.now + wall)
-            self.clock.set_wall_clock(moment)
         self.model.opened(self.now, self.wall, grace)
         self.open(*edits)
 

@@ -14,6 +14,7 @@ from tests.stateful.choices import DIE
 from tests.stateful.model.times import datetime_to_ms
 from tests.support.checks import sweep_deadlines
 from tests.support.internals import memory_engine
+from tests.support.storage_check import store_anew
 
 MOMENTS = 60
 """The number of due times that are stepped through one by one; later ones are due at the end."""
@@ -90,6 +91,7 @@ class TimeRules(Base):
         """Sets the wall clock to an offset of `seconds` from the timeline."""
         STATISTICS["set_wall_clock"] += 1
         self.clock.set_wall_clock(self.clock.now + timedelta(seconds=seconds))
+        store_anew(self.manager)
 
 
 ROUNDS = 12

@@ -93,9 +93,10 @@ def pack_added(codec: Codec, request_values: list[Any], job: Job) -> Packed:
     extras = row[EXTRAS]
     is_known = extras is None or (_plain_tags(request_values) and only_tags(extras))
     has_own_values = not is_known or row[CUSTOM_ID] is not None or row[DEDUP] is not None
-    if has_own_values or job.duplicate or row[RUN_AT] != row[CREATED]:
+    if has_own_values or job.duplicate or row[RUN_AT] != row[CREATED] or row[OPTIONS].repeat:
         return codec.pack((True, job))
-    summary = f"{row[PRIORITY]} {row[CREATED]} {cached_options_text(row[OPTIONS])}"
+    created_ms = row[CREATED] + codec.lead_ms()
+    summary = f"{row[PRIORITY]} {created_ms} {cached_options_text(row[OPTIONS])}"
     return [True, summary, 0], []
 
 
@@ -105,7 +106,7 @@ def job_from_summary(manager: JobManager, codec: Codec, request: Packed, summary
     job_id, queue, name = values[2:5]
     priority_text, created_text, options_text = summary.split(" ", 2)
     priority = int(priority_text)
-    created_ms = int(created_text)
+    created_ms = int(created_text) - codec.lead_ms()
     tags = _plain_tags(values)
     row: JobRow = (
         job_id,

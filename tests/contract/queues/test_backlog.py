@@ -13,6 +13,7 @@ from bunqueue_py import (
     FlowProducer,
     JobSpec,
     ManagerConfig,
+    Queue,
     QueueManager,
     Repeat,
     Tasks,
@@ -217,3 +218,22 @@ class TestSteps:
         job.signal("approval")
         h.drain()
         assert not is_full()
+
+
+@in_memory
+@pytest.mark.parametrize("way", ["push", "batch", "flow"])
+def test_tags_count_towards_the_limit(way):
+    options = {"tags": [letter * 100 for letter in "abcd"]}
+    with QueueManager(config=ManagerConfig(max_backlog_bytes=1000)) as manager:
+        add = {
+            "push": lambda: manager.push("q", **options),
+            "batch": lambda: manager.push_batch("q", [JobSpec("job", **options)]),
+            "flow": lambda: FlowProducer(manager).add(FlowNode("q", "job", **options)),
+        }[way]
+        for _ in range(2):
+            add()
+            add()
+            with pytest.raises(BacklogFullError):
+                add()
+            manager.ack(manager.pull("q"))
+            Queue("q", manager).drain()

@@ -6,7 +6,7 @@ import json
 
 from bunqueue_py.engines.memory.ops.notify import emit
 from bunqueue_py.engines.memory.ops.persistence.marks import mark_new
-from bunqueue_py.engines.memory.shard.queue_state import QueueState
+from bunqueue_py.engines.memory.shard.queue_state import QueueState, unfinished_size
 from bunqueue_py.engines.memory.shard.records import JobRecord
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.model.codec import encode, row_parts
@@ -56,7 +56,7 @@ def admit_own_job(state: State, queue: QueueState, record: JobRecord, now: int) 
     ready jobs. Checks no limits, because the job must not be refused."""
     record.created_ms = record.run_at_ms = record.entered_ms = now
     queue.admitted += 1
-    queue.shard.backlog_bytes += len(record.data)
+    queue.shard.backlog_bytes += unfinished_size(record)
     state.index[record.id] = record
     queue.place(record, now)
     mark_new(queue, record)

@@ -15,10 +15,12 @@ from bunqueue_py.engines.memory.ops.persistence.eviction import file_keeps_compl
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.ready_queue import unqueued_key
 from bunqueue_py.engines.memory.shard.records import JobRecord
+from bunqueue_py.engines.memory.shard.stored_times import moved_metadata
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.errors import JobNotFoundError, JobStateError
 from bunqueue_py.job import Job, not_found_error
 from bunqueue_py.model.job_record import COMPLETED
+from bunqueue_py.model.moved_times import moved_row
 from bunqueue_py.model.rows import (
     DATA,
     QUEUE,
@@ -62,6 +64,8 @@ def read_archived_job(state: State, job_id: str) -> JobRow | None:
             return None
     if newest is not NoRow.UNMARKED:
         row = with_data(newest, row[DATA])
+    elif lead_ms := state.system_lead_ms():
+        row = moved_row(row, -lead_ms)
     return row if row[STATE] == COMPLETED and job_id not in state.index else None
 
 
@@ -127,8 +131,9 @@ def archived_steps(state: State, job_id: str) -> JobSteps | None:
     assert state.storage is not None
     numbered = []
     for key, text in state.storage.read_metadata(STEP_KIND, job_id):
-        with suppress(ValueError, TypeError):
-            numbered.append(read_step(key, json.loads(text)))
+        with suppress(ValueError, TypeError, LookupError):
+            row = moved_metadata(STEP_KIND, key, json.loads(text), -state.system_lead_ms())
+            numbered.append(read_step(*row))
     return JobSteps(numbered) if numbered else None
 
 
