@@ -5,6 +5,8 @@ import os
 import shutil
 import sqlite3
 import sys
+import tempfile
+import zlib
 from contextlib import closing, suppress
 from functools import partial
 
@@ -12,7 +14,6 @@ import pytest
 
 from bunqueue_py import QueueManager, SqliteStorage, StorageCorruptError, StorageLockedError
 from bunqueue_py.storage.sqlite.database import VERSION
-from bunqueue_py.storage.sqlite.unflushed import UnflushedPaths
 from tests.released.releases import (
     HERE,
     STORIES,
@@ -114,16 +115,6 @@ def test_a_restore_sets_the_journal_aside_with_the_file(run, path, tmp_path):
     assert state_of(path) == state_of(f"{path}.replaced-1") == (["early", "recent"], False)
 
 
-@pytest.mark.slow
-def test_reading_commands_say_that_they_cannot_see_the_journal(run, path, tmp_path):
-    kill_with_a_journal(path, tmp_path / "backup.db")
-    commands = ["status"], ["jobs"], ["backup", tmp_path / "copy.db"]
-    assert [run(*each)[2].count("only in the journal") for each in commands] == [1, 1, 1]
-    assert run("pause", "q")[0] == 0
-    _, listed, said = run("jobs")
-    assert ("recent" in listed, "journal" in said) == (True, False)
-
-
 DAMAGE = {
     "none": lambda path: None,
     "overwritten": lambda path: path.write_bytes(b"x" * 5_000),
@@ -182,17 +173,13 @@ def test_unflushed_changes_in_another_folder_are_not_applied_to_the_backup(
     command, path, backup, tmp_path_factory, monkeypatch, knows_folder
 ):
     folder = tmp_path_factory.mktemp("unflushed")
-    beside, elsewhere, _ = UnflushedPaths(str(path), str(folder))
-    shutil.move(beside, elsewhere)
-    (folder / "restored_shop.py").write_text(
-        "from bunqueue_py import SqliteStorage, Tasks\n"
-        f"tasks = Tasks(SqliteStorage({str(path)!r}, unflushed_dir={str(folder)!r}))\n"
-    )
-    monkeypatch.syspath_prepend(folder)
-    where = ["--app", "restored_shop:tasks"] if knows_folder else ["--at", path]
-    assert command("restore", backup, "-y", *where)[0] == 0
-    sys.modules.pop("restored_shop", None)
-    assert state_of(path, unflushed_dir=folder) == NEW
+    name = f"{path.name}-{zlib.crc32(bytes(path)):08x}.unflushed.jsonl"
+    shutil.move(f"{path}.unflushed.jsonl", folder / name)
+    if knows_folder:
+        monkeypatch.setattr(tempfile, "tempdir", str(folder))
+    assert command("restore", backup, "-y", "--at", path)[0] == 0
+    monkeypatch.setattr(tempfile, "tempdir", str(folder))
+    assert state_of(path) == NEW
     assert state_of(f"{path}.replaced-1") == (OLD[0], knows_folder)
 
 

@@ -127,7 +127,7 @@ def test_an_interrupted_close_can_be_repeated_and_loses_nothing(
         for other in others:
             other.join()
         if fails:
-            with pytest.raises(StorageError, match="are applied when the database is opened"):
+            with pytest.raises(StorageError, match="which the next opening applies"):
                 manager.close()
             disk.mend()
         assert manager.close()

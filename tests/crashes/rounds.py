@@ -21,7 +21,7 @@ from typing import Any, NamedTuple
 
 from bunqueue_py import QueueManager
 from bunqueue_py.storage.sqlite.database import read_meta
-from bunqueue_py.storage.sqlite.journal import replay
+from bunqueue_py.storage.sqlite.journal_recovery import replay
 from tests.crashes.books import (
     PENDING,
     Balance,
@@ -175,7 +175,8 @@ def left_behind(path: Path) -> Iterator[sqlite3.Connection | None]:
             assert connection.execute("PRAGMA integrity_check").fetchall() == [("ok",)]
             tables = connection.execute("SELECT COUNT(*) FROM sqlite_schema").fetchone()[0]
             if tables:
-                replay(connection, str(path), read_meta(connection, "openings"))
+                leftover = replay(connection, str(path), read_meta(connection, "openings"))
+                assert leftover.loss is None, "a kill has looked like damage"
             yield connection if tables else None
     finally:
         for suffix in ("", "-wal", "-shm"):

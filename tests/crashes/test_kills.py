@@ -10,6 +10,7 @@ import pytest
 
 from tests.crashes.checkpoint_rounds import run_rounds as run_checkpoint_rounds
 from tests.crashes.control_rounds import run_rounds as run_control_rounds
+from tests.crashes.disk_rounds import run_rounds as run_disk_rounds
 from tests.crashes.failure_rounds import run_rounds as run_failure_rounds
 from tests.crashes.flow_rounds import Found, play_big_flow, play_flows
 from tests.crashes.fork_rounds import run_rounds as run_fork_rounds
@@ -113,6 +114,12 @@ def test_no_job_is_lost_or_run_twice_when_a_process_sharing_the_file_exits(
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux protects the file in these cases")
 def test_no_job_is_lost_when_owners_fork_and_copy_their_folder(slow_rounds):
     assert run_fork_rounds(slow_rounds(2, 60), seed=1)
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(sys.platform != "linux", reason="the children use SQLite after a fork")
+def test_no_returned_call_is_lost_when_the_disk_fills_up_and_the_owner_forks(slow_rounds):
+    assert run_disk_rounds(slow_rounds(4, 60), seed=1)["accepted"]
 
 
 @pytest.mark.slow

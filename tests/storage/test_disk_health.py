@@ -32,7 +32,8 @@ def test_the_disk_sends_one_event_when_it_fails_and_one_when_it_recovers(
 ) -> None:
     disk.fail()
     for _ in range(3):
-        manager.push("q")
+        with pytest.raises(StorageError):
+            manager.push("q")
         manager.run_pending()
     (failing,) = received
     assert (failing.reason, failing.sequence) == ("storage_failing", 1)
@@ -63,7 +64,8 @@ def test_health_events_belong_to_no_queue_and_leave_no_gap_in_its_sequence(
     manager.events.subscribe(of_all.append)
     manager.push("q")
     disk.fail()
-    manager.push("q")
+    with pytest.raises(StorageError, match="only in memory"):
+        manager.push("q")
     disk.mend()
     manager.push("q")
     manager.run_pending()

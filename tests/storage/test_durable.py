@@ -22,7 +22,6 @@ from bunqueue_py import (
     QueueManager,
     SqliteStorage,
     StorageError,
-    StorageFullError,
     ValidationError,
     Worker,
 )
@@ -32,7 +31,6 @@ from tests.support.failing import dead_letter
 from tests.support.faulty_disk import Disk, on_disk
 from tests.support.internals import memory_engine
 from tests.support.journal import copy_as_killed
-from tests.support.waiting import TIMEOUT
 
 PENDING, COMPLETED, FAILED = 0, 3, 4  # The file stores the states as these numbers.
 HOUR = 3600
@@ -231,8 +229,8 @@ def test_a_push_whose_commit_fails_is_accepted_and_raises(
 
 def failing(manager: QueueManager, disk: Disk) -> None:
     disk.fail()
-    manager.push("other")
     with pytest.raises(StorageError):
+        manager.push("other")  # Without threads, this call already raises.
         manager.flush()
 
 
@@ -320,45 +318,6 @@ def test_a_batch_refused_at_a_full_group_waits_for_the_commit_of_its_added_jobs(
     with pytest.raises(BulkAddError, match="disk I/O") as raised:
         manager.push_batch("q2", specs(True))
     assert len(raised.value.accepted) == 2 == manager.counts("q2").total
-
-
-@pytest.mark.parametrize("threads", [True, False], ids=["threads", "stepped"])
-def test_pushes_are_accepted_up_to_max_unflushed_while_the_disk_fails(
-    disk: Disk, path: Path, threads: bool
-) -> None:
-    storage = SqliteStorage(path, max_unflushed=20)
-    clock = None if threads else VirtualClock()
-    with QueueManager(storage, clock=clock, background=threads) as manager:
-        failing(manager, disk)
-        if threads:
-            # Hold the writer in its next try. While it moves changes, their count is not exact.
-            disk.gate.clear()
-            assert disk.reached.wait(TIMEOUT)
-        added = 1
-        with pytest.raises(StorageFullError, match="max_unflushed") as raised:
-            while added < 100:
-                manager.push("q", added)
-                added += 1
-        assert not raised.value.accepted
-        assert added == 20
-        with pytest.raises(StorageFullError):
-            manager.push("q", custom_id="one")
-        with pytest.raises(StorageFullError):
-            manager.push("new", durable=False, tags=["a"])
-        with pytest.raises(StorageFullError):
-            manager.push_batch("new", [("n", 1)])
-        assert manager.counts("q").total == 19
-        assert manager.queues() == ["other", "q"]
-        disk.gate.set()
-        # The existing jobs can still run.
-        held = manager.pull("q")
-        assert held is not None
-        assert manager.ack(held).applied
-        disk.mend()
-        manager.flush()
-        assert not manager.push("q", custom_id="one").duplicate
-        manager.flush()
-        assert len(on_disk(path)) == 21
 
 
 def test_a_closed_manager_raises_that_it_is_closed_even_if_the_disk_fails(
@@ -549,15 +508,13 @@ def test_without_threads_a_pull_writes_by_itself(disk: Disk, path: Path) -> None
 
 def test_a_lost_job_whose_start_cannot_be_saved_does_not_run(crashed: Path, disk: Disk) -> None:
     with QueueManager(crashed, clock=VirtualClock(), background=False) as manager:
-        manager.push("fresh")
-        failing(manager, disk)
-        assert manager.pull("fresh") is not None
+        disk.fail()
         for pull in (
             lambda: manager.pull("q"),
             lambda: manager.pull_batch("q", 2),
             lambda: manager.pull("q", 5),
         ):
-            with pytest.raises(StorageError, match="recovered") as raised:
+            with pytest.raises(StorageError, match=r"recovered|refused") as raised:
                 pull()
             assert not raised.value.accepted
             counts = manager.counts("q")

@@ -66,7 +66,6 @@ def read_folder():
 '''
 
 
-@pytest.mark.parametrize("hooks", ["", WITHOUT_HOOKS], ids=["with hooks", "without hooks"])
 @pytest.mark.parametrize(
     ("step", "jobs"),
     [
@@ -76,9 +75,7 @@ def read_folder():
         ("lambda: manager.push('q', durable=True) and manager.counts().total", 7),
     ],
 )
-def test_a_forked_child_has_the_jobs_that_were_added_after_its_parent_closed(
-    tmp_path, hooks, step, jobs
-):
+def test_a_forked_child_has_the_jobs_that_were_added_after_its_parent_closed(tmp_path, step, jobs):
     program = f"""
         with QueueManager("jobs.db", share=True) as manager:
             manager.push("q", durable=True)
@@ -87,20 +84,164 @@ def test_a_forked_child_has_the_jobs_that_were_added_after_its_parent_closed(
         next_step()
         print(count())
     """
-    assert run(tmp_path, hooks, PRELUDE, program) == [str(jobs)] * 2
+    assert run(tmp_path, PRELUDE, program) == [str(jobs)] * 2
 
 
-def test_a_child_closes_the_inherited_connections_only_when_it_uses_the_file(tmp_path):
+def test_a_child_inherits_no_connection_and_its_parent_remains_the_owner(tmp_path):
     program = """
         with QueueManager("jobs.db") as manager:
             manager.push("q", durable=True)
-            next_step = fork(lambda: open_files().count("jobs.db-wal"), count, open_files)
+            next_step = fork(open_files, count, add_as_owner)
             for _ in range(3):
                 next_step()
             manager.push("q", durable=True)
+            print(manager.health().problems, open_files().count("jobs.db-wal"))
         print(glob.glob("jobs.db*"), count())
     """
-    assert run(tmp_path, PRELUDE, program) == ["2", "1", "[]", "['jobs.db'] 2"]
+    files, jobs, refusal, *parent = run(tmp_path, PRELUDE, program)
+    assert (files, jobs, parent) == ("[]", "1", ["() 3", "['jobs.db'] 2"])
+    assert "is owned by process" in refusal
+
+
+def test_a_fork_loses_nothing_where_closing_the_connections_deletes_the_log(tmp_path):
+    program = """
+        from bunqueue_py.storage.sqlite.file_locks import FileLock
+        FileLock.take = lambda self, shared=False: True  # Only Linux has these locks.
+        with QueueManager("jobs.db") as manager:
+            manager.push("q", durable=True)
+            fork(count)()
+            manager.push("q", durable=True)
+        print(count())
+    """
+    assert run(tmp_path, PRELUDE, program) == ["1", "2"]
+
+
+def test_a_fork_keeps_the_connections_that_alone_have_a_deleted_log(tmp_path):
+    program = """
+        manager = QueueManager("jobs.db")
+        manager.push("q", durable=True)
+        os.remove("jobs.db-wal")
+        fork(int)()
+        try:
+            manager.close()
+        except StorageError:
+            print(count())
+    """
+    assert run(tmp_path, PRELUDE, program) == ["0", "1"]
+
+
+def test_a_failed_reopening_after_a_fork_is_a_write_failure(tmp_path):
+    program = """
+        def refuse(*args, **options):
+            raise sqlite3.OperationalError("unable to open database file")
+
+        with QueueManager("jobs.db") as manager:
+            real, sqlite3.connect = sqlite3.connect, refuse
+            fork(int)()
+            try:
+                manager.flush()
+            except StorageError as error:
+                print("cannot be opened" in str(error), manager.health().ok)
+            manager.push("q")
+            sqlite3.connect = real
+            manager.flush()
+            print(count())
+    """
+    assert run(tmp_path, PRELUDE, program) == ["0", "True False", "1"]
+
+
+def test_a_fork_waits_for_the_reads_of_other_threads_and_is_not_starved(tmp_path):
+    program = """
+        import threading
+        add_as_owner()
+
+        def keep_reading():
+            while True:
+                count()
+
+        for _ in range(4):
+            threading.Thread(target=keep_reading, daemon=True).start()
+        for _ in range(10):
+            fork(lambda: (open_files(), count()))()
+        os._exit(0)
+    """
+    assert run(tmp_path, PRELUDE, program) == ["([], 1)"] * 10
+
+
+INHERITS = {
+    "without hooks": (WITHOUT_HOOKS, "nullcontext()"),
+    "during a statement": (
+        "from bunqueue_py._util.concurrency import forks; forks.WAIT_S = 0",
+        "_unchecked(storage._session.reader.query_lock)",
+    ),
+}
+
+
+@pytest.mark.parametrize("how", INHERITS)
+def test_a_child_with_an_inherited_connection_only_connects_to_owners(tmp_path, how):
+    setup, during_fork = INHERITS[how]
+    program = f"""
+        from contextlib import nullcontext
+        from bunqueue_py._util.concurrency.locks import _unchecked
+
+        def add_as_guest():
+            return manager.push("q", durable=True).state
+
+        def share_anew():
+            QueueManager(SqliteStorage("jobs.db", lock_timeout=0.1), share=True)
+
+        storage = SqliteStorage("jobs.db", answer_timeout=0.5)
+        with QueueManager(storage, share=True) as manager:
+            with {during_fork}:
+                steps = add_as_guest, count, add_as_owner, share_anew, open_files
+                next_step = fork(*steps)
+            next_step()
+        add_five_elsewhere()
+        for _ in range(4):
+            next_step()
+        print(count())
+    """
+    added, *refusals, files, jobs = run(tmp_path, setup, PRELUDE, program)
+    assert (added, jobs) == ("waiting", "6")
+    assert ["was forked while its parent had" in text for text in refusals] == [True] * 3
+    assert files.count("jobs.db-wal") == 2
+
+
+@pytest.mark.parametrize("hooks", ["", WITHOUT_HOOKS], ids=["with hooks", "without hooks"])
+def test_a_child_gets_no_empty_queue_in_place_of_its_parents_in_memory(tmp_path, hooks):
+    program = """
+        from bunqueue_py import Queue, configure, get_default_manager
+        queue = Queue("q")
+
+        def add_to_own():
+            configure()
+            return Queue("q").add("n").state
+
+        steps = lambda: queue.add("n"), lambda: get_default_manager().push("q"), add_to_own
+        next_step = fork(*steps)
+        for _ in steps:
+            next_step()
+    """
+    lines = run(tmp_path, hooks, PRELUDE, program)
+    assert [line.split()[0] for line in lines] == ["ForkedManagerError"] * 2 + ["waiting"]
+
+
+def test_a_daemon_keeps_the_durable_jobs_of_other_processes(tmp_path):
+    program = """
+        def close_descriptors():
+            for number in map(int, os.listdir("/proc/self/fd")):
+                if "jobs.db" in os.path.realpath(f"/proc/self/fd/{number}"):
+                    os.close(number)
+
+        with QueueManager("jobs.db", share=True) as manager:
+            manager.push("q", durable=True)
+            next_step = fork(close_descriptors, lambda: manager.push("q") and manager.close())
+            next_step()
+        add_five_elsewhere()
+        next_step()
+        print(count())
+    """
+    assert run(tmp_path, PRELUDE, program) == ["None", "True", "7"]
 
 
 def test_a_child_with_an_inherited_connection_of_the_application_overwrites_no_job(tmp_path):
@@ -131,35 +272,17 @@ def test_a_child_with_an_inherited_connection_does_not_call_a_grown_file_damaged
     assert jobs == "2"
 
 
-def test_a_child_with_an_inherited_connection_owns_a_closed_file_only_alone(tmp_path):
+def test_a_child_with_a_connection_to_a_deleted_log_does_not_own_the_file(tmp_path):
     """The next owner would trust the outdated `-shm` file of a reader that stays connected."""
     program = """
-        def try_to_read():
-            try:
-                with closing(sqlite3.connect("jobs.db", timeout=0)) as reader:
-                    print(reader.execute("SELECT COUNT(*) FROM jobs").fetchone()[0], flush=True)
-            except sqlite3.OperationalError as error:
-                print(error, flush=True)
-
-        def own_and_add():
-            logging.disable(logging.NOTSET)
-            logging.basicConfig(filename="child.log")
-            own.append(QueueManager("jobs.db"))
-            return own[0].push("q", durable=True).state
-
-        own = []
         with QueueManager("jobs.db"), closing(connect()):
-            next_step = fork(add_as_owner, own_and_add, lambda: own[0].close(), add_as_owner)
-        with closing(connect()):
-            next_step()
-        for _ in range(3):
-            next_step()
-            try_to_read()
+            next_step = fork(add_as_owner)
+        next_step()
+        print(add_as_owner())
     """
-    refusal, *later = run(tmp_path, PRELUDE, program)
+    refusal, jobs = run(tmp_path, PRELUDE, program)
     assert "Open the file in another process" in refusal
-    assert later == ["waiting", "database is locked", "True", "1", "2", "2"]
-    assert "no other process can read" in (tmp_path / "child.log").read_text()
+    assert jobs == "1"
 
 
 def test_a_child_with_an_inherited_connection_owns_a_file_that_has_replaced_the_old_one(tmp_path):
@@ -212,22 +335,6 @@ def test_a_daemon_keeps_the_files_that_got_the_numbers_of_sqlites_descriptors(tm
             os.wait()
     """
     assert run(tmp_path, PRELUDE, program) == ["True"]
-
-
-def test_a_child_closes_no_connection_that_was_in_use_during_the_fork(tmp_path):
-    program = """
-        from bunqueue_py._util.concurrency import forks
-        forks.WAIT_S = 0
-        storage = SqliteStorage("jobs.db")
-        with QueueManager(storage):
-            reading = storage._session.reader._lock
-            reading = getattr(reading, "_inner", reading)  # Bypass the check of the locks' order.
-            with reading:
-                next_step = fork(count, lambda: open_files().count("jobs.db-wal"))
-            next_step()
-            next_step()
-    """
-    assert run(tmp_path, PRELUDE, program) == ["0", "2"]
 
 
 def test_a_client_that_only_reads_deletes_no_log_after_the_owner_has_read_its_folder(tmp_path):

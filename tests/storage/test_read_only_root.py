@@ -6,13 +6,12 @@ import sqlite3
 import subprocess
 import sys
 import tempfile
-from contextlib import closing
 
 import pytest
 
-from bunqueue_py import StorageError
 from bunqueue_py.storage.sqlite.connection import read_transaction
 from tests.support import ROOT
+from tests.support.journal import leave_unflushed
 from tests.support.manual import blocks_of
 from tests.support.sqlite_files import change, damage, look, make_file, managed, waiting_in
 
@@ -149,22 +148,6 @@ def no_temporary_folder():
     raise FileNotFoundError("No usable temporary directory found")
 
 
-def close_while_locked(manager, path):
-    """Closes the manager while its changes fit neither into the file nor beside it. Deletes the
-    journal, which holds only the latest changes of a real backlog. Returns the job's id."""
-    blocked = path.with_name(f"{path.name}.unflushed.jsonl.partial")
-    with closing(sqlite3.connect(path, isolation_level=None)) as other:
-        other.execute("BEGIN IMMEDIATE")
-        blocked.mkdir()
-        job = manager.push("mail")
-        with pytest.raises(StorageError, match="are applied when the database is opened"):
-            manager.close()
-    blocked.rmdir()
-    path.with_name(f"{path.name}.recent").unlink(missing_ok=True)
-    return job.id
-
-
-@pytest.mark.slow
 @pytest.mark.parametrize("variable", ["TMPDIR", "TMP"])
 def test_changes_saved_in_a_temporary_folder_are_found_after_it_has_filled_up(
     path, variable, monkeypatch
@@ -173,10 +156,9 @@ def test_changes_saved_in_a_temporary_folder_are_found_after_it_has_filled_up(
     temporary.mkdir()
     monkeypatch.setenv(variable, str(temporary))
     monkeypatch.setattr(tempfile, "tempdir", str(temporary))
-    job_id = close_while_locked(managed(path), path)
-    assert list(temporary.glob("*.unflushed.jsonl"))
+    leave_unflushed(path, lambda manager: manager.push("mail"), temporary)
     monkeypatch.setattr(tempfile, "gettempdir", no_temporary_folder)
-    assert waiting_in(path) == [job_id]
+    assert len(waiting_in(path)) == 1
 
 
 def test_a_file_opens_without_a_temporary_folder(path, monkeypatch):

@@ -203,6 +203,7 @@ def test_lowering_keep_completed_deletes_surplus_jobs_from_the_file(path: str) -
         assert len(on_disk(path)) == 5
 
 
+@pytest.mark.usefixtures("as_if_journaled")
 def test_a_job_is_not_evicted_before_it_is_written(path: str, disk: Disk) -> None:
     with opened(path, **ALL) as manager:
         disk.fail()
@@ -216,6 +217,7 @@ def test_a_job_is_not_evicted_before_it_is_written(path: str, disk: Disk) -> Non
         assert [manager.get_result(job.id) for job in waiting] == list(range(10))
 
 
+@pytest.mark.usefixtures("as_if_journaled")
 def test_changes_made_while_the_disk_fails_take_precedence_over_the_file(
     path: str, disk: Disk
 ) -> None:
@@ -439,6 +441,7 @@ def test_retry_all_retries_only_jobs_in_memory(path: str) -> None:
 
 
 @pytest.mark.parametrize("result", ["short", LONG], ids=["short", "long"])
+@pytest.mark.usefixtures("as_if_journaled")
 def test_an_evicted_result_can_be_read_while_its_commit_fails(path, disk, result) -> None:
     with opened(path, keep_results=0) as manager:
         job = manager.push("q")
@@ -491,6 +494,7 @@ def test_an_evicted_result_can_be_read_before_it_is_saved(path, result, has_rows
 
 
 @pytest.mark.parametrize("fault", ["interrupt", "disk"])
+@pytest.mark.usefixtures("as_if_journaled")
 def test_a_removed_job_is_gone_although_the_file_still_has_it(path, disk, fault) -> None:
     with opened(path, **ALL) as manager:
         job = archived(manager, result="old")

@@ -688,6 +688,7 @@ def test_a_subprocess_does_not_keep_the_file_locked(bench: Bench) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("as_if_journaled")
 def test_changes_are_kept_in_memory_while_the_file_is_full(bench: Bench) -> None:
     manager = bench.open()
     manager.push("q", 0)
@@ -711,7 +712,7 @@ def test_changes_are_kept_in_memory_while_the_file_is_full(bench: Bench) -> None
 def test_changes_that_did_not_fit_into_a_full_file_are_restored_at_the_next_open(
     bench: Bench,
 ) -> None:
-    manager = bench.open()
+    manager = QueueManager(bench.path)
     lost = manager.push("q", 0, attempts=5)
     pulled(manager)
     manager.flush()
@@ -719,16 +720,14 @@ def test_changes_that_did_not_fit_into_a_full_file_are_restored_at_the_next_open
     ids = [manager.push("q", "z" * 20_000).id for _ in range(5)]
     with pytest.raises(StorageFullError) as caught:
         manager.flush()
-    with pytest.raises(StorageError, match="are applied when the database is opened") as at_close:
+    with pytest.raises(StorageFullError, match="which the next opening applies") as at_close:
         manager.close()
     assert at_close.value.accepted
     assert caught.value.accepted
-    again = bench.open()
-    got = [pulled(again) for _ in range(6)]
+    with QueueManager(bench.path) as again:
+        got = [pulled(again) for _ in range(6)]
     assert [job.id for job in got] == [lost.id, *ids]
     assert {job.attempts_made for job in got} == {0}
-    assert not list(bench.folder.glob("*.unflushed.jsonl"))
-    assert list(bench.folder.glob("*.unflushed.jsonl.taken"))
 
 
 @as_root
@@ -739,13 +738,12 @@ def test_a_full_disk_while_running_is_survived(tmp_path: Path, disk: Disk) -> No
         manager = bench.open()
         manager.push("q", "first")
         manager.flush()
-        for _ in range(100):
-            manager.push("big", "x" * 20_000)
-        with pytest.raises(StorageFullError):
-            manager.flush()
-        manager.push("q", "second")
+        with pytest.raises(StorageFullError, match="only in memory"):
+            manager.push_batch("big", [("n", "x" * 20_000)] * 100)
+        with pytest.raises(StorageFullError, match="was refused"):
+            manager.push("q", "refused")
         remount(folder, "size=64m")
-        manager.flush()
+        manager.push("q", "second")
         manager.close()
         again = bench.open()
         assert [pulled(again).data, pulled(again).data] == ["first", "second"]
@@ -753,6 +751,7 @@ def test_a_full_disk_while_running_is_survived(tmp_path: Path, disk: Disk) -> No
         again.close()
 
 
+@pytest.mark.usefixtures("as_if_journaled")
 def test_changes_are_written_when_another_program_releases_its_lock_on_the_file(
     bench: Bench,
 ) -> None:

@@ -5,7 +5,6 @@ import errno
 import os
 import shutil
 import sqlite3
-import tempfile
 from contextlib import closing
 
 import pytest
@@ -86,28 +85,14 @@ def with_unwritten_job(path):
     manager = managed(path)
     with closing(sqlite3.connect(path, isolation_level=None)) as other:
         other.execute("CREATE TRIGGER no BEFORE INSERT ON jobs BEGIN SELECT RAISE(FAIL, 'no'); END")
-    manager.push("q")
+    with pytest.raises(StorageError, match="only in memory"):
+        manager.push("q")
     return manager
-
-
-@pytest.mark.parametrize(("is_beside", "mode"), [(True, 0o660), (False, 0o600)])
-def test_unflushed_changes_belong_to_the_owner_of_the_database(
-    path, tmp_path_factory, monkeypatch, is_beside, mode
-):
-    elsewhere = tmp_path_factory.mktemp("temporary")
-    monkeypatch.setattr(tempfile, "tempdir", str(elsewhere))
-    manager = with_unwritten_job(path)
-    _, user, group = restrict(path)
-    if not is_beside:
-        os.mkdir(f"{path}.unflushed.jsonl.partial")
-    with pytest.raises(StorageError, match="they are in"):
-        manager.close()
-    (saved,) = (path.parent if is_beside else elsewhere).glob("*.unflushed.jsonl")
-    assert access(saved) == (mode, user, group)
 
 
 @pytest.mark.parametrize("share", [False, True])
 def test_the_journal_and_sharing_work_where_chmod_is_refused(path, monkeypatch, share):
+    path.touch()  # Such a file system gives all files the same mode.
     monkeypatch.setattr(os, "chmod", fail_with(errno.EPERM))
     with QueueManager(path, share=share) as manager:
         manager.push("q")
@@ -138,10 +123,10 @@ def test_close_raises_a_storage_error_after_the_file_system_has_shut_down(
         patched.setattr("fcntl.flock", fail_with(errno.EIO))
         with pytest.raises(StorageError) as caught:
             manager.close()
-    assert ("unflushed.jsonl" in str(caught.value)) == has_changes
+    assert ("the last changes could not be written" in str(caught.value)) == has_changes
     with closing(sqlite3.connect(path, isolation_level=None)) as other:
         other.execute("DROP TRIGGER IF EXISTS no")
-    assert len(waiting_in(path)) == has_changes
+    assert waiting_in(path) == []
 
 
 def test_a_restore_changes_nothing_if_the_disk_is_too_full_to_keep_the_old_file(

@@ -200,7 +200,7 @@ def test_the_database_is_locked_even_if_fcntl_lacks_the_ofd_constants(
     with QueueManager(path, background=False):
         path.rename(twin)  # This simulates a second mount, which has a lock file of its own.
         try:
-            with pytest.raises(StorageLockedError, match="Mount the whole folder"):
+            with pytest.raises(StorageLockedError, match="Use the same path"):
                 QueueManager(twin)
         finally:
             twin.rename(path)

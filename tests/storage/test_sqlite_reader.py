@@ -319,6 +319,7 @@ def test_a_user_with_read_permission_only_can_read_with_and_without_an_owner() -
         place = Path(name)
         os.chmod(place, 0o755)
         path = place / "jobs.db"
+        path.touch(0o644)
 
         def read() -> None:
             os.setgid(65534)

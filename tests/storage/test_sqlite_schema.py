@@ -17,7 +17,6 @@ from bunqueue_py.storage.sqlite.connection import Header, read_header
 from bunqueue_py.storage.sqlite.database import open_database
 from bunqueue_py.storage.sqlite.migration_steps import MigrationStep
 from bunqueue_py.storage.sqlite.reader import Reader, count_jobs
-from bunqueue_py.storage.sqlite.unflushed import UnflushedPaths
 from tests.support.sqlite_files import (
     add_job,
     close_database,
@@ -52,7 +51,7 @@ def opened_by_later_release(path, to, steps=STEPS):
     with ExitStack() as stack:
         with mock.patch.object(database, "VERSION", to), mock.patch.dict(migration.STEPS, steps):
             connection = stack.enter_context(closing(open_database(str(path)).connection))
-            version = migration.migrate(connection, UnflushedPaths(str(path)))
+            version = migration.migrate(connection, str(path))
         yield version
         database.mark_as_closed(connection, str(path))
 

@@ -65,18 +65,8 @@ def watchful(monkeypatch: pytest.MonkeyPatch) -> None:
         ({"flush_interval": float("nan")}, ["flush_interval", "nan", "36,500 days"]),
         ({"max_lag": 0}, ["max_lag", "0", "0.001"]),
         ({"max_lag": float("inf")}, ["max_lag", "inf", "36,500 days"]),
-        ({"max_unflushed": 0}, ["max_unflushed", "0", "from 1 to 100,000,000"]),
-        ({"max_unflushed": 100_000_001}, ["max_unflushed", "100000001", "100,000,000"]),
-        ({"max_unflushed": 1.0}, ["max_unflushed", "1.0", "int"]),
-        ({"max_unflushed": True}, ["max_unflushed", "True", "int"]),
         ({"lock_timeout": -0.5}, ["lock_timeout", "-0.5", "negative"]),
         ({"lock_timeout": timedelta(days=36_501)}, ["lock_timeout", "36,500 days"]),
-        ({"unflushed_dir": 5}, ["unflushed_dir", "5", "path"]),
-        ({"unflushed_dir": ""}, ["unflushed_dir", "empty", "folder"]),
-        ({"unflushed_dir": "a\0b"}, ["unflushed_dir", "NUL"]),
-        pytest.param(
-            {"unflushed_dir": "a\ud83d"}, ["unflushed_dir", "encoded"], marks=pytest.mark.posix
-        ),
         ({"path": ""}, ["path", "empty"]),
         ({"path": ":memory:"}, ["path", ":memory:", "None"]),
         ({"path": 7}, ["path", "7"]),
@@ -114,7 +104,7 @@ def test_a_relative_path_is_resolved_when_it_is_given(
     path: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.chdir(path.parent)
-    storage = SqliteStorage("jobs.db", unflushed_dir=".")
+    storage = SqliteStorage("jobs.db")
     monkeypatch.chdir(tmp_path)
     with managed(storage) as manager:
         job = manager.push("emails")
@@ -134,7 +124,6 @@ NEEDS_A_MANAGER: list[Callable[[SqliteStorage], object]] = [
     lambda s: s.next_commit,
     lambda s: s.troubled,
     lambda s: s.marked(),
-    lambda s: s.refuse(durable=False),
     lambda s: s.wait_for_writer(),
     lambda s: s.wait_committed(1),
     lambda s: s.on_committed(1, lambda: None),
@@ -219,9 +208,6 @@ def test_an_invalid_folder_is_named_before_anything_is_created(path: Path) -> No
     for refused in (path.parent, path.parent / "missing" / "jobs.db"):
         with pytest.raises((StorageError, ValidationError), match="folder"):
             managed(refused)
-    for folder in (path.parent / "missing", Path(__file__)):
-        with pytest.raises(StorageError, match=r"unflushed_dir .* is not a folder"):
-            managed(SqliteStorage(path, unflushed_dir=folder))
     assert names(path.parent) == []
 
 
@@ -330,8 +316,8 @@ def test_reads_do_not_keep_the_write_ahead_log_from_shrinking(path: Path) -> Non
 def test_a_deleted_write_ahead_log_is_reported_and_closing_loses_nothing(
     path: Path, suffix: str
 ) -> None:
-    manager = managed(path)
-    ids = [manager.push("emails").id]
+    manager = QueueManager(path)
+    ids = [manager.push("emails", durable=True).id]
     os.unlink(f"{path}{suffix}")
     with pytest.raises(StorageError, match="a part of the database, was deleted") as caught:
         manager.push("emails", BIG, durable=True)
@@ -340,12 +326,13 @@ def test_a_deleted_write_ahead_log_is_reported_and_closing_loses_nothing(
     ids.append(caught.value.job_id)
     with pytest.raises(StorageError, match="a durable job cannot be accepted"):
         manager.push("emails", durable=True)
-    with pytest.raises(StorageError, match="are applied when the database is opened"):
+    with pytest.raises(StorageError, match="which the next opening applies"):
         manager.close()
     assert waiting_in(path) == ids
 
 
 @pytest.mark.usefixtures("watchful")
+@pytest.mark.usefixtures("as_if_journaled")
 def test_a_new_connection_creates_the_log_again(path: Path, disk: Disk) -> None:
     with managed(path) as manager:
         disk.fail()
@@ -361,22 +348,18 @@ def test_a_new_connection_creates_the_log_again(path: Path, disk: Disk) -> None:
 
 
 @pytest.mark.posix
-def test_changes_to_a_deleted_file_are_saved_beside_it(path: Path) -> None:
+def test_changes_to_a_deleted_file_raise(path: Path) -> None:
     manager = managed(path)
     for suffix in ("", "-wal", "-shm"):
         os.unlink(f"{path}{suffix}")
-    job = manager.push("emails", BIG)
-    assert manager.get_job(job.id) == job
-    with pytest.raises(StorageError, match="deleted or moved away"):
-        manager.flush()
+    for call in (lambda: manager.push("emails", BIG), manager.flush):
+        with pytest.raises(StorageError, match="deleted or moved away"):
+            call()
     with pytest.raises(StorageError, match="not"):
         manager.backup(path.parent / "copy.db")
-    with pytest.raises(StorageError, match=r"2 changes are not in it: they are in .*jsonl"):
+    with pytest.raises(StorageError, match="are lost"):
         manager.close()
-    assert names(path.parent) == ["jobs.db.unflushed.jsonl"]
-    # This creates a new file, to which the saved changes do not belong.
-    assert waiting_in(path) == []
-    assert names(path.parent) == ["jobs.db", "jobs.db.unflushed.jsonl.stale"]
+    assert names(path.parent) == []
 
 
 @pytest.mark.posix
@@ -416,10 +399,10 @@ def test_closing_writes_all_changes_and_leaves_one_file(path: Path, background: 
 def test_a_close_that_could_not_write_everything_counts_as_unclean(
     path: Path, disk: Disk, caplog: pytest.LogCaptureFixture
 ) -> None:
-    manager = managed(path)
+    manager = QueueManager(path)
     disk.fail()
     job = manager.push("emails")
-    with pytest.raises(StorageError, match="1 changes are not in it"):
+    with pytest.raises(StorageError, match="They are in its journal"):
         manager.close()
     disk.mend()
     caplog.set_level(logging.INFO, "bunqueue_py.storage")
@@ -457,7 +440,7 @@ def test_a_commit_that_hangs_keeps_the_file_locked_until_it_ends(path: Path, dis
     disk.gate.set()
     storage.close()
     assert waiting_in(path) == [job.id]
-    assert names(path.parent) == ["jobs.db", "jobs.db.unflushed.jsonl.taken"]
+    assert names(path.parent) == ["jobs.db"]
 
 
 @pytest.mark.posix

@@ -3,6 +3,7 @@
 import os
 import pkgutil
 import re
+import shutil
 import sqlite3
 import subprocess
 import sys
@@ -61,6 +62,12 @@ def filled(path: Path, jobs: int = 3, size: int = 10) -> list[str]:
     with managed(path) as manager:
         added = manager.push_batch("emails", [("welcome", "x" * size)] * jobs)
     return [job.id for job in added]
+
+
+def make_related(path: Path, copy: Path) -> None:
+    """Makes `copy` count as an earlier backup of the file at `path`."""
+    ((identity,),) = look(path, "SELECT value FROM meta WHERE key = 'id'")
+    change(copy, "UPDATE meta SET value = ? WHERE key = 'id'", identity)
 
 
 def backed_up(target: Path, jobs: int) -> list[str]:
@@ -146,6 +153,7 @@ def test_a_backup_replaces_an_older_one_together_with_its_log(path: Path, target
     ids = filled(path)
     other = path.with_name("other.db")
     backed_up(other, 40)
+    make_related(path, other)
     with closing(sqlite3.connect(other, isolation_level=None)) as shell:
         shell.execute("UPDATE jobs SET priority = 1")
         crash_copy(other, target)
@@ -183,6 +191,7 @@ def test_a_backup_replaces_a_backup_of_an_earlier_release_but_not_its_file(
     old = Path(export_release(release, tmp_path_factory.mktemp("release")))
     program = "import bunqueue_py as b\nwith b.QueueManager('old.db') as m: m.backup('copy.db')"
     subprocess.run([sys.executable, "-c", program], cwd=old, check=True)
+    shutil.copy(old / "old.db", path)
     ids = filled(path)
     backup(path, old / "copy.db")
     assert ids_in(old / "copy.db") == ids
@@ -331,6 +340,7 @@ def test_an_interrupted_backup_keeps_the_older_one(
     path: Path, target: Path, monkeypatch: pytest.MonkeyPatch, at: str
 ) -> None:
     newer, older = filled(path), backed_up(target, 1)
+    make_related(path, target)
     module = f"bunqueue_py.storage.sqlite.database.{at}"
     real = pkgutil.resolve_name(module)
 
@@ -350,6 +360,7 @@ def test_a_kill_during_a_backup_keeps_the_older_one_and_the_next_attempt_cleans_
     path: Path, target: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     newer, older = filled(path), backed_up(target, 1)
+    make_related(path, target)
 
     def child() -> None:
         monkeypatch.setattr(os, "fsync", lambda _: os.kill(os.getpid(), 9))

@@ -27,7 +27,6 @@ from bunqueue_py.storage.sqlite.commits import Committer
 from bunqueue_py.storage.sqlite.connection import connect_writable
 from bunqueue_py.storage.sqlite.database import open_database
 from bunqueue_py.storage.sqlite.rows import MAX_ROWS
-from bunqueue_py.storage.sqlite.unflushed import UnflushedPaths
 from bunqueue_py.storage.sqlite.writer import Writer
 from tests.support.sqlite_files import HurriedClock
 
@@ -101,7 +100,8 @@ class Bench:
         self.clock = HurriedClock()
         self.writer = Writer(
             Committer(self._faulty(opened), self._connect),  # type: ignore[arg-type]
-            UnflushedPaths(self.path),
+            self.path,
+            0,
             self.clock,
             guard=guard,
             now=lambda: self.clock.now,
@@ -533,35 +533,21 @@ def test_a_healthy_writer_refuses_no_job(bench: Bench) -> None:
     bench.add("a")
     bench.writer.step()
     assert not bench.writer.troubled
-    bench.writer.refuse(durable=True)
+    bench.writer.refuse_durable()
 
 
-def test_while_writing_fails_durable_jobs_are_refused_and_others_are_not(bench: Bench) -> None:
+def test_while_writing_fails_durable_jobs_are_refused(bench: Bench) -> None:
     bench.add("a")
     bench.connection.fault = BUSY
     bench.writer.step()
     assert bench.writer.troubled
-    bench.writer.refuse(durable=False)
     with pytest.raises(StorageError, match="a durable job cannot be accepted") as caught:
-        bench.writer.refuse(durable=True)
+        bench.writer.refuse_durable()
     assert not caught.value.accepted
     bench.connection.fault = None
     bench.writer.step()
-    bench.writer.refuse(durable=True)
+    bench.writer.refuse_durable()
     assert not bench.writer.troubled
-
-
-def test_beyond_max_unflushed_every_job_is_refused(make: Callable[..., Bench]) -> None:
-    bench = make(max_unflushed=3)
-    bench.connection.fault = BUSY
-    bench.add("a", "b")
-    bench.writer.step()
-    bench.writer.refuse(durable=False)
-    bench.add("c")
-    with pytest.raises(StorageFullError, match=r"3 changes wait .* max_unflushed is 3") as caught:
-        bench.writer.refuse(durable=False)
-    assert not caught.value.accepted
-    assert "locked" in str(caught.value)
 
 
 def test_waiting_for_a_failed_commit_raises_that_the_job_was_accepted(bench: Bench) -> None:
@@ -882,23 +868,30 @@ def test_waiting_changes_continue_at_close(threaded: Bench) -> None:
     assert threaded.ids() == ["a", "stuck"]
 
 
-def test_a_working_disk_refuses_no_job_even_beyond_max_unflushed(
+@pytest.fixture
+def ten_rows_are_many(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("bunqueue_py.storage.sqlite.writer.MAX_UNWRITTEN", 10)
+
+
+@pytest.mark.usefixtures("ten_rows_are_many")
+def test_a_working_disk_refuses_no_job_even_with_very_many_unwritten_rows(
     make: Callable[..., Bench],
 ) -> None:
-    bench = make(threaded=True, max_unflushed=10)
+    bench = make(threaded=True)
     stuck(bench)
     bench.clock.now -= 0.1
     bench.add_many(10)
     bench.writer.wait_for_writer()
-    bench.writer.refuse(durable=True)
-    bench.writer.refuse(durable=False)
+    bench.writer.refuse_durable()
+    bench.writer.refuse_unless(is_journaled=False)
 
 
+@pytest.mark.usefixtures("ten_rows_are_many")
 @pytest.mark.parametrize("rows", [5, 10])
-def test_threads_of_workers_wait_beyond_max_unflushed(
+def test_threads_of_workers_wait_with_very_many_unwritten_rows(
     make: Callable[..., Bench], rows: int
 ) -> None:
-    bench = make(threaded=True, max_unflushed=10)
+    bench = make(threaded=True)
     stuck(bench)
     bench.add_many(rows)
 
@@ -911,8 +904,9 @@ def test_threads_of_workers_wait_beyond_max_unflushed(
     assert got == [None]
 
 
+@pytest.mark.usefixtures("ten_rows_are_many")
 def test_a_thread_of_the_application_waits_whatever_its_name(make: Callable[..., Bench]) -> None:
-    bench = make(threaded=True, max_unflushed=10)
+    bench = make(threaded=True)
     stuck(bench)
     bench.add_many(10)
     thread = threading.Thread(target=bench.writer.wait_for_writer, name="bunqueue-x")

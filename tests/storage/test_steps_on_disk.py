@@ -81,6 +81,7 @@ def test_the_job_is_on_disk_before_its_first_step_and_each_step_is_one_commit(pa
 
 
 @pytest.mark.parametrize("when", ["before the job", "in a step", "before a child"])
+@pytest.mark.usefixtures("as_if_journaled")
 def test_a_failing_disk_uses_no_attempt_and_no_step_runs_ahead_of_it(path, disk, when):
     calls = []
 

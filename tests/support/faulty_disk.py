@@ -104,14 +104,14 @@ def on_disk(path: Any) -> dict[str, int]:
 
 def close_with_a_failing_disk(path, disk):
     """Closes the owner of a shared file while another manager runs a job with one attempt. The
-    owner has to save its last changes beside the file. Returns the job."""
+    owner has to leave its last changes in the journal. Returns the job."""
     with QueueManager(path, share=True) as owner, QueueManager(path, share="join") as guest:
         job = owner.push("q", attempts=1)
         guest.pull("q")
         owner.flush()
         disk.fail()
         owner.push("other")
-        with pytest.raises(StorageError, match="unflushed"):
+        with pytest.raises(StorageError, match="They are in its journal"):
             owner.close(0)
     disk.mend()
     return job

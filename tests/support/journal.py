@@ -2,14 +2,22 @@
 
 from __future__ import annotations
 
+import json
 import shutil
 import sqlite3
+from base64 import b64encode
+from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
+from zlib import crc32
 
-from bunqueue_py import ManagerConfig, QueueManager, SqliteStorage
-from bunqueue_py.storage.sqlite import journal
+import pytest
+
+from bunqueue_py import ManagerConfig, QueueManager, SqliteStorage, StorageError
+from bunqueue_py.storage.sqlite import database, journal, journal_recovery
+from bunqueue_py.storage.sqlite.commits import Committer
 from bunqueue_py.storage.sqlite.unflushed import last_opening
 
 
@@ -38,11 +46,43 @@ def copy_as_killed(path: Path, target: Path) -> Path:
     return target
 
 
+def leave_unflushed(
+    path: Path, change: Callable[[QueueManager], object], folder: Path | None = None
+) -> Path:
+    """Leaves what `change` does to the file only in a `.unflushed.jsonl`, as a failed close did up
+    to 0.19. `folder` stands for the temporary folder. Returns the new file."""
+    manager = never_committing(path)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(Committer, "commit", Mock(side_effect=sqlite3.OperationalError("failed")))
+        change(manager)
+        with pytest.raises(StorageError, match="They are in its journal"):
+            manager.close()
+    with closing(sqlite3.connect(path)) as connection:
+        opening = last_opening(connection)
+        content = journal_of(path).read_bytes()
+        entries = journal_recovery.leftover_in(content, connection, str(path)).entries[:-1]
+    journal_of(path).unlink()
+    head = {
+        "bunqueue_py": "unflushed",
+        "schema": database.VERSION,
+        "database": str(path),
+        "opening": opening,
+        "changes": len(entries),
+    }
+    target = Path(f"{path}.unflushed.jsonl")
+    if folder is not None:
+        target = folder / f"{path.name}-{crc32(bytes(path)):08x}.unflushed.jsonl"
+    encode = json.JSONEncoder(default=lambda data: {"base64": b64encode(data).decode()}).encode
+    target.write_text("".join(f"{encode(line)}\n" for line in [head, *entries]))
+    return target
+
+
 def rows_after_kill(path: Path) -> dict[str, set[tuple[Any, ...]]]:
     """The rows that the next opening would load, by table. No commit may be running. The counts
     by the minute are left out, because a maintenance task stores them."""
     with closing(sqlite3.connect(":memory:")) as copy:
         _copy_database(path, copy)
-        assert journal.replay(copy, str(path), last_opening(copy)), "the journal is stale"
+        leftover = journal_recovery.replay(copy, str(path), last_opening(copy))
+        assert (leftover.is_stale, leftover.loss) == (False, None)
         tables = ("jobs", "payloads", "results", "rest WHERE kind NOT IN ('journal', 'minutes')")
         return {table: set(copy.execute(f"SELECT * FROM {table}")) for table in tables}

@@ -197,8 +197,11 @@ def test_any_mix_of_durable_jobs_run_by_workers_is_saved_to_disk(
         assert not told_early
 
 
-def test_a_slow_disk_refuses_no_job(disk: Disk, tmp_path: Path) -> None:
-    storage = SqliteStorage(tmp_path / "jobs.db", max_unflushed=20, max_lag=HOUR)
+def test_a_slow_disk_refuses_no_job(
+    disk: Disk, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("bunqueue_py.storage.sqlite.writer.MAX_UNWRITTEN", 20)
+    storage = SqliteStorage(tmp_path / "jobs.db", max_lag=HOUR)
     with QueueManager(storage) as manager:
 
         def split(job: Any) -> None:

@@ -153,7 +153,8 @@ def test_adds_of_a_daemonic_child_survive_its_termination(
     print(child.exitcode, on_disk(), flush=True)
     os._exit(0)
     """
-    assert run(tmp_path, CHILDREN, code) == ["-15 0"]
+    seen = 0 if parent_owns else 3  # A view reads the journal only of a dead owner.
+    assert run(tmp_path, CHILDREN, code) == [f"-15 {seen}"]
     with QueueManager(tmp_path / "jobs.db") as manager:
         assert manager.counts("default").waiting == 3
 

@@ -16,10 +16,12 @@ from itertools import chain, count
 from os import getpid
 from time import monotonic  # noqa: TID251 - a fork belongs to no manager, and so has no clock
 from types import MethodType
-from typing import Any
+from typing import Any, TypeVar
 from weakref import WeakKeyDictionary, ref
 
 from bunqueue_py._util.loggers import get_logger
+
+T = TypeVar("T")
 
 _log = get_logger("bunqueue_py.manager")
 
@@ -33,6 +35,10 @@ missed_hooks = False
 barrier = threading.RLock()
 """`os.fork` waits while another thread holds this. Use it as `forks.barrier`: it is replaced in a
 child."""
+
+pending = threading.RLock()
+"""`os.fork` holds this while it waits. A thread that would delay forks again and again passes it
+first, so that the fork gets its turn. Use it as `forks.pending`: it is replaced in a child."""
 
 WAIT_S = 10.0
 """How long a fork waits in total for the locks that were passed to `wait_for`. The wait needs a
@@ -56,9 +62,10 @@ def _page_wiped_on_fork() -> mmap.mmap | None:
     return None
 
 
-#: A byte that is 1 until a fork wipes it in the child. Reading it saves asking for the process id,
-#: which would slow a call by a fifth.
-_unforked = _page_wiped_on_fork()
+_page = _page_wiped_on_fork()
+unforked = _page or bytes([sys.platform == "win32"])
+"""While `unforked[0]` is 1, there is no fork to notice. Reading it saves asking for the process id,
+which would slow a call by a fifth. It is always 0 where a fork cannot wipe it."""
 _pid = getpid()
 _renewing_pid = 0
 #: The lock of `_renew`, by process id. A child needs its own, since a fork may happen while another
@@ -68,6 +75,8 @@ _callbacks: dict[int, Callable[[], object]] = {}
 _numbers = count()
 #: the locks of `wait_for`, by their owners. `barrier` protects this
 _awaited: WeakKeyDictionary[object, tuple[Any, ...]] = WeakKeyDictionary()
+#: the two functions of `pause_for`, by their owners. `barrier` protects this
+_paused: WeakKeyDictionary[object, tuple[Callable[[Any], object], ...]] = WeakKeyDictionary()
 #: releases the locks that each fork in progress holds, by the id of its thread
 _held_by_forks: dict[int, ExitStack] = {}
 
@@ -77,6 +86,14 @@ def wait_for(owner: object, *locks: Any) -> None:
     exists. Unlike `barrier`, such a lock delays nothing but forks."""
     with barrier:
         _awaited[owner] = locks
+
+
+def pause_for(owner: T, pause: Callable[[T], object], resume: Callable[[T], object]) -> None:
+    """Has `pause(owner)` called before each `os.fork`, and `resume(owner)` after it in the parent.
+    Both run under the locks that `owner` has passed to `wait_for`, and are left out if the fork
+    could not get those."""
+    with barrier:
+        _paused[owner] = pause, resume
 
 
 def on_fork(callback: Callable[[], object]) -> None:
@@ -95,13 +112,13 @@ def on_fork(callback: Callable[[], object]) -> None:
 
 def notice() -> None:
     """Calls the callbacks if this process was forked without Python's hooks. May cost a system
-    call, so adding, pulling and acknowledging in memory do without it."""
-    if (_unforked is None or not _unforked[0]) and getpid() != _pid:
+    call."""
+    if not unforked[0] and getpid() != _pid:
         _renew(hooked=False)
 
 
 def _renew(*, hooked: bool) -> None:
-    global _pid, _renewing_pid, barrier, generation, missed_hooks
+    global _pid, _renewing_pid, barrier, generation, missed_hooks, pending
     pid = getpid()
     # other threads of the child wait here until everything is renewed
     with _locks.setdefault(pid, threading.RLock()):
@@ -111,7 +128,9 @@ def _renew(*, hooked: bool) -> None:
         generation += 1
         missed_hooks = missed_hooks or not hooked
         barrier = threading.RLock()
+        pending = threading.RLock()
         _awaited.clear()
+        _paused.clear()
         try:
             for callback in _callbacks.copy().values():
                 try:
@@ -122,15 +141,19 @@ def _renew(*, hooked: bool) -> None:
             _pid = pid
             _renewing_pid = 0
             _locks.clear()
-            if _unforked is not None:
-                _unforked[0] = 1
+            if _page is not None:
+                _page[0] = 1
 
 
 def _before_fork() -> None:
+    notice()
+    with pending:
+        _take_locks(monotonic() + WAIT_S)
+
+
+def _take_locks(deadline: float) -> None:
     """Takes the barrier and all awaited locks. Holds none of them while it waits for an awaited
     lock, whose holder may need the others: a backup, for example, waits for the writer."""
-    notice()
-    deadline = monotonic() + WAIT_S
     slow: Any = None
     while True:
         with ExitStack() as held:
@@ -146,9 +169,18 @@ def _before_fork() -> None:
                 else:
                     busy.append(lock)
             if not busy or monotonic() >= deadline:
+                for owner, (pause, resume) in list(_paused.items()):
+                    if not any(lock in busy for lock in _awaited[owner]):
+                        held.callback(_resume_in_parent, resume, owner)
+                        pause(owner)
                 _held_by_forks[threading.get_ident()] = held.pop_all()
                 return
             slow = busy[0]
+
+
+def _resume_in_parent(resume: Callable[[Any], object], owner: object) -> None:
+    if _pid:  # `_after_fork` has cleared this in a child.
+        resume(owner)
 
 
 def _release_after_fork() -> None:
@@ -160,8 +192,8 @@ def _release_after_fork() -> None:
 
 def _after_fork() -> None:
     global _pid
-    _release_after_fork()
     _pid = 0  # in a new PID namespace, a child can have the id of its parent
+    _release_after_fork()
     _renew(hooked=True)
 
 

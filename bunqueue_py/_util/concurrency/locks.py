@@ -177,6 +177,13 @@ def delaying_forks() -> Iterator[None]:
             lock.release()
 
 
+def let_forks_pass() -> None:
+    """Waits while another thread is about to fork, unless the fork is waiting for this thread."""
+    if not _fork_delays.locks:
+        with forks.pending:
+            pass
+
+
 @contextlib.contextmanager
 def allowing_forks() -> Iterator[None]:
     """Suspends `delaying_forks` while this thread waits for another process. The fork may be the

@@ -24,7 +24,6 @@ from bunqueue_py.storage.sqlite import database, migration
 from bunqueue_py.storage.sqlite.paths import usable_path
 from bunqueue_py.storage.sqlite.restore import restore
 from bunqueue_py.storage.sqlite.storage import SqliteStorage
-from bunqueue_py.storage.sqlite.unflushed import UnflushedPaths
 from bunqueue_py.types import Report
 
 
@@ -60,8 +59,7 @@ def restore_backup(args: Namespace) -> int:
         say(f"{path} does not exist, so the restore creates a new file")
         return args.yes or confirm(f"Create {path} from this backup?")
 
-    paths = UnflushedPaths(path, storage._settings.unflushed_dir)  # noqa: SLF001
-    restored = restore(backup, paths, SystemClock(), agrees)
+    restored = restore(backup, path, SystemClock(), agrees)
     if restored is None:
         return EXIT_NEGATIVE
     if args.json:
@@ -84,8 +82,7 @@ def upgrade_storage(args: Namespace) -> int:
         require_schema(storage)
         levels = [level._asdict() for level in upgrade(storage)]
     else:
-        paths = UnflushedPaths(storage.real_path, storage._settings.unflushed_dir)  # noqa: SLF001
-        version = migration.upgrade(paths, SystemClock())
+        version = migration.upgrade(storage.real_path, SystemClock())
         levels = [{"version": version}, {"version": database.VERSION}]
         if version < database.VERSION:
             copy = migration.backup_path(storage.real_path, version)

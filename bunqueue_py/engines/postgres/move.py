@@ -50,13 +50,12 @@ from bunqueue_py.model.webhooks import WEBHOOK_EVENTS
 from bunqueue_py.storage.base import Recovered
 from bunqueue_py.storage.outbox import DatabaseLocked, read_rows
 from bunqueue_py.storage.postgres import PostgresStorage
-from bunqueue_py.storage.sqlite import journal
 from bunqueue_py.storage.sqlite.connection import SQLITE_ERRORS, explained
 from bunqueue_py.storage.sqlite.database import open_database, read_meta
+from bunqueue_py.storage.sqlite.journal_recovery import apply_unsaved_changes
 from bunqueue_py.storage.sqlite.migration import run_steps
 from bunqueue_py.storage.sqlite.ownership import Ownership, read_owner
 from bunqueue_py.storage.sqlite.rows import RowDecoder, stored_jobs, stored_metadata
-from bunqueue_py.storage.sqlite.unflushed import UnflushedPaths
 from bunqueue_py.types import JobState, PathInput
 
 BATCH_ROWS = 1_000
@@ -155,7 +154,7 @@ class _Copy:
         #: The file's retention settings, which `restore` reads.
         self.retention: NamedRetention = {}
         connection.execute("BEGIN")
-        journal.apply_unsaved_changes(connection, UnflushedPaths(path))
+        apply_unsaved_changes(connection, path)
         run_steps(connection)
         self._clean = clean or read_meta(connection, "clean") == 1
 

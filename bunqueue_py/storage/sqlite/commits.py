@@ -77,6 +77,9 @@ class Committer:
         self._connect = connect
         self._encoder = RowEncoder()
         self._broken = False
+        #: False between `disconnect` and the next successful `reconnect`.
+        self.is_connected = True
+        self._syncs = True
         self._truncate_at_bytes = LOG_BOUND_BYTES
         self._warned_at_bytes = 0
         #: The number of commits since the last checkpoint, and the estimated bytes of their rows.
@@ -92,6 +95,11 @@ class Committer:
         self.errors: list[str] = []
         self._use(connection)
 
+    def warn(self, text: str) -> None:
+        """Has the writer log a warning after it has released its lock. A log handler may add a job,
+        and committing that job needs the lock."""
+        self.warnings.append(text)
+
     def _use(self, connection: Connection) -> None:
         self.connection = connection
         self._statements = Statements(variable_limit(connection))
@@ -99,6 +107,13 @@ class Committer:
         self._page_size: int = connection.execute("PRAGMA page_size").fetchone()[0]
         # Before SQLite reuses the log from its beginning, it truncates the log to this limit.
         connection.execute(f"PRAGMA journal_size_limit = {LOG_BOUND_BYTES}").fetchone()
+        if not self._syncs:
+            self.skip_syncing()
+
+    def skip_syncing(self) -> None:
+        """Makes commits return before they are on disk. They survive a kill, but no power cut."""
+        self._syncs = False
+        self.connection.execute("PRAGMA synchronous=OFF")
 
     # -- writing changes ---------------------------------------------------------------------
 
@@ -119,8 +134,7 @@ class Committer:
             )
 
     def _commit(self, marks: Marks) -> None:
-        if self._broken:
-            self._reconnect()
+        self.reconnect()
         try:
             if self.connection.in_transaction:
                 # A signal interrupted the last commit, and another interrupted its rollback.
@@ -210,13 +224,23 @@ class Committer:
                 values += (kind, bindable(key))
             yield delete.filled(values)
 
-    def _reconnect(self) -> None:
-        # Ignore errors from closing the broken connection. The writer has already reported the
-        # error that broke it.
+    def disconnect(self) -> None:
+        """Closes the connection until `reconnect` or the next commit."""
+        self._broken = True
+        # Ignore errors from closing a broken connection. The writer has already reported the error
+        # that broke it.
         with suppress(sqlite3.Error):
             self.connection.close()
-        self._use(self._connect())
-        self._broken = False
+        self.is_connected = False
+
+    def reconnect(self) -> None:
+        """Opens a new connection, if the last one is closed or broken."""
+        if self._broken:
+            self.disconnect()
+            self.connection = self._connect()
+            self.is_connected = True
+            self._use(self.connection)
+            self._broken = False
 
     # -- the log and unused space ------------------------------------------------------------
 

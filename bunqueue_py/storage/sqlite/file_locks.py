@@ -1,7 +1,7 @@
 """Locks on the database and its `-shm` file that belong to a descriptor, not to the process. Only
 Linux has such locks.
 
-One lock keeps a second manager from opening the database by another path; see `mounts`. Two more
+One lock keeps a second manager from opening the database by another path. Two more
 are copies of the locks by which SQLite shows other processes that the database is open. SQLite's
 own locks end as soon as the application closes any descriptor of these files, as it does when it
 copies their folder. Without the copies, the next reader would then empty the `-shm` file, which

@@ -1,38 +1,30 @@
-"""Makes a fork safe: handles the connections that the child inherits from the owner of a file.
+"""Keeps a forked child from using a file to which it has inherited an SQLite connection.
 
 SQLite keeps one record of its locks and of the `-shm` file for all connections of a process. A
 child inherits that record, but not the locks. So while an inherited connection is open, the child's
-new connections take no lock that shows the file to be in use. They also keep using the parent's
-`-shm` file after it was deleted. The child then misses what others have written to the write-ahead
-log, and overwrites those changes if it becomes the owner.
+new connections take no lock that shows the file to be in use, and may use a deleted `-shm` file.
+The child would miss what others have written, and overwrite it. Closing the connection is no safer,
+because that can delete the log of another owner.
 
-Only closing all inherited connections clears the record. SQLite advises against that, because the
-last connection of a process deletes the log, which may belong to another owner by then. So the
-connections are closed only if all of the following holds:
+So the parent closes its connections for a fork, and a fork waits for short reads. A connection
+still crosses a fork that bypasses Python's hooks, or that has waited `forks.WAIT_S` in vain. The
+child then never closes that connection, and never opens the file.
 
-- A read-only connection is closed last, since it cannot delete the log.
-- No statement or transaction was in progress during the fork.
-- The process has no other connection to the file. Such a connection has no locks either, and would
-  delete the log when the application closes it.
-- SQLite's descriptors are still open. A daemon closes them, and reuses their numbers.
-
-Otherwise the connections stay open until the process ends. If their log is then deleted, the child
-can own the file only while the new log is empty and no other process has a connection.
-
-Only Linux lists the files of a process by name, so elsewhere nothing is closed. A child closes the
-connections only when it opens the file itself, which most children never do.
+A connection of the application can be noticed only on Linux, once its log has been deleted.
 """
 
 from __future__ import annotations
 
 import os
 import stat
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from typing import TYPE_CHECKING
 
 from bunqueue_py._util.concurrency import forks
+from bunqueue_py._util.concurrency.locks import delaying_forks, let_forks_pass
 from bunqueue_py._util.reprs import shown
-from bunqueue_py.errors import StorageError
+from bunqueue_py.errors import StorageError, StorageLockedError
 
 if TYPE_CHECKING:
     from sqlite3 import Connection
@@ -40,40 +32,60 @@ if TYPE_CHECKING:
 _DESCRIPTORS = "/proc/self/fd"
 _DELETED_LOG = "-wal (deleted)"
 
-_closable: dict[str, tuple[Connection, Connection]] = {}
-"""Maps the real path of a database to its inherited writable and read-only connections."""
+_inherited: dict[str, list[Connection]] = {}
+"""The connections that this process has inherited, by the real path of their database."""
+_reads: dict[object, str] = {}
+"""The path of each `short_read` in progress."""
 
 
-def leak(connection: Connection) -> None:
-    """Keeps Python from closing the connection, in a garbage collection or at the exit."""
-    try:
+def inherit(path: str, *connections: Connection) -> None:
+    """In a forked child: bars the file, and keeps Python from ever closing the connections."""
+    _inherited.setdefault(path, []).extend(connections)
+    with suppress(ImportError):  # Without ctypes, they are closed at the exit.
         import ctypes
-    except ImportError:  # Without ctypes, only the caller's reference keeps the connection open.
-        return
-    ctypes.pythonapi.Py_IncRef(ctypes.py_object(connection))
+
+        for connection in connections:
+            ctypes.pythonapi.Py_IncRef(ctypes.py_object(connection))
 
 
-def close_before_next_use(path: str, writable: Connection, readonly: Connection) -> None:
-    """Notes idle connections that the child may close before it first opens the database."""
-    if not writable.in_transaction:
-        _closable[path] = writable, readonly
-
-
-def close_inherited(path: str) -> None:
-    """Closes the inherited connections to the database, if that is safe. Call this before opening
-    the database or its log."""
+def inherited_error(path: str) -> StorageLockedError | None:
+    """Returns the error to raise if this process must not open the file, or else `None`."""
     forks.notice()
-    if path not in _closable:
-        return
-    with forks.barrier:  # Other threads must not connect until both connections are closed.
-        connections = _closable.get(path, ())
-        # Each connection has the log open for writing, even a read-only one. An application that
-        # copies the log does not.
-        files = _open_files(stat.S_IWUSR)
-        if files.count(path + "-wal") + files.count(path + _DELETED_LOG) == len(connections):
-            for connection in connections:
-                connection.close()
-        _closable.pop(path, None)
+    if path not in _inherited:
+        return None
+    return StorageLockedError(
+        f"{shown(path)} cannot be opened in this process, which was forked while its parent had a "
+        "connection to the file. It can only connect to another process that has opened the file "
+        "with share=True. Open the manager after the fork, as with uWSGI's lazy-apps"
+    )
+
+
+def check_not_inherited(path: str) -> None:
+    if (error := inherited_error(path)) is not None:
+        raise error
+
+
+@contextmanager
+def short_read(path: str) -> Iterator[None]:
+    """A block that opens and closes a connection to the file. A fork waits for its end."""
+    forks.notice()
+    let_forks_pass()
+    key = object()
+    with delaying_forks():
+        try:
+            _reads[key] = path
+            yield
+        finally:
+            _reads.pop(key, None)
+
+
+def _inherit_reads() -> None:
+    # The threads of these reads do not exist in the child, so nothing closes their connections.
+    while _reads:
+        inherit(_reads.popitem()[1])
+
+
+forks.on_fork(_inherit_reads)
 
 
 def uses_deleted_log(path: str) -> bool:

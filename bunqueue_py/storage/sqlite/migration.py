@@ -18,11 +18,10 @@ from bunqueue_py.storage.sqlite.connection import (
     read_header,
     read_transaction,
 )
-from bunqueue_py.storage.sqlite.journal import apply_unsaved_changes
+from bunqueue_py.storage.sqlite.journal_recovery import apply_unsaved_changes
 from bunqueue_py.storage.sqlite.migration_steps import STEPS
 from bunqueue_py.storage.sqlite.ownership import Ownership, is_locked, read_owner
 from bunqueue_py.storage.sqlite.paths import usable_path
-from bunqueue_py.storage.sqlite.unflushed import UnflushedPaths
 
 _log = get_logger("bunqueue_py.storage")
 
@@ -49,14 +48,13 @@ def backup_path(path: str, version: int) -> str:
     return f"{path}.v{version}.bak"
 
 
-def migrate(connection: Connection, paths: UnflushedPaths) -> int:
+def migrate(connection: Connection, path: str) -> int:
     """Migrates the database if it has an older version, and returns the version that it had. The
     caller owns the file.
 
     The changes that the last process could not commit are in the old format. So they are committed
     first, and both the backup and the steps see them. If a step fails, the file keeps its version.
     """
-    path = paths.path
     try:
         version = read_header(connection).version
         if version == database.VERSION:
@@ -64,7 +62,7 @@ def migrate(connection: Connection, paths: UnflushedPaths) -> int:
         copy = backup_path(path, version)
         _log.info("%s has an older schema; copying it to %s and migrating it", path, copy)
         with database.transaction(connection):
-            unsaved = apply_unsaved_changes(connection, paths)
+            unsaved = apply_unsaved_changes(connection, path)
         unsaved.discard_files()
         database.copy_database(path, copy)
         with database.transaction(connection):
@@ -84,10 +82,9 @@ def run_steps(connection: Connection) -> None:
         connection.execute(f"PRAGMA user_version = {version}")
 
 
-def upgrade(paths: UnflushedPaths, clock: Clock) -> int:
+def upgrade(path: str, clock: Clock) -> int:
     """Migrates a database without loading its jobs, and returns the version that it had. A file
     that needs no migration may be in use."""
-    path = paths.path
     header = read_transaction(path, read_header)
     if header.blank:
         raise StorageError(f"{shown(path)} is empty: no manager has opened it yet")
@@ -97,6 +94,6 @@ def upgrade(paths: UnflushedPaths, clock: Clock) -> int:
     owned = Ownership.take_offline(usable_path(path), clock, is_outdated=is_outdated)
     try:
         with closing(database.open_database(path, create=False).connection) as connection:
-            return migrate(connection, paths)
+            return migrate(connection, path)
     finally:
         owned.release()

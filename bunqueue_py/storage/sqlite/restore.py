@@ -20,7 +20,7 @@ from bunqueue_py._util.reprs import shown
 from bunqueue_py.clock import Clock
 from bunqueue_py.errors import StorageCorruptError, StorageError, ValidationError
 from bunqueue_py.model.options import Options
-from bunqueue_py.storage.sqlite import database, journal, maintenance, unflushed
+from bunqueue_py.storage.sqlite import database, journal, journal_recovery, maintenance, unflushed
 from bunqueue_py.storage.sqlite.connection import (
     SQLITE_ERRORS,
     connect_immutable,
@@ -56,16 +56,15 @@ class Restored(NamedTuple):
 
 
 def restore(
-    backup: str, paths: unflushed.UnflushedPaths, clock: Clock, agrees: Callable[[Report], bool]
+    backup: str, path: str, clock: Clock, agrees: Callable[[Report], bool]
 ) -> Restored | None:
-    """Replaces the database at `paths.path` by a copy of `backup`, without migrating it. Both paths
+    """Replaces the database at `path` by a copy of `backup`, without migrating it. Both paths
     must have no symbolic links.
 
     After verifying the backup, calls `agrees` with the report to ask for confirmation. If `agrees`
     returns false, changes nothing and returns `None`. After an error or a kill, the database has
     either its old state or that of the backup.
     """
-    path = paths.path
     if backup == path:
         raise ValidationError(f"the backup must not be {shown(path)} itself")
     ownership = Ownership.take_offline(path, clock)
@@ -77,7 +76,7 @@ def restore(
                 f"the backup {shown(backup)} is damaged, and nothing was changed: "
                 + "; ".join(report.problems[:3])
             )
-        return Restored(report, _replace(backup, paths, clock)) if agrees(report) else None
+        return Restored(report, _replace(backup, path, clock)) if agrees(report) else None
     except (*SQLITE_ERRORS, OSError) as error:
         raise explained(error, path) from error
     finally:
@@ -93,9 +92,8 @@ def _refuse_other_application(path: str) -> None:
             database.check_header(header, path)
 
 
-def _replace(backup: str, paths: unflushed.UnflushedPaths, clock: Clock) -> str | None:
-    path = paths.path
-    staged = paths.path + ".restoring"
+def _replace(backup: str, path: str, clock: Clock) -> str | None:
+    staged = path + ".restoring"
     aside = next(name for n in count(1) if not _files_of(name := f"{path}.replaced-{n}"))
     try:
         _stage(backup, staged, clock, like=path if os.path.exists(path) else backup)
@@ -112,7 +110,7 @@ def _replace(backup: str, paths: unflushed.UnflushedPaths, clock: Clock) -> str 
     # this, no harm is done: `_stage` has marked the restored database so that they are never
     # applied to it.
     remove_file(path + journal.SUFFIX)
-    unflushed.set_aside(paths, aside)
+    unflushed.set_aside(path, aside)
     return aside if _files_of(aside) else None
 
 
@@ -128,7 +126,7 @@ def _stage(backup: str, staged: str, clock: Clock, like: str) -> None:
         connection.execute("BEGIN")
         # Apply the backup's own journal, if there is one. The backup may be a crashed database that
         # an earlier restore has saved together with its journal.
-        journal.replay(connection, backup, unflushed.last_opening(connection))
+        journal_recovery.replay(connection, backup, unflushed.last_opening(connection))
         unflushed.outdate_unflushed(connection, clock.wall_ms())
         database.mark_as_used(connection)
         connection.execute("COMMIT")

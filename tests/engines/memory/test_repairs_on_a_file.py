@@ -14,7 +14,6 @@ from bunqueue_py import (
     JobSpec,
     Queue,
     QueueManager,
-    SqliteStorage,
     StorageError,
 )
 from bunqueue_py.engines.memory.ops import admit, job_logs, schedule
@@ -77,7 +76,7 @@ def test_an_outbox_row_whose_receipt_was_interrupted_adds_one_job(path, clock, s
 def test_outbox_rows_wait_and_scheduled_runs_are_skipped_while_pushes_are_refused(
     path, clock, shop, disk
 ):
-    with opened(SqliteStorage(path, max_unflushed=1), clock) as manager:
+    with opened(path, clock) as manager:
         manager.schedulers.upsert("q", "s", every=60, job=JobSpec("scheduled"))
         with shop, manager.joining(shop):
             manager.push("q", name="joined")

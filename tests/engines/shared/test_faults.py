@@ -85,7 +85,7 @@ def test_a_second_owner_that_uses_another_path_is_refused(
 ) -> None:
     twin = path.with_name("twin.db")
     path.rename(twin)  # This simulates a second mount, which would need privileges.
-    with pytest.raises(StorageLockedError, match="Mount the whole folder"):
+    with pytest.raises(StorageLockedError, match="Use the same path"):
         QueueManager(twin, share=share)
     other.kill()
     QueueManager(twin, share=share).close()
@@ -106,12 +106,13 @@ def test_a_closing_owner_keeps_the_locks_of_other_connections(path: Path) -> Non
 
 
 @on_linux
-def test_a_file_mounted_without_its_folder_opens_but_is_not_healthy(tmp_path: Path) -> None:
+@pytest.mark.parametrize("share", [False, True])
+def test_a_file_mounted_without_its_folder_is_refused(tmp_path: Path, share: bool) -> None:
     if not shutil.which("unshare") or subprocess.run(["unshare", "-m", "true"]).returncode:
         pytest.skip("needs the right to mount")
     QueueManager(tmp_path / "jobs.db").close()
     (tmp_path / "a b.db").touch()
-    code = "import bunqueue_py as b; print(b.QueueManager('a b.db').health().problems)"
+    code = f"import bunqueue_py as b; b.QueueManager('a b.db', share={share})"
     script = 'mount --bind jobs.db "a b.db" && exec "$0" -c "$1"'
     done = subprocess.run(
         ["unshare", "-m", "sh", "-c", script, sys.executable, code],
@@ -120,8 +121,9 @@ def test_a_file_mounted_without_its_folder_opens_but_is_not_healthy(tmp_path: Pa
         text=True,
         timeout=TIMEOUT,
     )
-    assert "mount the folder" in done.stdout
-    assert done.stderr.count("mount the folder") == 1
+    assert "StorageError" in done.stderr.splitlines()[-1]
+    assert "mount the folder" in done.stderr.splitlines()[-1]
+    assert sorted(file.name for file in tmp_path.iterdir()) == ["a b.db", "jobs.db"]
 
 
 # -- Ctrl-C in the constructor ---------------------------------------------------------------------
@@ -289,7 +291,7 @@ def test_an_owner_that_does_not_ignore_sigpipe_survives_a_lost_peer(path: Path) 
 
 def fill_journal(manager: QueueManager) -> StorageError:
     """Adds jobs to the queue `filler` until an add raises, and returns that error."""
-    with pytest.raises(StorageError, match=r"journal is full or missing.*disk I/O") as caught:
+    with pytest.raises(StorageError, match=r"journal cannot save it.*disk I/O") as caught:
         for _ in range(100):
             manager.push("filler", "x" * 100_000)
     return caught.value
@@ -321,7 +323,7 @@ def test_a_partly_refused_batch_reports_that_its_accepted_jobs_are_only_in_memor
 ) -> None:
     disk.fail()
     too_much_for_the_journal = [JobSpec("job", "x" * 100_000)] * 100
-    with pytest.raises(StorageError, match="only in the owner's memory") as caught:
+    with pytest.raises(StorageError, match="only in memory") as caught:
         joined.push_batch("q", [*too_much_for_the_journal, JobSpec("job", depends_on=["unknown"])])
     disk.mend()
     assert caught.value.accepted
@@ -337,8 +339,9 @@ def test_a_claim_that_cannot_be_logged_is_undone(
         waits = pool.submit(joined.pull, "q", TIMEOUT)
         until(lambda: owner.backend.others_wait("q"), "the claim waits")
         disk.fail()
-        fill_journal(joined)
-        job = owner.push("q")
+        with pytest.raises(StorageError, match="only in memory") as caught:
+            owner.push("q", "x" * 2_000_000)  # This job does not fit into the journal.
+        job = owner.get_job(caught.value.job_id)
         with pytest.raises(StorageError, match="was refused"):
             waits.result()
     assert (job.refresh().state, job.attempts_made) == ("waiting", 0)
@@ -359,17 +362,17 @@ def test_a_worker_reports_its_job_and_pauses_while_nothing_can_be_logged(
         worker.on("error", errors.append)
         gate.await_begun()
         disk.fail()
-        fill_journal(joined)
         owner.promote(second.id)
+        fill_journal(joined)
         gate.open.set()
-        assert first.result(TIMEOUT) == 1
+        until(lambda: first.refresh().state == "completed", "the outcome is accepted")
         until(lambda: any("was refused" in str(error) for error in errors), "a claim is refused")
         threading.Event().wait(0.2)
         assert len(errors) < 20
         assert second.refresh().state == "waiting"
         disk.mend()
         owner.flush()
-        assert second.result(TIMEOUT) == 2
+        assert (first.result(TIMEOUT), second.result(TIMEOUT)) == (1, 2)
 
 
 def test_a_report_that_could_not_be_logged_goes_to_the_next_owner(path: Path) -> None:
@@ -388,7 +391,7 @@ def test_a_report_that_could_not_be_logged_goes_to_the_next_owner(path: Path) ->
             other.go_on()
             assert other.read() == "fails"
             fill_journal(manager)
-            with pytest.raises(StorageError, match="only in the owner's memory") as caught:
+            with pytest.raises(StorageError, match="only in memory") as caught:
                 manager.ack(run, "done")
             assert caught.value.accepted
             other.kill()

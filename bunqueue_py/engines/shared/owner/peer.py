@@ -17,7 +17,7 @@ from bunqueue_py._util.version import VERSION
 from bunqueue_py.config import RETENTION_DEFAULTS, ManagerConfig
 from bunqueue_py.engines.memory.engine import MemoryEngine
 from bunqueue_py.engines.memory.operations import MemoryOperations
-from bunqueue_py.engines.memory.ops import locking, stall_detection
+from bunqueue_py.engines.memory.ops import stall_detection
 from bunqueue_py.engines.operations import REPLAY, RESULT_IF_ENDED, Operations, OutboxOperations
 from bunqueue_py.engines.runtime.webhooks import Webhooks
 from bunqueue_py.engines.shared.add_request import ADD, pack_added, unpack_options
@@ -33,14 +33,7 @@ from bunqueue_py.engines.shared.owner.handlers import (
 )
 from bunqueue_py.engines.shared.owner.notices import Notices
 from bunqueue_py.engines.shared.owner.takeover import Takeover
-from bunqueue_py.engines.shared.protocol import (
-    MESSAGES,
-    REPORT_MESSAGES,
-    Handshake,
-    Notice,
-    Packed,
-    WatchEnded,
-)
+from bunqueue_py.engines.shared.protocol import MESSAGES, REPORT_MESSAGES, Handshake, Notice, Packed
 from bunqueue_py.errors import (
     BunqueueError,
     CronExtraError,
@@ -160,9 +153,6 @@ class Peer:
             self.notices.start()
 
     def _send_notice(self, notice: Notice) -> None:
-        if isinstance(notice, WatchEnded):
-            # The process will act on the job's outcome, so a kill must not undo the outcome.
-            locking.journal_or_commit(self._engine.state)
         try:
             self._deliver(*self._codec.pack((type(notice).__name__, *notice)))
         except Disconnected:
@@ -214,9 +204,6 @@ class Peer:
                 handler = self._run_endings.get(name, handler)
                 result = self._changes.make_again(handler, args, options, ids.split())
             else:
-                # The end of a run is never refused, because its handler has done the work already.
-                if name not in self._run_endings:
-                    self._changes.check_can_journal()
                 result = self._changes.make(handler, args, options, ids.split())
             return self._codec.pack((True, result))
         except CronExtraError:

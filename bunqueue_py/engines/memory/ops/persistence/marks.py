@@ -80,6 +80,8 @@ def mark_deleted(queue: QueueState, record: JobRecord, *, sizes_known: bool = Tr
     dirty = queue.shard.dirty
     if dirty is None:
         return
+    if record.options.durable:
+        queue.shard.has_deleted_durable_jobs = True
     if sizes_known:
         dirty.delete(record.id, len(record.data), record.result_size)
     else:

@@ -1,8 +1,8 @@
 """Waiting for a job's outcome, or for a queue to be empty.
 
 The thread that finishes a job wakes the waiting callers before it writes the outcome to the
-journal. Each wait therefore saves the outcome itself before it returns. Otherwise the caller could
-act on a result, and the job could still run again after a crash.
+journal. Each wait therefore saves the outcome itself before it returns, and that of a durable job
+on disk. Otherwise the caller could act on a result, and the job could run again after a crash.
 """
 
 from __future__ import annotations
@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING, Any
 from bunqueue_py.engines.memory.ops.locking import (
     hold,
     journal_changes,
-    journal_or_commit,
     journal_without_waiting,
     look_up,
     read,
@@ -26,7 +25,7 @@ from bunqueue_py.engines.memory.ops.queries import wait_reasons
 from bunqueue_py.engines.memory.ops.queries.query import decode_result
 from bunqueue_py.engines.memory.ops.queues import get_or_create_queue
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
-from bunqueue_py.engines.memory.shard.shard import CLOSED, Watcher
+from bunqueue_py.engines.memory.shard.shard import CLOSED, Shard, Watcher
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.rules import explain
 from bunqueue_py.engines.runtime.alarms import NEVER
@@ -36,6 +35,7 @@ from bunqueue_py.errors import (
     JobFailedError,
     JobNotFoundError,
     ManagerClosedError,
+    StorageError,
     WaitTimeoutError,
 )
 from bunqueue_py.model.failure import Failure
@@ -45,21 +45,26 @@ from bunqueue_py.model.rows import RESULT_SIZE
 if TYPE_CHECKING:
     import asyncio
 
+_MIN_COMMIT_WAIT_MS = 1000
+"""A wait with a shorter timeout still gives the commit of a finished job this long. Otherwise
+`result(timeout=0)` of a finished durable job would fail at random."""
+
 
 def wait_for_result(state: State, job_id: str, timeout_ms: int | None) -> Any:
     watcher = Watcher(Waiter())
+    deadline = None if timeout_ms is None else state.now() + timeout_ms
     queue = _watch(state, job_id, watcher)
     if queue is None:
-        if not _journal_outcome(state, job_id, None):
-            journal_or_commit(state)
+        if commit := _commit_with_outcome(state, job_id, None):
+            _wait_for_commit(state, commit, job_id, deadline)
         return _past_outcome(state, job_id)
     try:
         if watcher.outcome is None:
             if timeout_ms != 0:
                 _warn_of_endless_wait(state, queue, job_id, blocking=True)
-            _sleep_until_resolved(state, watcher, job_id, timeout_ms)
-        if not _journal_outcome(state, job_id, queue):
-            journal_or_commit(state)
+            _sleep_until_resolved(state, watcher, job_id, deadline)
+        if commit := _commit_with_outcome(state, job_id, queue):
+            _wait_for_commit(state, commit, job_id, deadline)
         return _read_outcome(state, job_id, watcher)
     finally:
         if watcher.outcome is None:
@@ -74,10 +79,11 @@ async def wait_for_result_async(state: State, job_id: str, timeout_ms: int | Non
     loop = asyncio.get_running_loop()
     done = asyncio.Event()
     watcher = Watcher(None, lambda: _set_in_loop(loop, done))
+    deadline = None if timeout_ms is None else state.now() + timeout_ms
     queue = _watch(state, job_id, watcher)
     if queue is None:
-        if not _journal_outcome(state, job_id, None):
-            await asyncio.to_thread(journal_changes, state)
+        if commit := _commit_with_outcome(state, job_id, None):
+            await asyncio.to_thread(_wait_for_commit, state, commit, job_id, deadline)
         return _past_outcome(state, job_id)
     alarm = None if timeout_ms is None else loop.call_later(timeout_ms / 1000, done.set)
     try:
@@ -87,8 +93,8 @@ async def wait_for_result_async(state: State, job_id: str, timeout_ms: int | Non
             await done.wait()
         if watcher.outcome is None:
             raise _unfinished(state, job_id, blocking=False)
-        if not _journal_outcome(state, job_id, queue):
-            await asyncio.to_thread(journal_changes, state)
+        if commit := _commit_with_outcome(state, job_id, queue):
+            await asyncio.to_thread(_wait_for_commit, state, commit, job_id, deadline)
         return _read_outcome(state, job_id, watcher)
     except GeneratorExit:
         # The coroutine is being garbage collected, perhaps while this thread holds the shard's
@@ -104,52 +110,84 @@ async def wait_for_result_async(state: State, job_id: str, timeout_ms: int | Non
             alarm.cancel()
 
 
-def _journal_outcome(state: State, job_id: str, queue: QueueState | None) -> bool:
-    """Writes the job's outcome to the journal, if there is one, so that the outcome survives if the
-    process is killed. Returns `False` if the journal is full; the caller must then wait for a
-    commit. `queue` is `None` if the job is not in memory."""
+def _commit_with_outcome(state: State, job_id: str, queue: QueueState | None) -> int:
+    """Returns the number of the commit that the caller must wait for before it reports the job's
+    outcome, or 0. Unless the job is durable, it is enough that this call writes the outcome to the
+    journal. `queue` is `None` if the job is not in memory."""
     if state.storage is None:
-        return True
+        return 0
     if queue is None:
         tombstone = state.tombstones.get(job_id)
-        queue = None if tombstone is None else state.queues.get(tombstone.queue)
-    if queue is not None:
-        # Taking the lock waits until the call that ends the job has recorded its change. Before
-        # that, there may be nothing to write to the journal.
+        if tombstone is None:
+            return 0
+        shard = state.shards.of(tombstone.queue)
+    else:
         shard = queue.shard
-        if hold(shard, lambda: shard.status) == CLOSED:
-            # Closing the manager saves all changes, including this outcome.
-            return True
-    return journal_without_waiting(state)
+    # Taking the lock waits until the call that ends the job has recorded its change. Before that,
+    # there may be nothing to save.
+    is_closed, is_marked = hold(shard, lambda: (shard.status == CLOSED, _is_marked(shard, job_id)))
+    record = state.index.get(job_id)
+    is_durable = shard.has_deleted_durable_jobs if record is None else record.options.durable
+    if shard.journal is None:
+        needs_commit = not is_closed  # Without threads, only the closing call may commit now.
+    else:
+        needs_commit = is_durable or not journal_without_waiting(state)
+    writer = state.storage.writer
+    if needs_commit and (is_marked or any(job_id in marks.jobs for marks in writer.unwritten())):
+        return writer.last_marked_commit()
+    return 0
+
+
+def _is_marked(shard: Shard, job_id: str) -> bool:
+    dirty = shard.dirty
+    return dirty is not None and (job_id in dirty.changed or job_id in dirty.jobs)
+
+
+def _wait_for_commit(state: State, commit: int, job_id: str, deadline: int | None) -> None:
+    assert state.storage is not None
+    left_ms = None if deadline is None else max(deadline - state.now(), _MIN_COMMIT_WAIT_MS)
+    state.storage.writer.wait_committed(commit, job_id, left_ms)
 
 
 def call_when_done(
     state: State, job_id: str, callback: Callable[[Any, Exception | None], None]
 ) -> Callable[[], None]:
-    """Calls `callback(result, error)` when the job has ended, with no lock held. The arguments are
-    what `wait_for_result` would return or raise. Returns a function that cancels the callback."""
+    """Calls `callback(result, error)` when the job has ended and its outcome is saved, with no lock
+    held. The arguments are what `wait_for_result` would return or raise. Returns a function that
+    cancels the callback."""
     watcher = Watcher(None)
     first_call = threading.Lock()
 
-    def read() -> None:
-        if not first_call.acquire(blocking=False):
-            return  # After Ctrl-C, the shard's rebuild may report the outcome a second time.
+    def report(outcome: Callable[[], Any], problem: StorageError | None = None) -> None:
         try:
-            result = _read_outcome(state, job_id, watcher)
+            if problem is not None:
+                raise problem
+            result = outcome()
         except Exception as error:
             callback(None, error)
         else:
             callback(result, None)
 
-    watcher.loop_call = read
+    def report_when_saved(queue: QueueState | None, outcome: Callable[[], Any]) -> None:
+        if not first_call.acquire(blocking=False):
+            return  # After Ctrl-C, the shard's rebuild may report the outcome a second time.
+        commit = _commit_with_outcome(state, job_id, queue)
+        if commit and state.storage is not None:
+            state.storage.writer.call_when_committed(commit, job_id, partial(report, outcome))
+        else:
+            report(outcome)
+
     try:
+        record = look_up(state, job_id)
+        outcome = partial(_read_outcome, state, job_id, watcher)
+        known_queue = None if record is None else record.queue
+        watcher.loop_call = partial(report_when_saved, known_queue, outcome)
         queue = _watch(state, job_id, watcher)
-        if queue is None:
-            callback(_past_outcome(state, job_id), None)
     except Exception as error:
         callback(None, error)
-        queue = None
+        return lambda: None
     if queue is None:
+        report_when_saved(None, partial(_past_outcome, state, job_id))
         return lambda: None
     _warn_of_endless_wait(state, queue, job_id, blocking=False)
     queue.shard.call_after()
@@ -195,7 +233,7 @@ def wait_until_empty(state: State, queue_name: str, timeout_ms: int | None) -> N
             state.clock.wait(waiter.lock, None if deadline is None else deadline - now)
     finally:
         hold(queue.shard, unwatch)
-    journal_or_commit(state)
+    journal_changes(state)
 
 
 def _watch(state: State, job_id: str, watcher: Watcher) -> QueueState | None:
@@ -248,10 +286,9 @@ def _unwatch(queue: QueueState, job_id: str, watcher: Watcher) -> None:
 
 
 def _sleep_until_resolved(
-    state: State, watcher: Watcher, job_id: str, timeout_ms: int | None
+    state: State, watcher: Watcher, job_id: str, deadline: int | None
 ) -> None:
     assert watcher.waiter is not None
-    deadline = None if timeout_ms is None else state.now() + timeout_ms
     while watcher.outcome is None:
         left = None if deadline is None else deadline - state.now()
         if left is not None and left <= 0:

@@ -25,6 +25,7 @@ from bunqueue_py.model.links import (
     TOMBSTONE_KIND,
     UNMET,
     Links,
+    edges_name,
     status_of,
 )
 from bunqueue_py.storage.base import longest_in_json
@@ -260,12 +261,6 @@ def drop_edges(queue: QueueState, record: JobRecord, links: Links, before: int =
     if dirty is not None and edges > INLINE_EDGES:
         for i, _ in enumerate(range(0, edges, EDGES_A_ROW)):
             dirty.mark_metadata(EDGES_KIND, edges_name(record.id, i), None)
-
-
-def edges_name(job_id: str, i: int) -> str:
-    """Returns the key of the `i`-th row that stores a job's dependencies. NUL is a safe separator,
-    because no job id contains it."""
-    return f"{job_id}\0{i:05d}"
 
 
 def note_dependency_met(

@@ -6,6 +6,7 @@ from __future__ import annotations
 from bunqueue_py.engines.memory.ops.control.job_changes import make_ready
 from bunqueue_py.engines.memory.ops.job_locks import change_run, check_token
 from bunqueue_py.engines.memory.ops.locking import (
+    ENDS_RUN,
     check_open,
     flush,
     look_up,
@@ -78,7 +79,7 @@ def save_step(
             return None
         return stands
 
-    stands = transact(state, record.queue.shard, save)
+    stands = transact(state, record.queue.shard, save, ENDS_RUN)
     if stands is not None:
         # An earlier call has stored the step, but it may not be on disk yet. Wait until it is.
         flush(state, None)
@@ -107,7 +108,7 @@ def suspend(
         mark(queue, record)
         require_commit(queue.shard, job_id)
 
-    return change_run(state, job_id, token, requeue).applied
+    return change_run(state, job_id, token, requeue, ENDS_RUN).applied
 
 
 def signal(
