@@ -8,17 +8,23 @@ import threading
 from collections.abc import Callable
 from dataclasses import fields, replace
 from functools import partial
-from itertools import count
-from typing import Any
+from typing import Any, get_args
 
 from bunqueue_py._util.loggers import get_logger
 from bunqueue_py._util.reprs import shown
 from bunqueue_py._util.version import VERSION
 from bunqueue_py.config import RETENTION_DEFAULTS, ManagerConfig
+from bunqueue_py.engines.job_calls import JobCalls
 from bunqueue_py.engines.memory.engine import MemoryEngine
 from bunqueue_py.engines.memory.operations import MemoryOperations
-from bunqueue_py.engines.memory.ops import stall_detection
-from bunqueue_py.engines.operations import REPLAY, RESULT_IF_ENDED, Operations, OutboxOperations
+from bunqueue_py.engines.memory.ops import processes
+from bunqueue_py.engines.operations import (
+    REPLAY,
+    RESULT_IF_ENDED,
+    Operations,
+    OutboxOperations,
+    Queries,
+)
 from bunqueue_py.engines.runtime.webhooks import Webhooks
 from bunqueue_py.engines.shared.add_request import ADD, pack_added, unpack_options
 from bunqueue_py.engines.shared.codec import Codec, Encoded
@@ -28,12 +34,20 @@ from bunqueue_py.engines.shared.owner.handlers import (
     CurrentChange,
     PeerChanges,
     PeerReaders,
-    PeerRuns,
     PeerWorkers,
 )
 from bunqueue_py.engines.shared.owner.notices import Notices
+from bunqueue_py.engines.shared.owner.request_checks import check_arguments
+from bunqueue_py.engines.shared.owner.runs import PeerRuns
 from bunqueue_py.engines.shared.owner.takeover import Takeover
-from bunqueue_py.engines.shared.protocol import MESSAGES, REPORT_MESSAGES, Handshake, Notice, Packed
+from bunqueue_py.engines.shared.protocol import (
+    EARLY_MESSAGES,
+    MESSAGES,
+    Handshake,
+    Mode,
+    Notice,
+    Packed,
+)
 from bunqueue_py.errors import (
     BunqueueError,
     CronExtraError,
@@ -49,6 +63,16 @@ ENGINE_CALLS = "health", "next_due", "backup", "verify", "new_worker_name", "has
 """The methods of `MemoryEngine` that only the owner can answer."""
 _CLAIM = PeerRuns.claim.__name__
 _ACK_AND_CLAIM = PeerRuns.ack_and_claim.__name__
+_MODES = get_args(Mode)
+_DECLARATIONS: dict[str, Callable[..., object]] = {
+    **{
+        name: getattr(OutboxOperations, name, None) or getattr(JobCalls, name)
+        for name in OPERATIONS - Queries.__abstractmethods__
+    },
+    **{method.__name__: method for method in MESSAGES},
+}
+"""The signatures of the requests that may change something and do not check their arguments."""
+_RELEASE_UNSTARTED = Operations.release_unstarted.__name__
 _STARTS_JOBS = _CLAIM, _ACK_AND_CLAIM, PeerRuns.begin.__name__
 
 
@@ -63,13 +87,14 @@ def settings_of(config: ManagerConfig) -> dict[str, str]:
 
 class Peer:
     """Passes each request of one process to its handler, and cleans up when the process exits.
-    `deliver` sends a notice to the process."""
+    `process` is its process number, and `deliver` sends a notice to it."""
 
     def __init__(
         self,
         engine: MemoryEngine,
         number: int,
         pid: int,
+        process: int,
         takeover: Takeover,
         deliver: Callable[[list[Any], list[bytes]], None],
     ) -> None:
@@ -77,10 +102,16 @@ class Peer:
         self._takeover = takeover
         self._deliver = deliver
         self.pid = pid
+        self._process = process
         config = engine.state.config
         limit = engine.state.max_data_bytes
         self.handshake = Handshake(
-            number, os.getpid(), limit, engine.state.retention.named, settings_of(config)
+            number,
+            os.getpid(),
+            limit,
+            engine.state.retention.named,
+            settings_of(config),
+            engine.state.periods.worker_stale_after,
         )
         self.connections: set[Connection] = set()
         self._is_disconnected = False
@@ -91,17 +122,15 @@ class Peer:
         self._codec = Codec()
         #: Notices are queued under shard locks, so a separate thread sends them.
         self.notices = Notices(f"peer-{number}", self._send_notice, engine.clock.timeline_ms)
-        self._token_prefix = f"{engine.state.new_token()}."
-        tokens = count(1)
         current = CurrentChange()
         # The process's requests use the owner's state, except that data and results stay encoded,
-        # tokens get a prefix that identifies the process, and new jobs get the ids that it chose.
+        # runs get the number of the process, and new jobs get the ids that it chose.
         state = replace(
             engine.state,
             dumps=Encoded.dumps,
             dumps_result=Encoded.dumps,
             loads=Encoded,
-            new_token=lambda: f"{self._token_prefix}{next(tokens)}",
+            process=process,
             new_id=lambda: (
                 current.unused_ids.pop() if current.unused_ids else engine.state.new_id()
             ),
@@ -109,7 +138,7 @@ class Peer:
             manager=None,
         )
         self._changes = PeerChanges(engine, state, current)
-        self._workers = PeerWorkers(engine, pid, takeover)
+        self._workers = PeerWorkers(engine, pid, process)
         self.readers = PeerReaders(engine, state, self.notices, takeover)
         self._runs = PeerRuns(
             engine,
@@ -124,7 +153,7 @@ class Peer:
         self._run_endings: dict[str, Callable[..., object]] = {
             Operations.ack_batch.__name__: self._runs.ack_batch_again,
             _ACK_AND_CLAIM: self._runs.ack_and_claim_again,
-            Operations.release_unstarted.__name__: self._runs.release_unstarted_again,
+            _RELEASE_UNSTARTED: self._handlers[_RELEASE_UNSTARTED],
         }
         for name in RESULT_IF_ENDED:
             self._run_endings[name] = partial(self._runs.end_again, name, self._handlers[name])
@@ -148,7 +177,9 @@ class Peer:
         return getattr(self._engine.webhooks, name)(*args)
 
     def start(self) -> None:
-        """Begins to send notices. Without threads, the caller drains `notices` instead."""
+        """Registers the process as connected, and begins to send notices. Without threads, the
+        caller drains `notices` instead."""
+        self._engine.state.processes.connected[self._process] = self
         if self._engine.runs_threads:
             self.notices.start()
 
@@ -161,10 +192,11 @@ class Peer:
     def serve(self, connection: Connection) -> None:
         """Answers the next request of that connection."""
         values, blobs = connection.receive()
-        if values[1] != "call" or values[0] in _STARTS_JOBS:
+        name, mode = values[:2] if len(values) > 1 else ("", "")
+        if mode != "call" or name in _STARTS_JOBS:
             self.changing.add(connection)
         try:
-            self._send_reply(connection, values[0], self.answer(values, blobs))
+            self._send_reply(connection, name, self.answer(values, blobs))
         finally:
             self.changing.discard(connection)
 
@@ -183,10 +215,14 @@ class Peer:
 
     def answer(self, values: list[Any], blobs: list[bytes]) -> Packed:
         """Runs a request in the format of `Request.values`, and returns a packed `Reply`."""
+        if len(values) < 5 or not (
+            type(values[0]) is type(values[2]) is str and values[1] in _MODES
+        ):
+            return self._codec.pack((False, ValidationError("a request is malformed")))
         name, mode, ids = values[:3]
         takeover = self._takeover
-        if not takeover.ended.is_set() and mode != "resend" and name not in REPORT_MESSAGES:
-            (takeover.ended if name == _CLAIM else takeover.opened).wait()
+        if not takeover.ended.is_set() and mode != "resend" and name not in EARLY_MESSAGES:
+            takeover.ended.wait()
         if self._is_disconnected:
             raise Disconnected
         try:
@@ -198,6 +234,8 @@ class Peer:
             options, *args = self._codec.unpack(values[3:], blobs)
             handler = self._handlers[name]
             options = options or {}
+            if name in _DECLARATIONS:
+                check_arguments(_DECLARATIONS[name], args, options)
             if mode == "call":
                 result = handler(*args, **options)
             elif mode == "resend":
@@ -230,7 +268,7 @@ class Peer:
 
     def disconnect(self) -> None:
         """Ends the connections. The runs of the process continue: if the owner is closing, the
-        process reports them to the next owner."""
+        next owner restores them."""
         self.stop_answering()
         self.notices.end()
         for connection in list(self.connections):
@@ -243,23 +281,23 @@ class Peer:
         self.readers.forget_all()
         try:
             self._workers.clear_group_limits()
-            if not clean_exit:
-                why = f"process {self.pid}, which ran it, has died"
-                stall_detection.end_runs_of_process(self._engine.state, self.holds_token, why)
+            self._end_runs(clean_exit=clean_exit)
             self._workers.detach_all(died=not clean_exit)
         except (ManagerClosedError, StorageError):
             pass  # The owner is closing. It requeues the jobs, or else the next owner does.
         finally:
             self.has_exited.set()
 
-    def extend_locks(self, frozen_ms: int) -> None:
-        """Extends the leases of a frozen process by `frozen_ms`, and keeps its stale workers."""
-        stall_detection.extend_leases(self._engine.state, self.holds_token, frozen_ms)
-        self._workers.postpone_removal()
-
-    def holds_token(self, token: str) -> bool:
-        """Whether the token is that of a run which this process has claimed or reported."""
-        return token.startswith(self._token_prefix) or token in self._runs.adopted_tokens
+    def _end_runs(self, *, clean_exit: bool) -> None:
+        state = self._engine.state
+        if state.processes.connected.get(self._process) is not self:
+            return  # The process has connected again, and so keeps its runs.
+        del state.processes.connected[self._process]
+        if clean_exit:
+            processes.requeue_runs_of_closed(state, self._process)
+        else:
+            why = f"process {self.pid}, which ran it, has died"
+            processes.end_runs_of_dead(state, self._process, why)
 
 
 def _unknown_operation_error(name: str) -> StorageError:
