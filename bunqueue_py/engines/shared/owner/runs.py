@@ -128,7 +128,6 @@ class PeerRuns:
     ) -> tuple[list[Job], bool]:
         """Pulls jobs and journals the change. Returns the jobs, and whether the `active` event has
         a listener."""
-        self._changes.check_can_journal()
         holder = claim.holder
         if claim.holder_number is not None:
             holder = self._holder(
@@ -138,10 +137,6 @@ class PeerRuns:
         wanted = ClaimSpec(claim.queue, claim.limit, claim.lease_ms, holder, prefetch, claim.group)
         unlisted = self._unlisted
         jobs = pull.take(self._state, wanted, waiter, claim.timeout_ms)
-        # Journal first, or the next owner would not know these runs.
-        if not self._changes.journal():
-            self.requeue(jobs)
-            raise self._changes.unjournaled_error(accepted=False)
         if self._unlisted != unlisted:
             # The disk may have delayed this reply for so long that its jobs were requeued.
             jobs = [job for job in jobs if self._is_current(job._id, job.token)]
@@ -162,7 +157,8 @@ class PeerRuns:
 
     def requeue(self, jobs: list[Job]) -> None:
         """Releases claimed jobs that the process will never receive."""
-        with suppress(ManagerClosedError):  # The close or the next owner requeues them.
+        # The close or the next owner requeues them. After a `StorageError`, they are requeued.
+        with suppress(ManagerClosedError, StorageError):
             workers.release_unstarted(self._engine.state, [(job._id, job.token) for job in jobs])
 
     def _holder(self, number: int, name: str, *, wants_progress: bool) -> Holder:
