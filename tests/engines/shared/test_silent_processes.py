@@ -5,7 +5,7 @@ import pytest
 
 from bunqueue_py import JobSpec, ManagerConfig
 from bunqueue_py.engines.interface import ClaimSpec
-from bunqueue_py.engines.shared.owner.handlers import PeerChanges
+from bunqueue_py.engines.memory.ops import pull
 from bunqueue_py.model.cancel import Holder
 from tests.support.checks import check
 from tests.support.fake_workers import FakeStatus, join
@@ -231,14 +231,14 @@ def test_the_time_in_which_a_process_is_frozen_does_not_separate_two_omissions(s
 
 def test_a_reply_that_the_disk_has_delayed_has_no_job_that_was_requeued(sharers, monkeypatch):
     job = sharers.owner.push("q")
-    journal = PeerChanges.journal
+    prepare_to_run = pull.prepare_to_run
 
-    def hang_once(changes):
-        monkeypatch.setattr(PeerChanges, "journal", journal)
+    def hang_once(*arguments):
+        monkeypatch.setattr(pull, "prepare_to_run", prepare_to_run)
         run_for(sharers, 40, heard=True)
-        return journal(changes)
+        prepare_to_run(*arguments)
 
-    monkeypatch.setattr(PeerChanges, "journal", hang_once)
+    monkeypatch.setattr(pull, "prepare_to_run", hang_once)
     assert Claimer(sharers.joined).claim() == []
     assert sharers.second.pull("q") == job
 
