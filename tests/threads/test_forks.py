@@ -201,7 +201,7 @@ def test_a_child_that_takes_over_does_not_reuse_the_tokens_of_its_parent(tmp_pat
     reading, writing = os.pipe()
     if not os.fork():
         os.read(reading, 1)
-        while manager.health().owner != os.getpid() or "joined" in repr(manager):
+        while manager.health().owner != os.getpid():
             pass
         print(manager.pull("q").token, flush=True)
         os._exit(0)
