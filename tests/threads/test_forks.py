@@ -153,7 +153,8 @@ def test_adds_of_a_daemonic_child_survive_its_termination(
     print(child.exitcode, on_disk(), flush=True)
     os._exit(0)
     """
-    assert run(tmp_path, CHILDREN, code) == ["-15 0"]
+    seen = 0 if parent_owns else 3  # A view reads the journal only of a dead owner.
+    assert run(tmp_path, CHILDREN, code) == [f"-15 {seen}"]
     with QueueManager(tmp_path / "jobs.db") as manager:
         assert manager.counts("default").waiting == 3
 
@@ -200,7 +201,7 @@ def test_a_child_that_takes_over_does_not_reuse_the_tokens_of_its_parent(tmp_pat
     reading, writing = os.pipe()
     if not os.fork():
         os.read(reading, 1)
-        while manager.health().owner != os.getpid() or "joined" in repr(manager):
+        while manager.health().owner != os.getpid():
             pass
         print(manager.pull("q").token, flush=True)
         os._exit(0)

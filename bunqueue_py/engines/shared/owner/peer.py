@@ -17,7 +17,7 @@ from bunqueue_py.config import RETENTION_DEFAULTS, ManagerConfig
 from bunqueue_py.engines.job_calls import JobCalls
 from bunqueue_py.engines.memory.engine import MemoryEngine
 from bunqueue_py.engines.memory.operations import MemoryOperations
-from bunqueue_py.engines.memory.ops import locking, processes
+from bunqueue_py.engines.memory.ops import processes
 from bunqueue_py.engines.operations import (
     REPLAY,
     RESULT_IF_ENDED,
@@ -47,7 +47,6 @@ from bunqueue_py.engines.shared.protocol import (
     Mode,
     Notice,
     Packed,
-    WatchEnded,
 )
 from bunqueue_py.errors import (
     BunqueueError,
@@ -185,9 +184,6 @@ class Peer:
             self.notices.start()
 
     def _send_notice(self, notice: Notice) -> None:
-        if isinstance(notice, WatchEnded):
-            # The process will act on the job's outcome, so a kill must not undo the outcome.
-            locking.journal_or_commit(self._engine.state)
         try:
             self._deliver(*self._codec.pack((type(notice).__name__, *notice)))
         except Disconnected:
@@ -246,9 +242,6 @@ class Peer:
                 handler = self._run_endings.get(name, handler)
                 result = self._changes.make_again(handler, args, options, ids.split())
             else:
-                # The end of a run is never refused, because its handler has done the work already.
-                if name not in self._run_endings:
-                    self._changes.check_can_journal()
                 result = self._changes.make(handler, args, options, ids.split())
             return self._codec.pack((True, result))
         except CronExtraError:
