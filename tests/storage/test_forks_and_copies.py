@@ -168,6 +168,25 @@ def test_a_fork_waits_for_the_reads_of_other_threads_and_is_not_starved(tmp_path
     assert run(tmp_path, PRELUDE, program) == ["([], 1)"] * 10
 
 
+def test_a_child_inherits_no_connection_to_a_checkpoint(tmp_path):
+    program = """
+        from bunqueue_py import Tasks
+        tasks = Tasks()
+
+        @tasks.task
+        def double(number):
+            return 2 * number
+
+        with tasks.workers():
+            for _ in range(2):
+                results = iter(double.map(range(300), checkpoint="jobs.db"))
+                first = next(results)
+                fork(open_files)()
+                print(first + sum(results), flush=True)
+    """
+    assert run(tmp_path, PRELUDE, program) == ["[]", "89700"] * 2
+
+
 INHERITS = {
     "without hooks": (WITHOUT_HOOKS, "nullcontext()"),
     "during a statement": (

@@ -407,7 +407,7 @@ def test_the_ttl_and_key_of_a_job_among_many_survive_a_kill(bench: Bench, unlike
 @pytest.mark.parametrize(
     ("change", "place"),
     [
-        ("run_at = run_at + 5, entered = entered + 5", 3),
+        ("run_at = run_at + 5, entered = entered + 5", 1),
         ("run_at = run_at - 5", 1),
         ("run_at = run_at + 5", 3),
         ("entered = entered + 5", 3),

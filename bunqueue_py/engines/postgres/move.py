@@ -21,7 +21,7 @@ from bunqueue_py._util.reprs import shown
 from bunqueue_py.clock import Clock, SystemClock, SystemIds
 from bunqueue_py.config import ManagerConfig
 from bunqueue_py.engines.memory.ops.counters import totals_of
-from bunqueue_py.engines.memory.ops.persistence.outbox import take_row
+from bunqueue_py.engines.memory.ops.persistence.outbox_rows import take_row
 from bunqueue_py.engines.memory.ops.persistence.restore import restore
 from bunqueue_py.engines.memory.ops.persistence.retention import stored_retention
 from bunqueue_py.engines.memory.ops.workflows.dependencies import apply_effects
@@ -185,7 +185,7 @@ class _Copy:
         try:
             for row in read_rows(database, 0, 2):
                 if row.target == self._path:
-                    take_row(state, database, row.id, row.body)
+                    take_row(state, database, row.id, row.body, set(), is_final=False)
         except (DatabaseLocked, BunqueueError) as error:
             raise StorageError(
                 f"nothing was moved: jobs in the outbox in {database!r} cannot be taken: {error}"

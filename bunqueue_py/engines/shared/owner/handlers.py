@@ -33,13 +33,7 @@ from bunqueue_py.engines.shared.protocol import (
     message,
 )
 from bunqueue_py.engines.values import AckItems
-from bunqueue_py.errors import (
-    BulkAddError,
-    BunqueueError,
-    StorageError,
-    StorageFullError,
-    ValidationError,
-)
+from bunqueue_py.errors import BulkAddError, BunqueueError, StorageError, ValidationError
 from bunqueue_py.job import Job
 from bunqueue_py.storage.sqlite.storage import SqliteStorage
 from bunqueue_py.types import JobState
@@ -80,16 +74,7 @@ class PeerChanges:
     def add(self, job_id: str, queue: str, name: str, data: bytes, options: dict[str, Any]) -> Job:
         """Adds one job with the given id, and journals it. See `add_request.py`."""
         self._check_ids((job_id,))
-        if not self._current.is_resent:
-            self.check_can_journal()
-        try:
-            job = push.push(self._state, queue, None, name, options, data, job_id)
-        except StorageError:
-            self.journal()
-            raise
-        if not self.journal():
-            raise self.unjournaled_error(accepted=True, job_id=job._id)
-        return job
+        return push.push(self._state, queue, None, name, options, data, job_id)
 
     def add_again(
         self, job_id: str, queue: str, name: str, data: bytes, options: dict[str, Any]
@@ -119,12 +104,12 @@ class PeerChanges:
             # journaling fails, the caller must get a `StorageError`, which says that the change is
             # not safe.
             if not self.journal() and isinstance(error, BulkAddError):
-                raise self.unjournaled_error(accepted=True) from error
+                raise self._unsaved_error() from error
             raise
         finally:
             unused.clear()
         if not self.journal():
-            raise self.unjournaled_error(accepted=True)
+            raise self._unsaved_error()
         return result
 
     def make_again(
@@ -151,21 +136,9 @@ class PeerChanges:
         if the owner has no file, as in some tests."""
         return self._writer is None or locking.journal_changes(self._engine.state)
 
-    def check_can_journal(self) -> None:
-        """Raises `StorageError` while the owner cannot even journal the earlier changes."""
-        if self._writer is not None and self._writer.troubled and not self.journal():
-            raise self.unjournaled_error(accepted=False)
-
-    def unjournaled_error(self, *, accepted: bool, job_id: str | None = None) -> StorageError:
+    def _unsaved_error(self) -> StorageError:
         assert self._writer is not None
-        cause = self._writer.health().error
-        outcome = "took effect only in the owner's memory" if accepted else "was refused"
-        return (StorageFullError if isinstance(cause, StorageFullError) else StorageError)(
-            f"the call {outcome}, because the owner cannot write to the shared file, and its "
-            f"journal is full or missing: {cause}",
-            accepted=accepted,
-            job_id=job_id,
-        )
+        return self._writer.unsaved_error(accepted=True)
 
 
 class RemoteWorker:

@@ -119,7 +119,7 @@ class Peer:
         self.changing: set[Connection] = set()
         #: set when `on_exit` has cleaned up
         self.has_exited = threading.Event()
-        self._codec = Codec()
+        self._codec = Codec(clock=engine.clock)
         #: Notices are queued under shard locks, so a separate thread sends them.
         self.notices = Notices(f"peer-{number}", self._send_notice, engine.clock.timeline_ms)
         current = CurrentChange()

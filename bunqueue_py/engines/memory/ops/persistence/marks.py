@@ -18,6 +18,7 @@ from bunqueue_py.engines.memory.shard.queue_state import QueueState, group_body,
 from bunqueue_py.engines.memory.shard.ready_queue import seq_of
 from bunqueue_py.engines.memory.shard.records import JobRecord
 from bunqueue_py.engines.memory.shard.shard import Shard
+from bunqueue_py.engines.memory.shard.stored_times import QUEUE_KIND as QUEUE_KIND
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.model.deduplication import DedupPolicy
 from bunqueue_py.model.job_record import COMPLETED, FAILED, lock_of, previous_token
@@ -38,7 +39,6 @@ from bunqueue_py.model.steps import STEP_KIND, JobSteps, StepKey, step_body, ste
 # -- marks of jobs and queues ----------------------------------------------------------------------
 
 
-QUEUE_KIND = "queue"
 PREFETCH_KIND = "prefetch"
 
 

@@ -7,30 +7,13 @@ dies, a row without a receipt has not been enqueued.
 
 from __future__ import annotations
 
-import json
 import os
-from base64 import b64decode
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from typing import Any
 
-from bunqueue_py.engines.memory.ops.admit import admit, check_admission
-from bunqueue_py.engines.memory.ops.locking import (
-    DEFER,
-    NO_WAIT,
-    check_open,
-    check_storage_writable,
-    transact,
-    transact_all,
-    wait_for_writer,
-)
-from bunqueue_py.engines.memory.ops.push import rename_dependencies
-from bunqueue_py.engines.memory.ops.queues import get_or_create_queue, replace_deleted_queue
+from bunqueue_py.engines.memory.ops.locking import DEFER, check_open, transact, wait_for_writer
 from bunqueue_py.engines.memory.ops.workflows.dependencies import dependency_status
-from bunqueue_py.engines.memory.ops.workflows.dependency_results import (
-    CompletedInputs,
-    completed_on_file,
-)
-from bunqueue_py.engines.memory.ops.workflows.flows import add_drafts
+from bunqueue_py.engines.memory.ops.workflows.dependency_results import completed_on_file
 from bunqueue_py.engines.memory.registries.dependencies import GONE
 from bunqueue_py.engines.memory.registries.outboxes import (
     ALIAS_KIND,
@@ -38,39 +21,10 @@ from bunqueue_py.engines.memory.registries.outboxes import (
     OUTBOX_KIND,
     RECEIPT_KIND,
 )
-from bunqueue_py.engines.memory.shard.records import JobRecord
 from bunqueue_py.engines.memory.state import State
-from bunqueue_py.engines.outbox import FORMAT
-from bunqueue_py.engines.rules.flows import FlowDraft
-from bunqueue_py.errors import SerializationError, StorageError, ValidationError
-from bunqueue_py.model.codec import row_from_parts
-from bunqueue_py.model.flow_node import FlowPlan
-from bunqueue_py.model.options import PerJobOptions
-from bunqueue_py.model.rows import QUEUE, record_from
+from bunqueue_py.errors import StorageError, ValidationError
 
 MAX_ALIASES = 10_000
-
-
-def _read_jobs(state: State, body: str) -> tuple[list[tuple[JobRecord, PerJobOptions]], bool]:
-    """Parses the body of an outbox row, as `describe_jobs` wrote it. Returns the jobs, and whether
-    they form a flow."""
-    try:
-        described = json.loads(body)
-        if described["format"] != FORMAT:
-            raise ValueError(f"format {described['format']} is of another version of bunqueue_py")
-        return [_read_job(state, job) for job in described["jobs"]], described["flow"]
-    except (TypeError, ValueError, LookupError) as error:
-        raise SerializationError(f"its body cannot be read: {error!r}") from error
-
-
-def _read_job(state: State, job: dict[str, Any]) -> tuple[JobRecord, PerJobOptions]:
-    row = row_from_parts(job["job"], b64decode(job["data"]), state.retention.max_timeline)
-    record = record_from(row, get_or_create_queue(state, row[QUEUE]))
-    per_job = PerJobOptions(**job["options"])
-    # If a dependency has turned out to be a duplicate, depend on the existing job instead.
-    ids = {str(i): state.outboxes.ids.get(str(i), str(i)) for i in per_job.depends_on}
-    rename_dependencies(record, ids)
-    return record, per_job._replace(tags=tuple(per_job.tags), depends_on=tuple(ids.values()))
 
 
 def register_outbox(state: State, database: str) -> str:
@@ -115,57 +69,6 @@ def id_in_queue(state: State, job_id: str) -> str | None:
         state.outboxes.take_committed()
     is_known = dependency_status(state, job_id).kind != GONE or completed_on_file(state, [job_id])
     return state.outboxes.ids.get(job_id, job_id if is_known else None)
-
-
-def take_row(state: State, database: str, row_id: str, body: str) -> int:
-    """Enqueues the jobs of an outbox row, and returns how many. Also stores a receipt, which
-    records that the row was imported, and skips a row that already has a receipt. Raises the same
-    errors as adding a job directly, and changes nothing in that case."""
-    if row_id in state.outboxes.receipts.get(database, ()):
-        return 0
-    jobs, is_flow = _read_jobs(state, body)
-    done_on_file = completed_on_file(
-        state, {str(i) for _, per_job in jobs for i in per_job.depends_on}
-    )
-    if state.storage is not None and state.storage.troubled:
-        check_storage_writable(state, durable=False)
-    shards = {record.queue.shard for record, _ in jobs}
-    dirty = jobs[0][0].queue.shard.dirty
-
-    def add(now: int) -> None:
-        job_id = row_id
-        if row_id in state.index:
-            pass  # An earlier call added the jobs, and Ctrl-C kept it from storing the receipt.
-        elif is_flow:
-            add_drafts(state, _as_flow(jobs), None, None, done_on_file, now)
-        else:
-            job_id = _add_job(state, *jobs[0], done_on_file, now)
-        if dirty is not None:
-            dirty.mark_metadata(RECEIPT_KIND, row_id, [database, job_id])
-        state.outboxes.add_receipt(row_id, database, job_id)
-
-    transact_all(state, shards, add, NO_WAIT)
-    return len(jobs)
-
-
-def _add_job(
-    state: State, record: JobRecord, per_job: PerJobOptions, done_on_file: CompletedInputs, now: int
-) -> str:
-    replace_deleted_queue(state, record)
-    queue = record.queue
-    check_admission(state, queue, record, per_job, now, done_on_file)
-    return admit(state, queue, record, per_job, now, done_on_file)[0].id
-
-
-def _as_flow(jobs: Sequence[tuple[JobRecord, PerJobOptions]]) -> FlowDraft:
-    # The records have their dependencies already. The plan is needed only so that error messages
-    # can name a job as `jobs[i]`.
-    plan = FlowPlan("jobs")
-    plan.roots = list(range(len(jobs)))
-    plan.parents = [None] * len(jobs)
-    return FlowDraft(
-        plan, [record for record, _ in jobs], [per_job for _, per_job in jobs], plan.roots
-    )
 
 
 def drop_receipts(state: State, database: str, row_ids: set[str]) -> None:
