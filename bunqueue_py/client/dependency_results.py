@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, TypeVar
 
 from bunqueue_py.errors import LockError
 from bunqueue_py.job import Job, id_of_job
-from bunqueue_py.model.bulk import batches
 from bunqueue_py.model.dependency_status import edges_of, retried_error
 from bunqueue_py.model.links import MET
 from bunqueue_py.model.rows import CURRENT_JOB
@@ -22,9 +21,6 @@ if TYPE_CHECKING:
     from bunqueue_py.client.base_manager import BaseManager
 
 T = TypeVar("T")
-
-_MIN_DELAY_S = 1
-_MAX_DELAY_S = 60
 
 
 def checked_read(manager: BaseManager, job: Job | str, read: Callable[[str], T]) -> T:
@@ -83,7 +79,7 @@ def require_results(
     if run._extras is not None and run._extras.step_state is not None:
         return
     missing = {
-        other for other, status in edges_of(run)[page] if status == MET and other not in results
+        other for other, status in edges_of(run, page) if status == MET and other not in results
     }
     if not missing:
         return
@@ -94,27 +90,9 @@ def require_results(
         return
     # Read the job's dependencies again. One may have been removed during the run, which also
     # changes the dependencies that `page` selects.
-    for other, _ in edges_of(manager.get_job(run.id) or run)[page]:
+    for other, _ in edges_of(manager.get_job(run.id) or run, page):
         if other in missing:
             raise retried_error(run.id, other)
-
-
-def delay_for_inputs(manager: BaseManager, run: Job, input_ids: list[str]) -> float | None:
-    """Returns for how many seconds to delay the job `run` while one of its inputs is being retried.
-
-    The inputs, `input_ids`, are the jobs whose results `run` takes as arguments. Returns `None`
-    unless an input that had completed is now unfinished again.
-    """
-    met = {other for other, status in edges_of(run) if status == MET}
-    ids = [other for other in input_ids if other in met]
-    for batch in batches(ids):
-        for other in manager._engine.get_many(batch):
-            if other.finished_at is None:
-                # If the input is not due yet, wait until it is. Otherwise wait as long as it has
-                # been due, which about doubles the delay each time.
-                distance = abs((other.run_at - manager.now).total_seconds())
-                return min(max(distance, _MIN_DELAY_S), _MAX_DELAY_S)
-    return None
 
 
 def _run_of(manager: BaseManager, job: Job | str) -> Job | None:
@@ -124,7 +102,7 @@ def _run_of(manager: BaseManager, job: Job | str) -> Job | None:
     for run in (job, CURRENT_JOB.get()):
         if not isinstance(run, Job) or run.token is None or run._manager is not manager:
             continue
-        if run.id == id_of_job(job) and edges_of(run):
+        if run.id == id_of_job(job) and edges_of(run, slice(1)):
             return run
     return None
 

@@ -254,7 +254,9 @@ class JobCalls(Operations):
             def retry(page: Sequence[str], name: str = name) -> Refusals:
                 places = range(done[name], done[name] + len(page)) if spread_ms else ()
                 delays_ms = [spread_ms * place // len(found[name].ids) for place in places]
-                refused = self.retry_jobs(page, unchanged, reopens=True, delays_ms=delays_ms)
+                refused = self.retry_jobs(
+                    page, unchanged, announces_skips=True, delays_ms=delays_ms
+                )
                 done[name] += len(page) - len(refused)
                 return refused
 

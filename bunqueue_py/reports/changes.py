@@ -79,7 +79,7 @@ class Changes:
             refused: Refusals = {}
             for state, ids in groupby(page, states.__getitem__):
                 scope = Scope(None, [state], skips=skips)
-                refused |= self._engine.retry_jobs(list(ids), scope, reopens=True)
+                refused |= self._engine.retry_jobs(list(ids), scope, announces_skips=True)
             self.done += len(page) - len(refused)
             self.skipped.update(
                 "blocked" if refusal.state is states[job_id] else _reason_of(refusal)

@@ -6,7 +6,7 @@ from itertools import count
 
 import pytest
 
-from bunqueue_py import FlowNode, FlowProducer, SerializationError, Tasks
+from bunqueue_py import SerializationError, Tasks
 
 _numbers = count()
 
@@ -55,39 +55,3 @@ def test_a_node_is_no_argument_and_gets_none(task):
         task.delay([task.node(1)])
     with pytest.raises(TypeError, match=r"argument: 'file'.*convert\.delay\(other\.result_of"):
         task.node()
-
-
-def test_a_chain_warns_once_of_children_that_start_early(h, task, caplog):
-    flows = FlowProducer(h.manager)
-    stage = FlowNode("default", task.name, children=[task.node(1)])
-    flows.chain([stage, task.node(2)])
-    assert caplog.messages == []
-    for _ in range(2):
-        last = flows.chain([task.node(2), stage])[-1]
-    (warning,) = caplog.messages
-    assert f"the children of {task.name!r} start at once" in warning
-    assert "result_of" in warning
-    assert h.manager.get_state(last.children_ids[0]) == "waiting"
-
-
-@pytest.mark.parametrize("method", ["chain", "fan_in"])
-@pytest.mark.parametrize("policy", ["ignore", "wait"])
-def test_a_policy_without_effect_is_reported_once(h, task, caplog, method, policy):
-    flows = FlowProducer(h.manager)
-
-    def add(first, last):
-        if method == "chain":
-            return flows.chain([first, last])[-1]
-        return flows.fan_in([first], last).job
-
-    lenient = task.using(on_dependency_failure=policy)
-    add(FlowNode("default", "first", on_failure="ignore_dependency"), lenient.node(1))
-    add(task.node(1), lenient.using(depends_on=[task.delay(1)]).node(1))
-    assert caplog.messages == []
-    for _ in range(2):
-        last = add(task.node(1), lenient.node(2))
-    (warning,) = caplog.messages
-    assert f"{method} disregards on_dependency_failure={policy!r} of {task.name!r}" in warning
-    assert "result_of" in warning
-    h.manager.cancel((last.children_ids or last.depends_on)[0])
-    assert last.refresh().state == "failed"

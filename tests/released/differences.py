@@ -6,6 +6,8 @@ Each function here changes a stored story as one upgrade step of the changelog s
 from copy import deepcopy
 from datetime import datetime, timedelta
 
+from bunqueue_py.model.links import REMOVED_CHILD_ERROR
+
 
 def as_told_today(stored, *, is_migrated=False):
     """`is_migrated`: the file was migrated before the story began."""
@@ -16,6 +18,7 @@ def as_told_today(stored, *, is_migrated=False):
     show_cancelled_jobs_in_runs(story)
     leave_out_final_failures(story)
     keep_places_of_killed_jobs(story)
+    follow_retried_dependencies(story)
     if "the view differed in" in story and not is_migrated:
         # A read-only view migrates nothing, so it shows what the release has stored.
         differed = story["the view differed in"]
@@ -150,6 +153,20 @@ def keep_places_of_killed_jobs(story):
         # On PostgreSQL, the job stays active until its lock expires.
         if job.get("state") == "active" or job.get("error") == KILLED:
             story["runs"][queue][name] = ["00:30"]
+
+
+def follow_retried_dependencies(story):
+    """A job sees each dependency in its present state, and its removed children as failed."""
+    if "unpruned" in story:
+        story["unpruned"]["started"]["order"].append(REMOVED_CHILD_ERROR)
+    story.get("jobs", {}).get("flow_retried_child", {}).get("parent", {}).pop("ignored failures", 0)
+    # A file is reviewed when it is opened. In a database, a job that was ready stays ready.
+    if "retried_sales" in story and "problems" in story:
+        stored = story["retried_sales"]["stored"]
+        stored[2] = stored[2].replace("waiting", "waiting-children")
+        total = story["opened"]["jobs"]["00000000-0006-7ce6-a000-f29126bb9d18"]
+        total["state"] = "waiting-children"
+        total["timeline"].append("waiting-children 01 00:36:23")
 
 
 def make_ready(job):

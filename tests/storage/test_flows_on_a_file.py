@@ -74,6 +74,6 @@ def test_the_row_of_an_edge_is_found_without_searching_all_edges():
             links.drop("0")
         chunks = list(links.chunks())
         comparisons.clear()
-        found = [links.chunk_with(job_id) for job_id in links.edges]
+        found = [(n := links.row_number(job_id), links.chunk(n)) for job_id in links.edges]
         assert not comparisons
         assert found == [(n // EDGES_A_ROW, chunks[n // EDGES_A_ROW]) for n in range(len(found))]

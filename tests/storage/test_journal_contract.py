@@ -114,8 +114,8 @@ CHANGES: dict[str, Step] = {
     "cancel_jobs": lambda w: w.engine.cancel_jobs([w.waiting.id], Scope("q", READY), DISCARDED),
     "promote_jobs": lambda w: w.engine.promote_jobs([w.delayed.id], Scope("q", ["delayed"])),
     "retry_jobs": lambda w: w.m.get_job(w.dead).flow().retry(include_cancelled=True),
-    "retry_jobs, reopening": lambda w: w.engine.retry_jobs(
-        [w.dead.id], Scope("q", ["failed"]), reopens=True
+    "retry_jobs, announcing skips": lambda w: w.engine.retry_jobs(
+        [w.dead.id], Scope("q", ["failed"]), announces_skips=True
     ),
     "drain": lambda w: w.q.drain(),
     "obliterate": lambda w: w.q.obliterate(force=True),

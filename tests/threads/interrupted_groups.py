@@ -487,8 +487,8 @@ def end_of_a_job_that_others_waited_for(world: World) -> Verb:
 
     def verb() -> None:
         world.manager.remove(removed)
-        world.manager.retry(first)
         world.manager.promote(waits)
+        world.manager.retry(first)
 
     return verb
 

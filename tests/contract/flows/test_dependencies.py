@@ -402,16 +402,15 @@ def test_purging_a_dead_letter_fails_the_dependents_that_waited_for_its_retry(
     assert (state(job), job.failed_reason) == ("failed", "dependency_removed")
 
 
-def test_retrying_a_completed_dependency_does_not_delay_its_dependents(
+def test_a_job_waits_again_for_a_completed_dependency_that_is_retried(
     queue: Queue, other: Queue
 ) -> None:
     first, second = queue.add("first"), queue.add("second")
     job = other.add("job", depends_on=[first, second])
     run(queue)
-    first.retry()  # For `job`, this dependency still counts as completed.
-    assert run(queue) in (second, first)
-    if state(second) != "completed":
-        run(queue)
+    first.retry()
+    assert (run(queue), state(job)) == (second, "waiting-children")
+    assert run(queue) == first
     assert state(job) == "waiting"
 
 

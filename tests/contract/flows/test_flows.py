@@ -23,7 +23,6 @@ from bunqueue_py import (
     ManagerConfig,
     Queue,
     QueueManager,
-    ResultExpiredError,
     SerializationError,
     ValidationError,
     WaitForChildren,
@@ -416,7 +415,7 @@ def test_a_change_of_one_child_does_not_affect_its_siblings(
         ({"deduplication": Deduplication("k")}, ValidationError),
         ({"repeat": 1}, ValidationError),
         ({"on_failure": "explode"}, ValidationError),
-        ({"on_failure": None}, ValidationError),
+        ({"on_failure": 1}, ValidationError),
         ({"children": "abc"}, ValidationError),
         ({"children": 5}, ValidationError),
         ({"pritority": 1}, TypeError),
@@ -668,7 +667,7 @@ def test_a_handler_that_lost_its_lock_cannot_wait_for_children(
     with pytest.raises(LockError):
         manager.backend.wait_for_children(job.id, "forged")
     assert manager.backend.wait_for_children("nobody", None) is False
-    assert state(job) in ("delayed", "waiting")
+    assert job.refresh().attempts_made == 1
 
 
 def test_a_job_that_waits_for_children_frees_its_concurrency_slots(manager: QueueManager) -> None:
@@ -900,7 +899,7 @@ def test_the_harness_names_the_root_cause_of_a_wait() -> None:
 
 @pytest.mark.parametrize("siblings", [1, 40])
 @pytest.mark.parametrize("how", ["completed", "ignore_dependency", "remove_dependency"])
-def test_the_first_outcome_of_a_child_counts_after_a_crash_even_if_it_runs_again(
+def test_a_parent_waits_for_a_retried_child_after_a_crash(
     tmp_path: Path, how: str, siblings: int
 ) -> None:
     """A few edges are stored in the parent's row. Many edges get rows of their own."""
@@ -922,12 +921,15 @@ def test_the_first_outcome_of_a_child_counts_after_a_crash_even_if_it_runs_again
         harness.crash_and_restart()
         again = harness.manager.get_job(parent.job.id)
         assert again.children_ids == before
-        assert again.ignored_failures().keys() == (
-            {first.job.id} if how.startswith("ig") else set()
-        )
+        assert first.job.id in before
+        assert again.ignored_failures() == {}
         for other in rest:
             harness.manager.remove_dependency(parent.job.id, other.job.id)
-        assert harness.manager.get_state(parent.job.id) == "waiting", "the parent is still blocked"
+        harness.crash_and_restart()
+        assert harness.manager.get_job(parent.job.id).children_ids == (first.job.id,)
+        assert harness.manager.get_state(parent.job.id) == "waiting-children"
+        harness.manager.ack(harness.manager.pull("q"), "again")
+        assert harness.manager.pull("q").children_values() == {first.job.id: "again"}
 
 
 @pytest.mark.parametrize("many", [3, 40])
@@ -1007,8 +1009,9 @@ def test_a_retried_and_removed_child_has_no_result_for_its_failed_parent(
     first.retry()
     assert parent.children_values() == {}
     first.remove()
-    with pytest.raises(ResultExpiredError, match="retried and then removed"):
-        parent.children_values()
+    assert parent.children_values() == {}
+    with pytest.raises(JobStateError, match="removed"):
+        parent.retry()
 
 
 @pytest.mark.parametrize("method", ["chain", "fan_in"])

@@ -86,12 +86,11 @@ def test_a_handler_does_not_miss_a_child_that_runs_again(h, bill):
     sums = []
 
     def handle(job):
+        h.manager.retry(bill.children_ids[0])
         for offset in (0, 1):
             with suppress(ResultExpiredError):
                 sums.append(sum(job.children_values(offset).values()))
 
-    h.manager.retry(bill.children_ids[0])
-    assert list(bill.children_values().values()) == [2]
     h.worker("bills", handle)
     h.run_until_idle()
     assert sums == [2]
@@ -101,10 +100,10 @@ def test_a_thread_of_the_handler_does_not_miss_a_child_that_runs_again(h, bill):
     errors = []
 
     def handle(job):
+        h.manager.retry(bill.children_ids[0])
         with ThreadPoolExecutor() as pool:
             errors.append(type(pool.submit(job.children_values).exception()))
 
-    h.manager.retry(bill.children_ids[0])
     h.worker("bills", handle)
     h.run_until_idle()
     assert errors == [ResultExpiredError]
@@ -122,17 +121,14 @@ def test_a_pulled_job_requires_all_results_only_during_its_run(h, bill):
 
 def test_a_step_does_not_take_a_child_that_runs_again_for_removed(h):
     def handle(job):
-        child = steps.start("item", FlowNode("items", "item", 42))
-        try:
-            return child.result()
-        except ResultExpiredError:
-            complete_items(h)
-            raise
+        return steps.start("item", FlowNode("items", "item", 42)).result()
 
-    job = h.manager.push("bills", backoff=1)
+    job = h.manager.push("bills", attempts=1)
     h.worker("bills", handle)
     h.run_until_idle()
     complete_items(h)
     h.manager.retry(job.refresh().children_ids[0])
-    h.advance(seconds=10)
+    h.run_until_idle()
+    complete_items(h)
+    h.run_until_idle()
     assert job.result() == 42

@@ -87,13 +87,13 @@ def test_a_job_waits_for_an_input_that_runs_again(h, press, input_fails):
     job.flow().retry()
     h.advance(minutes=5)
     waiting = h.manager.get_job(job.id)
-    assert (waiting.state, waiting.attempts_made) == ("delayed", 0)
+    assert (waiting.state, waiting.attempts_made) == ("waiting-children", 0)
     h.queue("render").resume()
     if input_fails:
         run_while_broken(h, press, "render")
     h.advance(minutes=1)
     if input_fails:
-        assert h.manager.get_job(job.id).error_type.endswith("ResultExpiredError")
+        assert h.manager.get_job(job.id).failed_reason == "dependency_failed"
     else:
         assert press.published == ["text"]
 

@@ -240,7 +240,7 @@ class TestFailures:
         assert run(job).result() == [
             "ValueError: it is broken",
             cancelled.refresh().error,
-            "the job was removed, or is being retried",
+            "the job was removed",
             "fine",
         ]
 

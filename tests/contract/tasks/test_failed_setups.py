@@ -240,12 +240,13 @@ def test_a_wait_ignores_a_dependency_that_the_job_no_longer_needs(manager):
     dependency = on_thread.delay(1)
     job = manager.push("q", depends_on=[dependency])
     manager.ack(manager.pull("threads"))
+    running = manager.pull("q")
     dependency.retry()
     with tasks.workers("threads") as workers, ThreadPoolExecutor() as pool:
         until_stopped(workers)
         waiting = pool.submit(job.result)
         time.sleep(0.1)  # This is the time of ten checks.
-        manager.ack(manager.pull("q"), result="done")
+        manager.ack(running, result="done")
         assert waiting.result(TIMEOUT) == "done"
 
 

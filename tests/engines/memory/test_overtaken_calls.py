@@ -100,9 +100,10 @@ def test_a_child_that_has_just_started_is_not_removed_as_unprocessed(manager, be
     FlowProducer(manager).add(FlowNode("parents", "parent", children=[FlowNode("q", "child")]))
     (parent,) = manager.get_jobs("parents")
     started = []
-    with before_lock("_remove_if_waiting", lambda: started.append(manager.pull("q"))):
+    with before_lock("remove_unprocessed_children", lambda: started.append(manager.pull("q"))):
         assert parent.remove_unprocessed_children() == []
-    assert started[0].refresh().parent_id is None
+    assert started[0].refresh().parent_id == parent.id
+    assert manager.pull("parents") is None
     assert manager.ack(started[0]).applied
     assert manager.pull("parents").id == parent.id
 

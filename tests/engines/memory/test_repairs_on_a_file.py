@@ -140,11 +140,9 @@ def test_a_parent_of_many_children_remembers_the_failure_that_let_it_continue(pa
         FlowProducer(manager).add(FlowNode("q", "parent", children=children))
         child = manager.pull("children")
         manager.fail(child, "no")
-        child.retry()
+        child.remove()
     with opened(path, clock) as manager:
-        parent = manager.pull("q")
-        manager.backend.wait_for_children(parent.id, parent.token)
-        assert manager.pull("q").id == parent.id
+        assert list(manager.pull("q").failed_children()) == [child.id]
 
 
 def interrupt_a_scheduled_run(manager, clock):

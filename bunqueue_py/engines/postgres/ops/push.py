@@ -262,7 +262,7 @@ class Adder(ABC):
             custom_ids.add((node.queue, record.custom_id))
         flow_options = {}
         if parent is not None:
-            policy = checked_policy(plan.nodes[-1].on_failure)
+            policy = checked_policy(plan.nodes[-1].on_failure or "fail_parent")
             flow_options["parent"] = {
                 "id": parent.job_id,
                 "token": parent.token,

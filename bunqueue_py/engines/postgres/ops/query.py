@@ -5,13 +5,24 @@ from __future__ import annotations
 import json
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple, cast
 
 from bunqueue_py.engines.postgres.rows import jobs_from, record_of
 from bunqueue_py.engines.rules.errors import expired_dependency_error, expired_result_error
 from bunqueue_py.engines.runtime.context import decode
 from bunqueue_py.engines.values import DeadLetterStats, Found, GroupView, LimitsView
 from bunqueue_py.job import Job
+from bunqueue_py.model.links import (
+    MANY_EDGES,
+    MET,
+    REMOVED_CHILD,
+    REMOVED_CHILD_ERROR,
+    UNLINKED,
+    Standing,
+    failure_kind,
+    is_child,
+    status_of,
+)
 from bunqueue_py.model.logs import LogLine
 from bunqueue_py.model.search import flow_roots
 from bunqueue_py.model.settings import DlqSettings, StallSettings
@@ -25,8 +36,12 @@ ALL_DATA = 1 << 30
 # -- jobs ------------------------------------------------------------------------------------------
 
 
-def get_job(engine: PostgresEngine, job_id: str) -> Job | None:
-    return next(iter(jobs_from(engine.context, engine.db.rows("get_jobs", [job_id]))), None)
+def get_job(engine: PostgresEngine, job_id: str, all_edges: bool = True) -> Job | None:
+    if all_edges:
+        rows = engine.db.rows("get_jobs", [job_id])
+    else:
+        rows = engine.db.rows("get_job_briefly", job_id, MANY_EDGES)
+    return next(iter(jobs_from(engine.context, rows)), None)
 
 
 def get_many(
@@ -194,15 +209,10 @@ def dead_letter_stats(engine: PostgresEngine, queue: str) -> DeadLetterStats:
 
 class _Dependency(NamedTuple):
     id: str
-    standing: str
+    standing: Standing
     result: bytes | None
-    status: str
-    is_child: bool
+    code: int
     error: str
-
-    @property
-    def is_open(self) -> bool:
-        return self.status in ("unmet", "skipped")
 
 
 def _dependencies(
@@ -214,7 +224,9 @@ def _dependencies(
 ) -> Iterator[_Dependency]:
     rows = engine.db.rows("list_dependencies", job_id, results, offset, limit)
     for other, standing, data, fields in rows:
-        yield _Dependency(other.decode(), standing.decode(), data, *json.loads(fields))
+        yield _Dependency(
+            other.decode(), cast(Standing, standing.decode()), data, *json.loads(fields)
+        )
 
 
 def dependency_results(
@@ -224,26 +236,30 @@ def dependency_results(
     for other in _dependencies(engine, job_id, True, offset, limit):
         if other.standing == "done":
             results[other.id] = decoded_result(engine, other.id, other.result)
-        elif (other.standing, other.status) == ("gone", "met"):
+        elif (other.standing, status_of(other.code)) == ("gone", MET):
             raise expired_dependency_error(job_id, other.id)
     return results
 
 
 def failed_dependencies(engine: PostgresEngine, job_id: str) -> dict[str, str]:
-    return {
-        other.id: other.error
-        for other in _dependencies(engine, job_id)
-        if other.status == "failed_child" or (other.is_open and other.standing == "dead")
-    }
+    return _failures(engine, job_id, "failed")
 
 
 def ignored_failures(engine: PostgresEngine, job_id: str) -> dict[str, str]:
-    return {d.id: d.error for d in _dependencies(engine, job_id) if d.status == "ignored"}
+    return _failures(engine, job_id, "ignored")
+
+
+def _failures(engine: PostgresEngine, job_id: str, kind: str) -> dict[str, str]:
+    return {
+        other.id: REMOVED_CHILD_ERROR if other.code == REMOVED_CHILD else other.error
+        for other in _dependencies(engine, job_id)
+        if failure_kind(other.code, other.standing) == kind
+    }
 
 
 def unprocessed_children(engine: PostgresEngine, job_id: str) -> list[str]:
     return [
-        d.id
-        for d in _dependencies(engine, job_id)
-        if d.is_child and d.is_open and d.standing == "live"
+        other.id
+        for other in _dependencies(engine, job_id)
+        if is_child(other.code) and status_of(other.code) != UNLINKED and other.standing == "live"
     ]

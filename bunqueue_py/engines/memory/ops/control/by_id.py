@@ -29,7 +29,6 @@ from bunqueue_py.engines.memory.ops.persistence import archive
 from bunqueue_py.engines.memory.ops.persistence.eviction import file_keeps_completed
 from bunqueue_py.engines.memory.ops.queues import get_or_create_queue
 from bunqueue_py.engines.memory.ops.requeue import is_prefetched_here, take_back
-from bunqueue_py.engines.memory.ops.workflows.dependencies import reopen_edges
 from bunqueue_py.engines.memory.ops.workflows.dependency_results import pin_result
 from bunqueue_py.engines.memory.ops.workflows.step_rows import awaited_step, put_step
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
@@ -92,21 +91,19 @@ def retry_jobs(
     scope: Scope,
     *,
     fresh: bool = False,
-    reopens: bool = False,
+    announces_skips: bool = False,
     delays_ms: Sequence[int] = (),
 ) -> Refusals:
     delays = chain(delays_ms, repeat(0))
 
     def obstacle(record: JobRecord, now: int) -> Refusal | None:
         refusal = refusal_of_retry(state, record, now)
-        if refusal is not None and reopens:
+        if refusal is not None and announces_skips:
             emit_skipped(state, record, refusal, now)
         return refusal
 
     def change(queue: QueueState, records: Iterable[JobRecord], now: int) -> None:
         for record in records:
-            if reopens:
-                reopen_edges(record)
             revive(state, queue, record, now, delay_ms=next(delays), fresh=fresh)
 
     return _Changes(state, scope, change, obstacle).apply(job_ids)

@@ -13,8 +13,8 @@ from bunqueue_py.engines.memory.ops.notify import emit
 from bunqueue_py.engines.memory.ops.persistence.marks import mark_revived
 from bunqueue_py.engines.memory.ops.rebuild import ttl_due
 from bunqueue_py.engines.memory.ops.requeue import wake_for_job
-from bunqueue_py.engines.memory.ops.workflows.dependencies import block_again, failed_dependency
-from bunqueue_py.engines.memory.ops.workflows.dependents import note_effect
+from bunqueue_py.engines.memory.ops.workflows.dependencies import failed_dependency, follow_retry
+from bunqueue_py.engines.memory.ops.workflows.dependents import note_effect, unpin_tombstone
 from bunqueue_py.engines.memory.ops.workflows.step_rows import prepare_retry
 from bunqueue_py.engines.memory.registries.dependencies import RETRIED, Effect
 from bunqueue_py.engines.memory.shard.deadlines import TTL
@@ -79,6 +79,11 @@ def revive(
         discard_completed(queue, record)
         if record.result_size >= 0:
             state.results.drop(record.id)
+    if state.storage is not None:
+        # A job that was only in the file has a tombstone, whose outcome no longer holds.
+        if record.id in state.tombstones.pinned:
+            unpin_tombstone(state, queue.shard, record.id)
+        state.tombstones.discard(record.id)
     if queue.counted:
         queue.counted[was].pop(record.id, None)
     prepare_retry(state, record, fresh=fresh or not failed)
@@ -94,15 +99,14 @@ def revive(
     if record.unique_key is not None:
         take_key(state, queue, record, now)
     grow_backlog(state, queue, unfinished_size(record))
-    ready = False
-    if not block_again(state, queue, record, now):
-        ready = queue.place(record, now)
+    ready = queue.place(record, now)
     mark_revived(queue, record, result_size)
     if record.id in state.dependencies.dependents:
         note_effect(state, queue.shard, Effect(RETRIED, record.id, queue.name))
     if record.options.ttl_ms is not None:
         add_deadline(state, queue, ttl_due(record), TTL, record)
     emit(state, queue, "dlq_retried" if was == FAILED else "retried", record.id, now)
+    follow_retry(state, record, now)
     wake_for_job(state, queue, now, ready=ready)
 
 

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from copy import copy
+from dataclasses import replace
 from functools import partial
 from itertools import groupby, islice
 from operator import attrgetter
@@ -19,8 +21,9 @@ from bunqueue_py.engines.rules.errors import expired_result_error
 from bunqueue_py.engines.runtime.context import decode
 from bunqueue_py.errors import ResultExpiredError
 from bunqueue_py.job import Job
-from bunqueue_py.model.job_record import COMPLETED, REMOVED, links_of
-from bunqueue_py.model.rows import RESULT_SIZE
+from bunqueue_py.model.job_record import BLOCKED, COMPLETED, REMOVED, extras_row, links_of
+from bunqueue_py.model.links import MANY_EDGES, LinksRow
+from bunqueue_py.model.rows import RESULT_SIZE, with_extras
 from bunqueue_py.model.selection import Load
 from bunqueue_py.types import JobCounts, JobState
 
@@ -56,13 +59,13 @@ def completed_before_deletion(state: State, job_ids: Sequence[str]) -> list[str]
     ]
 
 
-def get_job(state: State, job_id: str) -> Job | None:
+def get_job(state: State, job_id: str, all_edges: bool = True) -> Job | None:
     """Returns a snapshot of the job, or `None` if there is no such job. Reads the disk if only the
     file has the job or its payload."""
-    return with_payload(state, _find_job(state, job_id))
+    return with_payload(state, _find_job(state, job_id, all_edges))
 
 
-def _find_job(state: State, job_id: str) -> Job | None:
+def _find_job(state: State, job_id: str, all_edges: bool = True) -> Job | None:
     while True:
         record = look_up(state, job_id)
         if record is None:
@@ -73,7 +76,8 @@ def _find_job(state: State, job_id: str) -> Job | None:
                 return None
             # Another thread has just loaded the job from the file into memory, so look again.
             continue
-        job = read(state, record.queue.shard, partial(_snapshot, state, record))
+        look = _snapshot if all_edges else _brief_snapshot
+        job = read(state, record.queue.shard, partial(look, state, record))
         if job is not None or not file_keeps_completed(state):
             return job
 
@@ -98,6 +102,19 @@ def _snapshot(state: State, record: JobRecord, now: int) -> Job | None:
     if state.index.get(record.id) is not record:
         return None
     return state.snapshot(record, record.queue.state_of(record, now, state.wall())).detach()
+
+
+def _brief_snapshot(state: State, record: JobRecord, now: int) -> Job | None:
+    """Like `_snapshot`, but has only the number of edges if a waiting job has many."""
+    links = links_of(record)
+    if links is None or len(links.edges) <= MANY_EDGES or record.state > BLOCKED:
+        return _snapshot(state, record, now)
+    bare = copy(record)
+    bare.extras = replace(record.ensure_own_extras(), links=None)
+    job = state.snapshot(bare, record.queue.state_of(record, now, state.wall()))
+    counted = LinksRow(links.parent_id, links.on_failure, len(links.edges))
+    job._row = with_extras(job._row, extras_row(bare.extras)._replace(links=counted))
+    return job
 
 
 def snapshots(state: State, records: Iterable[JobRecord], load: Load) -> list[Job]:

@@ -17,13 +17,11 @@ from bunqueue_py.engines.memory.shard.shard import Shard
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.model.job_record import BLOCKED, COMPLETED, REMOVED, UNSUCCESSFUL
 from bunqueue_py.model.links import (
-    EDGES_A_ROW,
     EDGES_KIND,
     FAILED_CHILD,
     INLINE_EDGES,
     MET,
     TOMBSTONE_KIND,
-    UNMET,
     Links,
     edges_name,
     status_of,
@@ -206,42 +204,49 @@ def unpin_tombstone(state: State, shard: Shard, job_id: str) -> None:
 
 
 def mark_edges(queue: QueueState, record: JobRecord, links: Links) -> None:
-    """Marks the job's list of dependencies to be written to separate rows of the file. Does nothing
-    if the list is short enough to be stored in the job's own row."""
+    """Marks the job's list of dependencies to be written to separate rows of the file. A list that
+    is short enough is stored in the job's own row instead."""
     dirty = queue.shard.dirty
-    if dirty is not None and len(links.edges) > INLINE_EDGES:
+    if dirty is not None and links.count_rows():
         for i, chunk in enumerate(links.chunks()):
             dirty.mark_metadata(EDGES_KIND, edges_name(record.id, i), chunk)
 
 
-def mark_last_edge(queue: QueueState, record: JobRecord, links: Links) -> None:
-    """Saves a dependency that was just added to the job. A long list of dependencies takes several
-    rows of the file, and only the last row is marked to be written. Does nothing if the list fits
-    in the job's own row."""
-    dirty = queue.shard.dirty
-    if dirty is not None and len(links.edges) > INLINE_EDGES:
-        number, chunk = links.last_chunk()
-        dirty.mark_metadata(EDGES_KIND, edges_name(record.id, number), chunk)
-
-
 def store_edge(queue: QueueState, record: JobRecord, links: Links, job_id: str) -> None:
-    """Marks the status of the job's dependency `job_id` (such as met or ignored) to be written to
-    the file. Does nothing if the dependency is still unmet.
+    """Marks the job's edge to `job_id` to be written to the file, after it was added or changed.
 
-    A restart usually derives this status from the dependency's state. That is impossible if the
-    dependency was retried, or if the status depends on which job failed first.
+    A restart derives most statuses from the dependency's state, so a completion needs no call.
     """
     dirty = queue.shard.dirty
-    status = status_of(links.edges[job_id])
-    if dirty is None or status == UNMET:
+    if dirty is None:
         return
-    if len(links.edges) <= INLINE_EDGES or status == FAILED_CHILD:
+    if len(links.edges) <= INLINE_EDGES or status_of(links.edges[job_id]) == FAILED_CHILD:
         # Save all of the job's dependencies. Either they are stored together in the job's own row,
         # or a child's failure has changed the status of the other dependencies too.
         store_edges(queue, record, links)
     else:
-        number, chunk = links.chunk_with(job_id)
-        dirty.mark_metadata(EDGES_KIND, edges_name(record.id, number), chunk)
+        number = links.row_number(job_id)
+        dirty.mark_metadata(EDGES_KIND, edges_name(record.id, number), links.chunk(number))
+
+
+def drop_edge(state: State, record: JobRecord, links: Links, job_id: str) -> None:
+    """Deletes the job's edge to `job_id`, in memory and in the file."""
+    queue = record.queue
+    dirty = queue.shard.dirty
+    number = links.row_number(job_id) if dirty is not None and links.count_rows() else None
+    links.drop(job_id)
+    release_edge(state, record, job_id)
+    mark(queue, record)
+    if len(links.edges) <= INLINE_EDGES:
+        mark_edges(queue, record, links)
+    elif dirty is not None and number is not None:
+        dirty.mark_metadata(EDGES_KIND, edges_name(record.id, number), links.chunk(number))
+
+
+def release_edge(state: State, record: JobRecord, job_id: str) -> None:
+    """Unregisters the record from its dependency `job_id`."""
+    if state.dependencies.unregister(record.id, (job_id,)):
+        unpin_outcome(state, record.queue.shard, job_id)
 
 
 def store_edges(queue: QueueState, record: JobRecord, links: Links) -> None:
@@ -253,13 +258,11 @@ def store_edges(queue: QueueState, record: JobRecord, links: Links) -> None:
         mark_edges(queue, record, links)
 
 
-def drop_edges(queue: QueueState, record: JobRecord, links: Links, before: int = 0) -> None:
-    """Deletes the separate rows in which the file stores a job's long list of dependencies. If the
-    list has just been shortened, `before` is its previous length."""
+def drop_edges(queue: QueueState, record: JobRecord, links: Links) -> None:
+    """Deletes the separate rows in which the file stores a job's long list of dependencies."""
     dirty = queue.shard.dirty
-    edges = max(before, len(links.edges))
-    if dirty is not None and edges > INLINE_EDGES:
-        for i, _ in enumerate(range(0, edges, EDGES_A_ROW)):
+    if dirty is not None:
+        for i in range(links.count_rows()):
             dirty.mark_metadata(EDGES_KIND, edges_name(record.id, i), None)
 
 

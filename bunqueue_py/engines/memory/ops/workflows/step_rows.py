@@ -7,7 +7,6 @@ from bunqueue_py.engines.memory.ops.persistence.marks import mark, mark_step, ma
 from bunqueue_py.engines.memory.shard.records import JobRecord
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.model.job_record import ACTIVE
-from bunqueue_py.model.links import IGNORED, STATUS, Links, status_of
 from bunqueue_py.model.steps import (
     MAX_STEPS,
     JobSteps,
@@ -82,16 +81,3 @@ def prepare_retry(state: State, record: JobRecord, *, fresh: bool) -> None:
     steps.recount()
     extras.steps = steps if steps.rows else None
     extras.step_state = StepState() if steps.rows and step_state else None
-    if extras.links is not None:
-        _await_children_again(steps, extras.links)
-
-
-def _await_children_again(steps: JobSteps, links: Links) -> None:
-    """Makes a retried job wait again for the failed children whose results it has yet to read,
-    because they may have been retried too."""
-    for row in steps.all():
-        if row.kind == "start" and ("result", row.name) not in steps.rows:
-            child_id = (row.value or b"").decode()
-            if status_of(links.edges.get(child_id, 0)) == IGNORED:
-                links.edges[child_id] &= ~STATUS
-                links.unmet += 1

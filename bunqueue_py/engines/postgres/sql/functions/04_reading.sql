@@ -17,6 +17,19 @@ begin
   return query select id::text, null, data, fields from shown where id = any(wanted);
 end $$;
 
+-- Like `get_jobs` for one job. If a job that has not started has more than `most` edges, it leaves them out.
+create or replace function get_job_briefly(job_id text, most int) returns setof sent_job language plpgsql as $$
+begin
+  return query select id::text, null, data, json_build_array(
+    queue, _seen_state(state, priority, run_at_ms), priority, run_at_ms, entered_ms, created_ms, started_ms,
+    attempts_made, name, options::text, custom_id, terms, jsonb_set(extras, '{links,2}', to_jsonb(most + 1)), null
+  )::text from job
+  where id = job_id and has_edges and (state < 'active') is true and exists (select from listed_edge where job = job_id offset most);
+  if not found then
+    return query select id::text, null, data, fields from shown where id = job_id;
+  end if;
+end $$;
+
 create or replace function state_of(job_id text) returns job_state language sql stable as $$
   select _seen_state(state, priority, run_at_ms) from job where id = job_id
 $$;
@@ -155,7 +168,7 @@ begin
 end $$;
 
 -- In each row, the tag is the dependency's `kind` from `_standing`, and the data is its result.
--- With `with_results`, a dependency whose result was erased is 'gone'.
+-- With `with_results`, a dependency whose result was erased is 'gone', and unlinked ones are left out.
 create or replace function list_dependencies(job_id text, with_results boolean, skipped bigint, most bigint)
 returns setof sent_job language plpgsql stable as $$
 begin
@@ -164,9 +177,10 @@ begin
   end if;
   return query
   select other::text, case when ended.tag = 'erased' then 'gone' else seen.kind end, ended.data,
-    json_build_array(status, is_child, coalesce(seen.error, ''))::text
+    json_build_array(_code(is_child, policy, status), coalesce(seen.error, ''))::text
   from (
-    select * from listed_edge where job = job_id and status <> 'unlinked' order by number offset skipped limit most
+    select * from listed_edge where job = job_id and (status <> 'unlinked' or not with_results)
+    order by number offset skipped limit most
   ) e cross join _standing(other) seen
   left join lateral (select tag, data from get_outcome(other) where with_results offset 0) ended on true;
 end $$;

@@ -120,7 +120,7 @@ begin
       end if;
     end loop;
   end if;
-  if not _has_begun(prior) and (_must_wait(prior.id) or _is_needed(prior.id)) then
+  if not _has_begun(prior) and (_must_wait(prior.id) or _is_needed(prior.id) or unit->'outside' ? prior.id) then
     return _error('DuplicateJobError', format(
       'job %s owns the deduplication key %L and cannot be replaced: %s. Let them finish, or remove it',
       prior.id, unit#>>'{terms,0}',

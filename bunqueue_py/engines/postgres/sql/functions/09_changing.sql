@@ -162,7 +162,7 @@ begin
         'but a pipeline with result_of must be enqueued again'
       else ' has failed; retry that first' end)
     from edge, _standing(other) seen
-    where job = j.id and status = 'unmet' and seen.kind in ('dead', 'gone')
+    where job = j.id and number > 0 and status <> 'unlinked' and (seen.kind = 'dead' or (seen.kind = 'gone' and status <> 'met'))
       and (policy = 'fail' or (policy = 'wait' and seen.deleted))
     order by number limit 1);
 end $$;
@@ -174,9 +174,7 @@ declare
   failed boolean := j.state >= 'failed';
   event_type text := case when j.state = 'failed' then 'dlq_retried' else 'retried' end;
   uses_retry boolean := _follows_dependency(j) is not true;
-  dependent job;
   letter jsonb := j.extras->'letter';
-  failure jsonb;
   due bigint := _now() + delay;
 begin
   -- Repairing a flow must not run next week's job today.
@@ -206,28 +204,14 @@ begin
   if j.terms is not null then
     perform _take_key(j.id, j.queue, j.terms, nullif(key_owner(j.queue, j.terms->>0), _key_rival(j)));
   end if;
-  if j.has_edges then
-    -- A retried job with steps may wait for its children again. Other calls cannot see those edges
-    -- yet, so the review must lock the children.
-    failure := _review(j.id, locking => j.extras ? 'steps');
-    if _must_wait(j.id) then
-      j := _enter(_add_step(j, 'waiting-children'), 'waiting-children');
-    end if;
-  end if;
   perform _save(j), _emit(j.queue, event_type, j.id);
-  perform _settle_waiting(j, failure);
-  -- The dependents that have failed with this job are retried with it, if their queues retry automatically.
-  for dependent in
-    select * from job d where failed and id = any(array(select job from edge where other = j.id))
-      and state::text = 'failed' and _follows_dependency(d)
-      and (select dlq->'auto_retry' from queue where name = d.queue) = 'true'
-    order by id for no key update
-  loop
-    perform _save(_with_letter(dependent, follows => true));
-  end loop;
+  if j.has_edges then
+    perform _follow_dependencies(j.id);
+  end if;
+  perform _follow_retried(j.id);
 end $$;
 
-create or replace function retry_jobs(listed_ids jsonb, scope jsonb, fresh boolean, reopens boolean, delays jsonb)
+create or replace function retry_jobs(listed_ids jsonb, scope jsonb, fresh boolean, announces_skips boolean, delays jsonb)
 returns jsonb language plpgsql as $$
 declare
   listed text[] := _texts(listed_ids);
@@ -238,12 +222,11 @@ declare
   obstacle text;
   j job;
 begin
-  if reopens then
-    -- Lock the dependencies before their dependents, as a call that ends a dependency does.
-    perform from job where state::text not in ('failed', 'cancelled') and id = any(array(
-      select other from listed_edge where job = any(listed) and status in ('ignored', 'unlinked')
-      except select unnest(listed))) order by id for key share;
-  end if;
+  -- A retry of a dependency passes over a completed dependent, so it must come before this call or
+  -- after it. Lock the dependencies before their dependents, as a call that ends a dependency does.
+  perform from job where id = any(array(
+    select other from listed_edge where job = any(array(select id from job where id = any(listed) and state::text = 'completed'))
+    except select unnest(listed))) order by id for key share;
   chosen := _lock_in_scope(listed_ids, scope);
   refused := chosen.refused;
   foreach job_id in array chosen.ids loop
@@ -254,14 +237,11 @@ begin
     end if;
     obstacle := _retry_obstacle(j);
     if obstacle is null then
-      if reopens and j.has_edges then
-        perform _reopen_edges(j.id);
-      end if;
       perform _revive(j, coalesce((delays->done)::bigint, 0), fresh => fresh);
       done := done + 1;
     else
       refused[job_id] := jsonb_build_array(j.state, obstacle, j.terms->0, _key_rival(j));
-      if reopens then
+      if announces_skips then
         perform _emit(j.queue, 'dlq_skipped', j.id, jsonb_build_object('reason', obstacle));
       end if;
     end if;

@@ -189,11 +189,6 @@ begin
   insert into step select job, kind, name, n, status, at_ms
   from (select *, row_number() over (order by number) n from step where job = j.id) kept where n <> number
   on conflict (job, kind, name) do update set number = excluded.number;
-  -- If the step that held a failed child's result was deleted above, the job waits for that child
-  -- again, because the child may have been retried too.
-  update edge set status = 'unmet' where job = j.id and status = 'ignored' and other = any(array(
-    select convert_from(value, 'UTF8') from step
-    where job = j.id and kind = 'start' and (_find_step(j.id, 'result', name)).job is null));
   j.extras := jsonb_set(j.extras, '{steps}', '[0, null, []]', create_if_missing => false)
     || jsonb_build_object('step_totals', array[total, size]);
   return j;
