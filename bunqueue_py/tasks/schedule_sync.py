@@ -129,7 +129,7 @@ class ScheduleUpkeep:
                 try:
                     self.update()
                 except ManagerClosedError:
-                    pass  # Either the workers are closing, or the manager has a new engine.
+                    pass  # The workers are closing.
                 except Exception as error:
                     throttle.error("the check of the schedules", error)
 

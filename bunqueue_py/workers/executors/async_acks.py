@@ -21,7 +21,7 @@ from bunqueue_py.workers.executors.base import ExecutorSetup, Finished
 class AsyncAcks:
     """Buffers the acks of an async worker, and sends them to the engine. Other engine calls that
     must stay in order with the acks, such as requeues, also go through this class. `engine` is a
-    function because a worker can switch engines."""
+    function because the manager may connect only when the worker starts."""
 
     def __init__(
         self,
