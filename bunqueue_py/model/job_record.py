@@ -123,6 +123,7 @@ def new_delivery(
     lease_ms: int | None,
     expires_ms: int | None,
     begun: bool,
+    process: int = 0,
 ) -> Delivery[QueueT]:
     """Creates a delivery without a timeout."""
     delivery: Delivery[QueueT] = Delivery()
@@ -131,7 +132,7 @@ def new_delivery(
     delivery.owner = owner
     delivery.lease_ms = lease_ms
     delivery.expires_ms = delivery.deadline_ms = expires_ms
-    delivery.process = 0
+    delivery.process = process
     delivery.begun = begun
     delivery.timeout_ms = None
     return delivery

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from bunqueue_py.engines.interface import ClaimSpec
 from bunqueue_py.engines.memory.ops.expiry import expire, is_expired
+from bunqueue_py.engines.memory.ops.persistence.marks import mark
 from bunqueue_py.engines.memory.ops.start import start_run
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.state import State
@@ -31,8 +32,11 @@ def start_by_id(state: State, queue: QueueState, claim: ClaimSpec, now: int) -> 
         return []
     if was_lost(record.extras):
         queue.shard.has_lost_jobs = True
+        mark(queue, record)  # Store the lock even if the job waits to run alone.
     expires_ms = None if claim.lease_ms is None else now + claim.lease_ms
     begun = not needs_isolation(record.extras)
     token = state.new_token()
-    delivery = new_delivery(record, token, claim.holder, claim.lease_ms, expires_ms, begun)
+    delivery = new_delivery(
+        record, token, claim.holder, claim.lease_ms, expires_ms, begun, state.process
+    )
     return [start_run(state, queue, delivery, now)]

@@ -98,8 +98,9 @@ def _claim_again(state: State, record: JobRecord, lock: RunLock, now: int) -> No
 def _delivery_from(lock: RunLock, record: JobRecord, now: int, *, begun: bool) -> Delivery:
     owner = lock.owner if lock.worker is None else Holder(lock.owner or "", lock.worker)
     expires_ms = None if lock.lease_ms is None else now + lock.lease_ms
-    delivery = new_delivery(record, lock.token, owner, lock.lease_ms, expires_ms, begun)
-    delivery.process = lock.process
+    delivery = new_delivery(
+        record, lock.token, owner, lock.lease_ms, expires_ms, begun, lock.process
+    )
     delivery.beat_ms = now
     delivery.suspected_ms = None
     return delivery
