@@ -1,10 +1,12 @@
 """After a crash, views, commands and backups see the changes in the journal."""
 
 import os
+from unittest.mock import patch
 
 import pytest
 
 from bunqueue_py import Deduplication, JobSpec, Queue, QueueManager, SqliteStorage
+from bunqueue_py.storage.sqlite.journal_recovery import leftover_in
 from tests.support.commands import run_command
 from tests.support.journal import copy_as_killed, journal_of, never_committing
 from tests.support.sqlite_files import folder, kill_with_a_journal, managed
@@ -53,6 +55,21 @@ def test_a_view_sees_the_journal_and_changes_no_file(crashed):
         assert folder(killed.parent) == before
         managed(killed).close()
         assert everything(view) == expected
+
+
+def test_a_view_decodes_the_journal_once_for_each_crash(crashed):
+    killed, expected = crashed
+    decoding = patch("bunqueue_py.storage.sqlite.reader.leftover_in", wraps=leftover_in)
+    with decoding as decode, QueueManager.open_readonly(killed) as view:
+        assert everything(view) == expected
+        assert decode.call_count == 1
+        with never_committing(killed) as manager:
+            manager.push("later")
+            again = copy_as_killed(killed, killed.with_name("again.db"))
+        for file in killed.parent.glob(f"{again.name}*"):
+            file.replace(killed.with_name(file.name.replace(again.name, killed.name)))
+        assert view.counts("later").waiting == 1
+        assert decode.call_count == 2
 
 
 def test_a_backup_has_the_journal_and_is_replaced_by_the_next_one(crashed):

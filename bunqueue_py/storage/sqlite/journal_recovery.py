@@ -96,7 +96,7 @@ def leftover_in(
     if content.count(0) == len(content):
         return Leftover()
     path = database_path + SUFFIX
-    version, written_by, salt, position = _stored_position(connection)
+    version, written_by, salt, position = stored_position(connection)
     halves = content[: journal.HALF], content[journal.HALF :]
     records = [each for half in halves for each in records_in(half, salt, position + _MAX_RECORDS)]
     if not records:
@@ -151,7 +151,7 @@ def _listed(names: Sequence[str]) -> str:
     return ", ".join(names[:_SHOWN]) + more
 
 
-def _stored_position(connection: Connection) -> Sequence[int]:
+def stored_position(connection: Connection) -> Sequence[int]:
     """Returns what the database has stored about its journal: [version, count of database openings,
     checksum salt, last committed record]. If that row is missing or damaged, returns numbers that
     match no journal."""
