@@ -5,6 +5,7 @@ import errno
 import os
 import shutil
 import sqlite3
+import sys
 from contextlib import closing
 
 import pytest
@@ -100,6 +101,28 @@ def test_the_journal_and_sharing_work_where_chmod_is_refused(path, monkeypatch, 
         assert access(f"{path}.recent") == access(path)
 
 
+@pytest.mark.skipif(
+    sys.platform != "linux", reason="only there can a socket have a mode of its own"
+)
+def test_a_new_file_can_be_shared_and_is_private_where_chmod_is_refused(path, monkeypatch):
+    monkeypatch.setattr(os, "chmod", fail_with(errno.EPERM))
+    with QueueManager(path, share=True) as owner, QueueManager(path, share=True) as connected:
+        connected.push("q")
+        assert owner.counts().waiting == 1
+        assert access(f"{path}.sock") == access(path)
+
+
+def test_the_log_of_a_killed_process_gets_the_changed_permissions_of_the_file(path):
+    with managed(path) as manager:
+        manager.push("q")
+        killed = path.with_name("killed.db")
+        for ending in ("", "-wal", "-shm"):
+            shutil.copy(f"{path}{ending}", f"{killed}{ending}")
+    expected = restrict(killed)
+    with managed(killed):
+        assert access(f"{killed}-wal") == access(f"{killed}-shm") == expected
+
+
 def test_a_private_file_stays_private_where_chmod_is_refused(path, capsys, monkeypatch):
     managed(path).close()
     expected = restrict(path, 0o600)
@@ -109,6 +132,7 @@ def test_a_private_file_stays_private_where_chmod_is_refused(path, capsys, monke
         assert access(f"{path}.recent") == expected
     assert run_command(capsys, monkeypatch, "restore", f"{path}.copy", "--at", path, "-y")[0] == 0
     assert {access(file) for file in path.parent.iterdir()} == {expected}
+    monkeypatch.setattr(os, "fchmod", fail_with(errno.EINVAL))  # as on macOS, for a socket
     with pytest.raises(StorageError, match="a socket cannot be created"):
         QueueManager(path, share=True)
 

@@ -139,6 +139,9 @@ class Listener:
         try:
             with suppress(FileNotFoundError):
                 os.unlink(path)
+            # Linux creates the file with the socket's mode. That matters where `chmod` is refused.
+            with suppress(OSError):
+                os.fchmod(sock.fileno(), os.stat(database).st_mode & 0o666 | 0o600)
             with _address(path, to_bind=True) as address:
                 sock.bind(address)
             # Nobody can connect before `listen`, so the permissions apply from the start.
