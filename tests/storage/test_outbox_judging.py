@@ -70,6 +70,22 @@ def test_a_duplicate_flow_resolves_to_the_existing_jobs(manager, transaction, cl
     assert manager.health().ok
 
 
+@pytest.mark.parametrize("kind", ["other parent", "bulk"])
+def test_another_flow_with_a_taken_custom_id_becomes_dead_letters(manager, transaction, kind):
+    add_order(manager, "charge")
+    taken = FlowNode("q", "charge", custom_id="order-1")
+    with transaction():
+        if kind == "bulk":
+            tree = FlowProducer(manager).add_bulk([FlowNode("q", "refund"), taken])[0]
+        else:
+            tree = FlowProducer(manager).add(FlowNode("q", "refund", children=[taken]))
+    assert tree.job.refresh().state == "failed"
+    letters = Queue("q", manager).dlq.entries()
+    assert len(letters) == 2
+    assert all("order-1" in letter.error for letter in letters)
+    assert manager.counts().total == 6
+
+
 def test_a_custom_id_twice_in_one_flow_is_refused_at_once(manager, transaction):
     twice = FlowNode("q", "a", custom_id="x", children=[FlowNode("q", "b", custom_id="x")])
     with transaction(), pytest.raises(FlowError, match="comes twice"):

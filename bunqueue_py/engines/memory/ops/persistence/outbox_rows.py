@@ -17,7 +17,7 @@ from bunqueue_py.engines.memory.ops.workflows.dependency_results import (
     completed_on_file,
 )
 from bunqueue_py.engines.memory.ops.workflows.flows import add_drafts
-from bunqueue_py.engines.memory.ops.workflows.twins import find_twins
+from bunqueue_py.engines.memory.ops.workflows.twins import find_twins, is_same_flow
 from bunqueue_py.engines.memory.registries.outboxes import ALIAS_KIND, RECEIPT_KIND
 from bunqueue_py.engines.memory.shard.dirty import Dirty
 from bunqueue_py.engines.memory.shard.records import JobRecord
@@ -83,16 +83,17 @@ def take_row(
     done_on_file = completed_on_file(state, outside)
     if state.storage is not None and state.storage.troubled:
         check_storage_writable(state, durable=False)
-    shards = {record.queue.shard for record, _ in jobs}
-    dirty = jobs[0][0].queue.shard.dirty
+    records = [record for record, _ in jobs]
+    shards = {record.queue.shard for record in records}
+    dirty = records[0].queue.shard.dirty
 
     def add(now: int) -> None:
-        for record, _ in jobs:
+        for record in records:
             replace_deleted_queue(state, record)
         job_id = row_id
         if row_id in state.index:
             pass  # An earlier call added the jobs, and Ctrl-C kept it from storing the receipt.
-        elif is_flow and (twins := find_twins(state, [record for record, _ in jobs])):
+        elif is_flow and (twins := find_twins(state, records)) and is_same_flow(records, twins):
             job_id = twins.pop(row_id, row_id)
             _store_aliases(state, dirty, twins)
         else:
@@ -125,25 +126,38 @@ def _add_jobs(
     now: int,
 ) -> str:
     """Adds a job or a flow, and returns the id of the last job or of its original."""
+    records = [record for record, _ in jobs]
     last, per_job = jobs[-1]
     try:
         if is_flow:
             add_drafts(state, _as_flow(jobs), None, None, done_on_file, now)
             return last.id
         check_admission(state, last.queue, last, per_job, now, done_on_file)
-    except FlowError:
-        pass  # A job with an unknown dependency fails as it is admitted.
-    except DuplicateJobError as error:
-        last.unique_key = last.dedup_policy = None
-        admit(state, last.queue, last, per_job, now, done_on_file)
-        if last.state <= ACTIVE:
-            failure = Failure(FailureReason.UNKNOWN, str(error))
-            fail_permanently(state, last.queue, last, failure, now)
-        return last.id
+    except (FlowError, DuplicateJobError) as error:
+        # The other cause is an unknown dependency, which fails its job as that is admitted.
+        if isinstance(error, DuplicateJobError) or (is_flow and find_twins(state, records)):
+            _add_as_dead_letters(state, jobs, str(error), done_on_file, now)
+            return last.id
     for record, options in jobs[:-1]:
         if record.id not in state.index:  # Ctrl-C may have interrupted an earlier call.
             admit(state, record.queue, record, options, now, done_on_file)
     return admit(state, last.queue, last, per_job, now, done_on_file)[0].id
+
+
+def _add_as_dead_letters(
+    state: State,
+    jobs: Sequence[tuple[JobRecord, PerJobOptions]],
+    why: str,
+    done_on_file: CompletedInputs,
+    now: int,
+) -> None:
+    for record, per_job in jobs:
+        if record.id not in state.index:  # Ctrl-C may have interrupted an earlier call.
+            record.custom_id = record.unique_key = record.dedup_policy = None
+            admit(state, record.queue, record, per_job, now, done_on_file)
+            if record.state <= ACTIVE:
+                failure = Failure(FailureReason.UNKNOWN, why)
+                fail_permanently(state, record.queue, record, failure, now)
 
 
 def _as_flow(jobs: Sequence[tuple[JobRecord, PerJobOptions]]) -> FlowDraft:

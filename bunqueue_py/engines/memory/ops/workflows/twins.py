@@ -34,6 +34,13 @@ def find_twins(state: State, flow: Sequence[JobRecord]) -> dict[str, str]:
     return twins
 
 
+def is_same_flow(flow: Sequence[JobRecord], twins: dict[str, str]) -> bool:
+    """Whether the existing jobs do the flow's work: each job on which no other depends has a twin.
+    Otherwise the flow only shares a custom id with other work."""
+    needed = {job_id for record in flow for job_id in _edges(record)}
+    return all(record.id in twins or record.id in needed for record in flow)
+
+
 def _neighbours(
     state: State, record: JobRecord, dependents: list[JobRecord], twin_id: str
 ) -> Iterator[tuple[str, str]]:
