@@ -161,10 +161,10 @@ def follow_retried_dependencies(story):
         story["unpruned"]["started"]["order"].append(REMOVED_CHILD_ERROR)
     story.get("jobs", {}).get("flow_retried_child", {}).get("parent", {}).pop("ignored failures", 0)
     # A file is reviewed when it is opened. In a database, a job that was ready stays ready.
-    if "retried_sales" in story and "problems" in story:
+    total = story.get("opened", {}).get("jobs", {}).get("00000000-0006-7ce6-a000-f29126bb9d18")
+    if "retried_sales" in story and total:
         stored = story["retried_sales"]["stored"]
         stored[2] = stored[2].replace("waiting", "waiting-children")
-        total = story["opened"]["jobs"]["00000000-0006-7ce6-a000-f29126bb9d18"]
         total["state"] = "waiting-children"
         total["timeline"].append("waiting-children 01 00:36:23")
 

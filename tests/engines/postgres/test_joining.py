@@ -236,12 +236,42 @@ def test_the_job_that_a_duplicate_returns_does_not_start_before_the_commit(
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("is_overdue", [False, True])
+def test_overlapping_duplicates_cannot_starve_a_job(
+    address, manager, clock, connection, is_overdue
+):
+    job = manager.push("q", custom_id="a")
+    clock.advance(seconds=2 * is_overdue)
+    with psycopg.connect(address) as second:
+        for each in (connection, second):
+            with manager.joining(each):
+                assert manager.push("q", custom_id="a").duplicate
+        assert manager.pull("q") is None
+        connection.commit()
+        assert manager.pull("q") == (job if is_overdue else None)
+
+
+@pytest.mark.slow
 def test_a_duplicate_does_not_lock_a_running_job(manager, connection):
     manager.push("q", custom_id="a")
     running = manager.pull("q")
     with manager.joining(connection):
         assert manager.push("q", custom_id="a").duplicate
     assert manager.ack(running).applied
+
+
+@pytest.mark.slow
+def test_an_add_does_not_count_the_dependents_of_a_completed_job(manager, connection, schema):
+    template = manager.push("templates")
+    manager.ack(manager.pull("templates"))
+    manager.push_batch("mail", [JobSpec("send", depends_on=[template])] * 2000)
+    connection.execute(f"analyze {schema}.edge")
+    query = """select sum(pg_stat_get_xact_tuples_returned(oid)) as rows from pg_class
+        where relnamespace = %s::regnamespace and relname like 'edge%%'"""
+    before = connection.execute(query, [schema]).fetchone()["rows"]
+    with manager.joining(connection):
+        manager.push("mail", depends_on=[template])
+    assert connection.execute(query, [schema]).fetchone()["rows"] - before < 100
 
 
 @pytest.mark.slow

@@ -13,12 +13,19 @@ from bunqueue_py.engines.runtime.context import decode
 from bunqueue_py.engines.values import DeadLetterStats, Found, GroupView, LimitsView
 from bunqueue_py.job import Job
 from bunqueue_py.model.links import (
+    FAIL,
+    FAILED_CHILD,
+    IGNORE,
+    IGNORED,
     MANY_EDGES,
     MET,
     REMOVED_CHILD,
     REMOVED_CHILD_ERROR,
+    SKIPPED,
     UNLINKED,
+    UNMET,
     Standing,
+    edge,
     failure_kind,
     is_child,
     status_of,
@@ -37,7 +44,7 @@ ALL_DATA = 1 << 30
 
 
 def get_job(engine: PostgresEngine, job_id: str, all_edges: bool = True) -> Job | None:
-    if all_edges:
+    if all_edges or engine.storage._reads_only:  # A reader may have an older schema.
         rows = engine.db.rows("get_jobs", [job_id])
     else:
         rows = engine.db.rows("get_job_briefly", job_id, MANY_EDGES)
@@ -207,6 +214,16 @@ def dead_letter_stats(engine: PostgresEngine, queue: str) -> DeadLetterStats:
 # -- dependencies ----------------------------------------------------------------------------------
 
 
+_CODES_OF_OLD_SCHEMAS = {
+    "unmet": UNMET,
+    "met": MET,
+    "failed_child": FAILED_CHILD,
+    "ignored": IGNORED | edge(IGNORE, child=False),
+    "skipped": SKIPPED,
+}
+"""A command that only reads migrates nothing, and before version 6 gets only an edge's status."""
+
+
 class _Dependency(NamedTuple):
     id: str
     standing: Standing
@@ -224,9 +241,9 @@ def _dependencies(
 ) -> Iterator[_Dependency]:
     rows = engine.db.rows("list_dependencies", job_id, results, offset, limit)
     for other, standing, data, fields in rows:
-        yield _Dependency(
-            other.decode(), cast(Standing, standing.decode()), data, *json.loads(fields)
-        )
+        status, child, error, *sent = json.loads(fields)
+        code = sent[0] if sent else edge(FAIL, child=child) | _CODES_OF_OLD_SCHEMAS[status]
+        yield _Dependency(other.decode(), cast(Standing, standing.decode()), data, code, error)
 
 
 def dependency_results(

@@ -177,7 +177,7 @@ begin
   end if;
   return query
   select other::text, case when ended.tag = 'erased' then 'gone' else seen.kind end, ended.data,
-    json_build_array(_code(is_child, policy, status), coalesce(seen.error, ''))::text
+    json_build_array(status, is_child, coalesce(seen.error, ''), _code(is_child, policy, status))::text
   from (
     select * from listed_edge where job = job_id and (status <> 'unlinked' or not with_results)
     order by number offset skipped limit most

@@ -184,13 +184,32 @@ begin
     from shown where id = job_id), '{}');
 end $$;
 
+-- Whether another transaction has locked the job. Leaves no lock behind.
+create or replace function _is_held(job_id text) returns boolean language plpgsql as $$
+declare
+  is_free boolean;
+begin
+  perform from job where id = job_id for no key update skip locked;
+  is_free := found;
+  raise no_data_found; -- This releases the lock.
+exception when no_data_found then
+  return not is_free;
+end $$;
+
 -- Keeps a job that has not started from starting before the application's transaction ends. The job
 -- stands in for a duplicate, so its handler must see what that transaction has written.
 create or replace function _hold_until_commit(job_id text) returns void language plpgsql as $$
 declare
   j job;
 begin
-  if (select state from job where id = job_id) < 'active' then
+  select * into j from job where id = job_id;
+  -- Overlapping transactions would otherwise hold the job forever.
+  if j.run_at_ms < _now() - 1000 and j.state < 'active' then
+    if _is_held(job_id) then
+      return;
+    end if;
+  end if;
+  if j.state < 'active' then
     select * into j from job where id = job_id for share;
     if j.state >= 'active' then
       -- The job has just started. `add_jobs_joined` tries again, which releases the lock.
@@ -211,6 +230,8 @@ begin
   for other_id in
     select distinct coalesce(aliases->>(e#>>'{}'), e#>>'{}') from jsonb_path_query(units, '$[*].edges[*][0]') e
   loop
+    -- No job waits for a finished one, which can have any number of edges.
+    continue when not exists (select from job where id = other_id and state <= 'active');
     -- The first test needs only the index.
     if exists (select from edge where other = other_id offset most)
         and exists (select from edge where other = other_id and status = 'unmet' offset most) then
