@@ -6,12 +6,8 @@ import threading
 from collections.abc import Iterable
 
 from bunqueue_py.clock import elapsed
-from bunqueue_py.model.mailbox import EventMailbox, Inbox
+from bunqueue_py.model.mailbox import CLOSE_TIMEOUT, EventMailbox, Inbox
 
-MAX_WAIT_S = 2.0
-"""How long a closing manager waits for its listeners at most. The time is short because the
-manager's file stays open meanwhile, and a listener may be blocked in a call that ends only when the
-manager has closed."""
 MAX_GROWTH = 100
 """A closing manager stops waiting for its listeners once a listener's backlog has grown by this
 many events. `close()` must deliver the new events too, so letting the backlog grow further would
@@ -21,14 +17,21 @@ _POLL_S = 0.002
 
 def wait_for_listeners(inboxes: Iterable[Inbox], seconds: float) -> None:
     """Waits until the listeners have handled the events that their inboxes hold now, but no longer
-    than `seconds` or `MAX_WAIT_S`."""
-    deadline = elapsed.monotonic() + min(seconds, MAX_WAIT_S)
+    than `seconds`. Gives up if none of them ends a call for `CLOSE_TIMEOUT`, since a listener may be
+    blocked in a call that ends only when the manager has closed."""
+    last_progress = elapsed.monotonic()
+    deadline = last_progress + seconds
     mailboxes = [inbox for inbox in inboxes if isinstance(inbox, EventMailbox)]
     # In each round, a mailbox delivers the events that it held when the round began. Wait for two
     # rounds to end, because the current round may not include the newest events.
     last_round = {box: box.rounds + 2 for box in mailboxes}
-    max_backlog = {box: box.backlog + MAX_GROWTH for box in mailboxes}
+    backlogs = {box: box.backlog for box in mailboxes}
+    max_backlog = {box: backlogs[box] + MAX_GROWTH for box in mailboxes}
     while busy := [box for box in mailboxes if box.is_busy and box.rounds < last_round[box]]:
-        if elapsed.monotonic() >= deadline or any(box.backlog >= max_backlog[box] for box in busy):
+        is_late = elapsed.monotonic() >= min(deadline, last_progress + CLOSE_TIMEOUT)
+        if is_late or any(box.backlog >= max_backlog[box] for box in busy):
             break
         threading.Event().wait(_POLL_S)
+        earlier, backlogs = backlogs, {box: box.backlog for box in mailboxes}
+        if any(backlogs[box] < earlier[box] for box in busy):
+            last_progress = elapsed.monotonic()

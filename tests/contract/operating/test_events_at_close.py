@@ -3,6 +3,7 @@
 import threading
 import time
 from contextlib import suppress
+from types import SimpleNamespace
 
 import pytest
 
@@ -14,7 +15,7 @@ from tests.support.waiting import TIMEOUT, until
 @pytest.fixture(autouse=True)
 def long_waits(monkeypatch):
     """On a busy machine, the real limits could decide a test."""
-    monkeypatch.setattr(last_events, "MAX_WAIT_S", 2 * TIMEOUT)
+    monkeypatch.setattr(last_events, "CLOSE_TIMEOUT", 2 * TIMEOUT)
     monkeypatch.setattr("bunqueue_py.engines.shared.connected.waits.NOTICES_S", TIMEOUT)
 
 
@@ -87,11 +88,27 @@ def test_a_listener_that_stops_gets_the_events_so_far_and_no_later_one(listen):
 
 @pytest.mark.parametrize("listen", [subscribe, listen_to_queue])
 def test_a_listener_that_outlasts_the_wait_is_told_what_to_close_first(listen, monkeypatch, caplog):
-    monkeypatch.setattr(last_events, "MAX_WAIT_S", 0.01)
+    monkeypatch.setattr(last_events, "CLOSE_TIMEOUT", 0.01)
     with QueueManager() as manager:
         listen(manager, lambda event: manager.wait_for(event.job_id, TIMEOUT))
         add_mail(manager, 1)
     until(lambda: "Close the listeners before the manager" in caplog.text, "the advice")
+
+
+def test_the_wait_lasts_for_as_long_as_a_listener_makes_progress(monkeypatch):
+    seconds, history = [0], []
+    monkeypatch.setattr(last_events, "elapsed", SimpleNamespace(monotonic=lambda: seconds[0]))
+
+    def record(event):
+        until(lambda: manager._closed is not None, "the manager begins to close")
+        time.sleep(0.01)
+        seconds[0] += last_events.CLOSE_TIMEOUT / 10
+        history.append(manager.get_job(event.job_id).data)
+
+    with QueueManager() as manager:
+        subscribe(manager, record)
+        add_mail(manager, 30)
+    assert history == list(range(30))
 
 
 def test_the_wait_ends_when_a_listeners_backlog_grows():
