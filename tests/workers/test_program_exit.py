@@ -277,6 +277,15 @@ def begin(handler, name="work", options={{}}, **job_options):
         time.sleep(0.005)
     return job
 
+def use_both_managers(job):
+    work(job)
+    first.push("done").remove()
+
+def open_another_manager():
+    global first, manager
+    Worker(Queue("idle", manager), id).start()
+    first, manager = manager, QueueManager("jobs.db", share=True)
+
 def outlive_the_main_thread():
     threading.Thread(target=lambda: (threading.main_thread().join(), time.sleep(0.1))).start()
 
@@ -327,6 +336,7 @@ def run_to_its_exit(folder: Path, program: str) -> tuple[str, str]:
         "begin(work)",
         "begin(work_on_thread)",
         "begin(stop)",
+        "open_another_manager(); begin(use_both_managers)",
         f"begin(work, {IN_PROCESS})",
         f"begin(work, {IN_PROCESS}); outlive_the_main_thread()",
         f"{INVOICES}; begin(work, 'order', {IN_PROCESS})",

@@ -74,12 +74,14 @@ def close_workers_at_exit(manager: QueueManager) -> None:
         raise
 
 
-def _close(manager: QueueManager) -> None:
+def _close(manager: QueueManager, later: Sequence[QueueManager] = ()) -> None:
+    """`later`: the managers that close next. Their handlers may use this one, and so end first."""
     manager._engine.check_not_forked()
-    if manager._closed is None:
-        (manager._sharing or manager._engine).begin_to_close()
     try:
-        close_workers_at_exit(manager)
+        for each in (manager, *later):
+            if each._closed is None:
+                (each._sharing or each._engine).begin_to_close()
+            close_workers_at_exit(each)
         if manager._closed is not None:
             wait_for_event(manager._closed, None)  # Another thread has begun the close.
     finally:
@@ -115,9 +117,9 @@ def _before_pools_end() -> None:
         if not manager.backend.is_forked and manager._open_workers
     ]
     if managers and not _application_runs(managers):
-        for manager in managers:
+        for number, manager in enumerate(managers):
             try:
-                _close(manager)
+                _close(manager, managers[number + 1 :])
             except StorageError as error:
                 # If the storage is still open, the `atexit` hook tries again and reports it.
                 if not manager._engine.storage_is_open:
