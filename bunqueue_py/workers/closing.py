@@ -20,12 +20,16 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from bunqueue_py._util.concurrency.threads import join_thread, spawn
 from bunqueue_py._util.durations import timeout_to_ms
 from bunqueue_py.client.lifecycle.interrupted_calls import interrupts_locked_call
+from bunqueue_py.client.waiting.awaited_jobs import MAX_IDS
 from bunqueue_py.clock import elapsed
 from bunqueue_py.engines.rules.lost_jobs import needs_isolation
 from bunqueue_py.errors import BunqueueError
 from bunqueue_py.job import Job, current_job
 from bunqueue_py.model.fail_fast import fail_fast
-from bunqueue_py.model.state_words import FINISHED
+from bunqueue_py.model.run import Wait
+from bunqueue_py.model.search import ALL_JOBS
+from bunqueue_py.model.selection import Load, Order, Scope, Window
+from bunqueue_py.model.state_words import FINISHED, READY
 from bunqueue_py.types import Duration, JobState
 
 if TYPE_CHECKING:
@@ -284,7 +288,7 @@ class Closing:
         with suppress(BunqueueError):  # After an outage, the next search tries again.
             for handler in filter(self._has_time, handlers):
                 deadline = self._deadline_of(handler)
-                for job in self._with_dependencies(_awaited_by(handler)):
+                for job in self._with_dependencies(self._ids_of(_awaited_by(handler))):
                     self._extended[job.id] = max(deadline, self._extended.get(job.id, deadline))
                     # A job that must run alone cannot start while the waiting handler runs.
                     is_ready = job.state in (JobState.WAITING, JobState.PRIORITIZED)
@@ -294,6 +298,15 @@ class Closing:
             worker._executor.offer(ready.get(worker._queue, ()))
         # The search of a large flow must leave the engine most of the time for its jobs.
         self._next_search = began + 4 * (elapsed.monotonic() - began)
+
+    def _ids_of(self, waits: Iterable[Wait]) -> Iterator[str]:
+        window = Window(Order.OLDEST, Load.IDS, limit=MAX_IDS)
+        for wait in waits:
+            if isinstance(wait, str):
+                for states in READY, (JobState.ACTIVE,), (JobState.WAITING_CHILDREN,):
+                    yield from self._engine.select(Scope(wait, states), ALL_JOBS, window).ids
+            else:
+                yield from wait
 
     def _with_dependencies(self, job_ids: Iterable[str]) -> Iterator[Job]:
         """Yields those of the jobs that have not finished, and all that they still depend on."""
@@ -313,13 +326,12 @@ class Closing:
                 to_read += others
 
 
-def _awaited_by(handler: _Handler) -> list[str]:
-    """Returns the ids of the jobs that the handler waits for, unless its own run has ended."""
+def _awaited_by(handler: _Handler) -> list[Wait]:
+    """Returns what the handler waits for, unless its own run has ended."""
     executor = handler.worker._executor
     if all(map(executor.was_ended, handler.jobs)):
         return []
-    waits = [ids for job in handler.jobs for ids in tuple(job._run.awaited or ())]
-    return [job_id for ids in waits for job_id in ids]
+    return [wait for job in handler.jobs for wait in tuple(job._run.awaited or ())]
 
 
 def _worker_of_caller() -> Worker | None:

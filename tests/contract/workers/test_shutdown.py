@@ -101,6 +101,23 @@ def test_every_kind_of_wait_starts_the_job(manager, invoices, wait):
     assert during_close(manager, lambda: WAITS[wait](invoices.add("pdf"))) == "pdf"
 
 
+@pytest.mark.parametrize("is_async", [False, True])
+def test_a_wait_for_a_queue_starts_only_the_jobs_of_that_queue(manager, invoices, is_async):
+    def order():
+        other = manager.push("mail")
+        invoices.add_bulk([("pdf", None)] * 3)
+        invoices.add("sum", depends_on=[manager.push("mail", delay=0.05)], priority=1)
+        if is_async:
+            asyncio.run(invoices.aio.wait_until_empty(TIMEOUT))
+        else:
+            invoices.wait_until_empty(TIMEOUT)
+        return invoices.counts().completed, other.refresh().state
+
+    Worker(invoices, render).start()
+    Worker(Queue("mail", manager), render).start()
+    assert during_close(manager, order) == (4, "waiting")
+
+
 def test_the_children_of_an_awaited_flow_start(manager, invoices):
     def order():
         flow = FlowNode("invoices", "sum", children=[FlowNode("invoices", name) for name in "abc"])
