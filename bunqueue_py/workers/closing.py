@@ -210,10 +210,24 @@ class Closing:
 
     def finish_in_background(self) -> threading.Thread:
         def finish() -> None:
-            with suppress(BunqueueError):  # The manager is closed, and has closed the workers.
-                self._has_succeeded = self.finish()
+            try:
+                with suppress(BunqueueError):  # The manager is closed, and has closed the workers.
+                    self._has_succeeded = self.finish()
+            finally:
+                leave()
 
-        return spawn("closer", finish)
+        def leave() -> None:
+            for worker in self._workers:
+                worker._background_closes.discard(self)
+                worker._leave_manager()
+
+        for worker in self._workers:
+            worker._background_closes.add(self)
+        try:
+            return spawn("closer", finish)
+        except RuntimeError:
+            leave()
+            raise
 
     async def wait_on_loop(self) -> None:
         """The second step, for the event loop that the handlers run on."""

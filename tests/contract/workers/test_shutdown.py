@@ -258,6 +258,27 @@ def test_handlers_of_two_workers_may_close_both(manager, own_first):
         assert [job.result(TIMEOUT) for job in jobs] == [None, None]
 
 
+def test_the_manager_waits_for_the_listeners_of_a_worker_that_its_handler_has_closed(
+    manager, queue
+):
+    began, states = threading.Event(), []
+
+    def record(job, result):
+        worker._ended.wait(TIMEOUT)
+        began.set()
+        until(lambda: manager._closed is not None, "the manager begins to close")
+        threading.Event().wait(0.1)
+        states.append(job.refresh().state)
+
+    worker = Worker(queue, lambda job: worker.close())
+    worker.on("completed", record)
+    worker.start()
+    queue.add("stop")
+    assert began.wait(TIMEOUT)
+    manager.close()
+    assert states == ["completed"]
+
+
 def test_a_handler_waits_for_the_close_of_another_worker(queue, invoices):
     other = Worker(invoices, render).start()
     with Worker(queue, lambda job: other.close()):
