@@ -17,8 +17,8 @@ _POLL_S = 0.002
 
 def wait_for_listeners(inboxes: Iterable[Inbox], seconds: float) -> None:
     """Waits until the listeners have handled the events that their inboxes hold now, but no longer
-    than `seconds`. Gives up if none of them ends a call for `CLOSE_TIMEOUT`, since a listener may be
-    blocked in a call that ends only when the manager has closed."""
+    than `seconds`. Gives up if none of them ends a call for `CLOSE_TIMEOUT`, since a listener may
+    be blocked in a call that ends only when the manager has closed."""
     last_progress = elapsed.monotonic()
     deadline = last_progress + seconds
     mailboxes = [inbox for inbox in inboxes if isinstance(inbox, EventMailbox)]
