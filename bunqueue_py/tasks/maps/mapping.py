@@ -15,6 +15,7 @@ from bunqueue_py._util.loggers import get_logger
 from bunqueue_py._util.reprs import shown
 from bunqueue_py._util.setting_warnings import warn_once
 from bunqueue_py.client.job_traceback import chain_job_traceback
+from bunqueue_py.client.waiting.awaited_jobs import awaiting
 from bunqueue_py.errors import (
     BunqueueError,
     JobFailedError,
@@ -193,7 +194,8 @@ class Window:
                     return
                 if wait := calls.next_wait(self._time_left()):
                     try:
-                        calls.note_result(self._manager.wait_for(*wait))
+                        with awaiting(job.id for job in calls.jobs.added.values()):
+                            calls.note_result(self._manager.wait_for(*wait))
                     except BunqueueError as error:
                         calls.note_error(error)
                 if calls.ready:
@@ -228,7 +230,8 @@ class Window:
                     return
                 if wait := calls.next_wait(self._time_left()):
                     try:
-                        calls.note_result(await manager.wait_for_async(*wait))
+                        with awaiting(job.id for job in calls.jobs.added.values()):
+                            calls.note_result(await manager.wait_for_async(*wait))
                     except BunqueueError as error:
                         calls.note_error(error)
                 if calls.ready:

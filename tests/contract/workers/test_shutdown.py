@@ -118,6 +118,25 @@ def test_a_wait_for_a_queue_starts_only_the_jobs_of_that_queue(manager, invoices
     assert during_close(manager, order) == (4, "waiting")
 
 
+@pytest.mark.parametrize("is_async", [False, True])
+def test_the_jobs_of_an_awaited_map_run_side_by_side(manager, is_async):
+    tasks, all_run = Tasks(manager), threading.Barrier(3)
+
+    @tasks.task(queue="invoices", attempts=1)
+    def invoice(number):
+        all_run.wait(TIMEOUT)
+        return number
+
+    async def collect():
+        return [number async for number in invoice.amap(range(3))]
+
+    def order():
+        return asyncio.run(collect()) if is_async else list(invoice.map(range(3)))
+
+    tasks.workers(concurrency=3).start()
+    assert during_close(manager, order) == [0, 1, 2]
+
+
 def test_the_children_of_an_awaited_flow_start(manager, invoices):
     def order():
         flow = FlowNode("invoices", "sum", children=[FlowNode("invoices", name) for name in "abc"])
