@@ -295,10 +295,11 @@ class OwnerCalls:
             threading.Event().wait(_POLL_S)
 
     def seal(self, seconds: float | None) -> None:
-        """Refuses new changes, and waits like `flush` for those that are under way."""
+        """Refuses new changes, and waits like `flush` for those that are under way. If there is no
+        owner, it does not wait for the next one: the close then makes these calls raise."""
         with self._lock:
             self.is_sealed = True
-        if self._pending:
+        if self._pending and self._link is not None:
             self.flush(seconds)
 
     def flush_at_exit(self, seconds: float) -> None:
