@@ -292,9 +292,8 @@ class Closing:
                     self._late.add(handler.worker)
                     handler.worker._executor.give_up(handler.runner)
             # A handler whose time has run out since `overdue` was listed needs another pass.
-            return any(
-                self._has_time(each) or (each.jobs and each not in overdue) for each in handlers
-            )
+            has_unlisted = sum(bool(each.jobs) for each in handlers) > len(overdue)
+            return has_unlisted or any(map(self._has_time, handlers))
 
     def _offer_awaited_jobs(self, handlers: Sequence[_Handler]) -> None:
         began = elapsed.monotonic()
