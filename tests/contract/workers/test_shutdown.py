@@ -101,6 +101,42 @@ def test_every_kind_of_wait_starts_the_job(manager, invoices, wait):
     assert during_close(manager, lambda: WAITS[wait](invoices.add("pdf"))) == "pdf"
 
 
+@pytest.mark.parametrize("is_async", [False, True])
+def test_a_wait_for_a_queue_starts_only_the_jobs_of_that_queue(manager, invoices, is_async):
+    def order():
+        other = manager.push("mail")
+        invoices.add_bulk([("pdf", None)] * 3)
+        invoices.add("sum", depends_on=[manager.push("mail", delay=0.05)], priority=1)
+        if is_async:
+            asyncio.run(invoices.aio.wait_until_empty(TIMEOUT))
+        else:
+            invoices.wait_until_empty(TIMEOUT)
+        return invoices.counts().completed, other.refresh().state
+
+    Worker(invoices, render).start()
+    Worker(Queue("mail", manager), render).start()
+    assert during_close(manager, order) == (4, "waiting")
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_the_jobs_of_an_awaited_map_run_side_by_side(manager, is_async):
+    tasks, all_run = Tasks(manager), threading.Barrier(3)
+
+    @tasks.task(queue="invoices", attempts=1)
+    def invoice(number):
+        all_run.wait(TIMEOUT)
+        return number
+
+    async def collect():
+        return [number async for number in invoice.amap(range(3))]
+
+    def order():
+        return asyncio.run(collect()) if is_async else list(invoice.map(range(3)))
+
+    tasks.workers(concurrency=3).start()
+    assert during_close(manager, order) == [0, 1, 2]
+
+
 def test_the_children_of_an_awaited_flow_start(manager, invoices):
     def order():
         flow = FlowNode("invoices", "sum", children=[FlowNode("invoices", name) for name in "abc"])
@@ -239,6 +275,27 @@ def test_handlers_of_two_workers_may_close_both(manager, own_first):
     jobs = [manager.push(name) for name in workers]
     with workers["a"], workers["b"]:
         assert [job.result(TIMEOUT) for job in jobs] == [None, None]
+
+
+def test_the_manager_waits_for_the_listeners_of_a_worker_that_its_handler_has_closed(
+    manager, queue
+):
+    began, states = threading.Event(), []
+
+    def record(job, result):
+        worker._ended.wait(TIMEOUT)
+        began.set()
+        until(lambda: manager._closed is not None, "the manager begins to close")
+        threading.Event().wait(0.1)
+        states.append(job.refresh().state)
+
+    worker = Worker(queue, lambda job: worker.close())
+    worker.on("completed", record)
+    worker.start()
+    queue.add("stop")
+    assert began.wait(TIMEOUT)
+    manager.close()
+    assert states == ["completed"]
 
 
 def test_a_handler_waits_for_the_close_of_another_worker(queue, invoices):
