@@ -56,6 +56,6 @@ def test_the_job_waits_for_an_input_that_runs_again(task, executor):
         until(lambda: manager.get_job(job.id).state == "waiting", "the job is ready")
         part.retry()
         with tasks.workers(task.queue, executor=executor):
-            until(lambda: manager.get_job(job.id).state in ("delayed", "failed"), "it has run")
+            assert manager.get_job(job.id).state == "waiting-children"
             with tasks.workers("parts"):
                 assert job.result(TIMEOUT) == [measure(1)]

@@ -141,9 +141,10 @@ def test_the_log_of_a_dead_letter_counts_towards_the_alarm():
 
 @pytest.mark.slow
 def test_health_reports_more_than_ten_thousand_dead_letters(h):
-    cause = h.manager.push("cause")
-    h.manager.push_batch("q", [JobSpec("job", depends_on=[cause])] * 10_001)
-    cause.cancel()
+    for count in (10_000, 1):
+        cause = h.manager.push("cause")
+        h.manager.push_batch("q", [JobSpec("job", depends_on=[cause])] * count)
+        cause.cancel()
     assert "queue 'q' has more than 10,000 dead letters" in " ".join(h.manager.health().problems)
     h.queue("q").clean(0, state="failed", limit=1)
     assert h.manager.health().ok

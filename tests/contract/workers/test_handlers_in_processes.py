@@ -289,9 +289,10 @@ def test_a_read_of_children_in_a_process_is_checked(queue: Queue, tmp_path: Path
     node = FlowNode("q", "bill", str(tmp_path), children=[FlowNode("items", "item")])
     flow = FlowProducer(manager).add(node)
     manager.ack(manager.pull("items"), 42)
-    flow.children[0].job.retry()
-    (tmp_path / "go").touch()
     with Worker(queue, handlers.sum_children_when_told, executor="process"):
+        until((tmp_path / "started").exists, "the handler has started")
+        flow.children[0].job.retry()
+        (tmp_path / "go").touch()
         flow.job.result(TIMEOUT)
     assert (tmp_path / "read ResultExpiredError").exists()
 
