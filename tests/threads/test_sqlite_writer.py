@@ -38,20 +38,23 @@ def _one_round(path: Path, disk: Disk, odds: float, seed: int) -> None:
         for _ in range(200):
             data = "x" * dice.choice(SIZES)
             what = dice.random()
-            if what < 0.5 or not jobs:
-                try:
+            try:
+                if what < 0.5 or not jobs:
                     jobs.append(manager.push(f"queue-{number}", data, durable=dice.random() < 0.05))
-                except StorageError as error:
-                    refused.append(error)
-            elif what < 0.75:
-                manager.update_data(dice.choice(jobs), data)
-            else:
-                manager.remove(jobs.pop(dice.randrange(len(jobs))))
+                elif what < 0.75:
+                    manager.update_data(dice.choice(jobs), data)
+                else:
+                    manager.remove(jobs.pop(dice.randrange(len(jobs))))
+            except StorageError as error:  # The change is durable, or the journal is full.
+                refused.append(error)
 
     def pairs() -> None:
         """A batch is there whole or not at all."""
         for number in range(100):
-            manager.push_batch("pairs", [("left", number), ("right", number)])
+            try:
+                manager.push_batch("pairs", [("left", number), ("right", number)])
+            except StorageError as error:
+                refused.append(error)
 
     threads = [threading.Thread(target=work, args=(number,)) for number in range(THREADS)]
     threads.append(threading.Thread(target=pairs))
