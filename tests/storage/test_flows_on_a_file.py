@@ -77,3 +77,20 @@ def test_the_row_of_an_edge_is_found_without_searching_all_edges():
         found = [(n := links.row_number(job_id), links.chunk(n)) for job_id in links.edges]
         assert not comparisons
         assert found == [(n // EDGES_A_ROW, chunks[n // EDGES_A_ROW]) for n in range(len(found))]
+
+
+@pytest.mark.parametrize("is_detached", [False, True])
+def test_a_wide_parent_keeps_its_edges_after_some_were_removed(path, is_detached):
+    parts = [FlowNode("parts", "part") for _ in range(EDGES_A_ROW + 50)]
+    with QueueManager(path) as manager:
+        middle = FlowNode("q", "middle", children=parts)
+        tree = FlowProducer(manager).add(FlowNode("q", "top", children=[middle]))
+        parent = tree.children[0].job
+        for part in tree.children[0].children[:10]:
+            parent.remove_dependency(part.job)
+        if is_detached:
+            tree.job.remove_dependency(parent)
+        parent.add_child(FlowNode("parts", "late"))
+        children = parent.refresh().children_ids
+    with QueueManager(path) as manager:
+        assert manager.get_job(parent.id).children_ids == children
