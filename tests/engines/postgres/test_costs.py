@@ -8,7 +8,16 @@ from contextlib import ExitStack
 import psycopg
 import pytest
 
-from bunqueue_py import BulkAddError, JobSpec, ManagerConfig, Queue, QueueManager, Worker
+from bunqueue_py import (
+    BulkAddError,
+    FlowNode,
+    FlowProducer,
+    JobSpec,
+    ManagerConfig,
+    Queue,
+    QueueManager,
+    Worker,
+)
 from bunqueue_py.engines.postgres.connection import Connection
 from tests.support.waiting import TIMEOUT, until
 
@@ -213,6 +222,23 @@ def test_plain_adds_in_a_transaction_use_no_subtransaction(manager, queue, addre
         # its rows.
         query = f"select count(*) from {schema}.job where xmin = pg_current_xact_id()::xid"
         assert connection.execute(query).fetchone() == (4,)
+
+
+# -- retries ---------------------------------------------------------------------------------------
+
+
+@pytest.mark.slow
+def test_the_retry_of_one_failed_child_writes_only_its_own_edge(manager, address, schema):
+    parts = [FlowNode("parts", "part", on_failure="continue_parent") for _ in range(5)]
+    FlowProducer(manager).add(FlowNode("q", "total", children=parts))
+    failed = [manager.pull("parts") for _ in range(3)]
+    for job in failed:
+        manager.fail(job, "down", unrecoverable=True)
+    with psycopg.connect(address, autocommit=True) as connection:
+        query = f"select other, xmin::text from {schema}.edge"
+        before = set(connection.execute(query))
+        failed[0].retry()
+        assert [other for other, _ in set(connection.execute(query)) - before] == [failed[0].id]
 
 
 # -- idle workers ----------------------------------------------------------------------------------

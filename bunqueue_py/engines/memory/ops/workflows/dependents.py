@@ -16,16 +16,7 @@ from bunqueue_py.engines.memory.shard.records import JobRecord
 from bunqueue_py.engines.memory.shard.shard import Shard
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.model.job_record import BLOCKED, COMPLETED, REMOVED, UNSUCCESSFUL
-from bunqueue_py.model.links import (
-    EDGES_KIND,
-    FAILED_CHILD,
-    INLINE_EDGES,
-    MET,
-    TOMBSTONE_KIND,
-    Links,
-    edges_name,
-    status_of,
-)
+from bunqueue_py.model.links import EDGES_KIND, INLINE_EDGES, MET, TOMBSTONE_KIND, Links, edges_name
 from bunqueue_py.storage.base import longest_in_json
 
 _effect = Effect._make
@@ -220,10 +211,8 @@ def store_edge(queue: QueueState, record: JobRecord, links: Links, job_id: str) 
     dirty = queue.shard.dirty
     if dirty is None:
         return
-    if len(links.edges) <= INLINE_EDGES or status_of(links.edges[job_id]) == FAILED_CHILD:
-        # Save all of the job's dependencies. Either they are stored together in the job's own row,
-        # or a child's failure has changed the status of the other dependencies too.
-        store_edges(queue, record, links)
+    if len(links.edges) <= INLINE_EDGES:
+        mark(queue, record)
     else:
         number = links.row_number(job_id)
         dirty.mark_metadata(EDGES_KIND, edges_name(record.id, number), links.chunk(number))
