@@ -10,6 +10,7 @@ from bunqueue_py import (
     FlowNode,
     FlowProducer,
     WaitForChildren,
+    steps,
 )
 
 
@@ -130,3 +131,69 @@ def test_a_job_with_many_children_lists_them_all(manager):
     assert manager.get_job(tree.job.id).children_ids == ids
     manager.remove_dependency(tree.job, ids[0])
     assert manager.get_job(tree.job.id).children_ids == ids[1:]
+
+
+def optional_parts(manager, count):
+    parts = [FlowNode("parts", "part", on_failure="continue_parent") for _ in range(count)]
+    return FlowProducer(manager).add(FlowNode("q", "total", children=parts))
+
+
+def test_a_parent_that_failures_have_continued_at_once_can_wait_again(h):
+    runs = []
+
+    def handle(job):
+        runs.append(len(job.failed_children()))
+        if len(runs) == 1:
+            for _ in range(3):
+                fail(h.manager, "parts")
+        if job.unprocessed_children():
+            raise WaitForChildren
+
+    tree = optional_parts(h.manager, 5)
+    fail(h.manager, "parts")
+    h.worker("q", handle)
+    h.run_until_idle()
+    assert (states(tree.job), runs) == (["waiting-children"], [1, 4])
+    h.manager.ack(h.manager.pull("parts"))
+    h.run_until_idle()
+    assert states(tree.job) == ["completed"]
+
+
+@pytest.mark.parametrize("order", [(0, 1, 2), (2, 1, 0), (1, 0, 2)])
+def test_a_parent_stays_continued_until_its_last_failed_child_is_retried(manager, order):
+    tree = optional_parts(manager, 3)
+    for _ in range(3):
+        fail(manager, "parts")
+    for n in order:
+        assert states(tree.job) == ["waiting"]
+        tree.children[n].job.retry()
+    for _ in range(3):
+        assert states(tree.job) == ["waiting-children"]
+        manager.ack(manager.pull("parts"))
+    assert states(tree.job) == ["waiting"]
+
+
+def test_a_late_result_completes_a_parent_whose_children_still_run(h):
+    h.manager.push("q")
+    parent = h.manager.pull("q", lock_duration=30)
+    child = parent.add_child(FlowNode("parts", "part"))
+    h.expire_lock(parent)
+    h.manager.ack(parent, "sent")
+    assert states(parent, child) == ["completed", "waiting"]
+    h.manager.ack(h.manager.pull("parts"))
+    assert parent.result() == "sent"
+
+
+def test_a_signal_reaches_a_suspended_job_that_waits_for_a_retried_dependency(h):
+    first = h.manager.push("firsts")
+    job = h.manager.push("q", depends_on=[first])
+    h.manager.ack(h.manager.pull("firsts"), 1)
+    h.worker("q", lambda job: [steps.wait("go", timeout=3600), *job.children_values().values()])
+    h.run_until_idle()
+    first.retry()
+    assert job.signal("go", "yes")
+    h.run_until_idle()
+    assert states(job) == ["waiting-children"]
+    h.manager.ack(h.manager.pull("firsts"), 2)
+    h.run_until_idle()
+    assert job.result() == ["yes", 2]
