@@ -255,9 +255,9 @@ class JobRecord(Generic[QueueT]):
         self._count_attempt(extras, attempt_row, lost)
 
     def complete(self, now: int, result_size: int) -> None:
-        """active -> completed, or pending -> completed if a run that was declared lost reports its
-        success after all. `result_size` is -1 if the result is `None`."""
-        if self.state != ACTIVE and self.state != PENDING:
+        """active -> completed, or pending or blocked -> completed if a run that was declared lost
+        reports its success after all. `result_size` is -1 if the result is `None`."""
+        if self.state != ACTIVE and self.state not in (PENDING, BLOCKED):
             raise self._illegal("completed")
         self.result_size = result_size
         self.entered_ms = now
