@@ -184,9 +184,9 @@ def test_the_query_lists_the_largest_table_first(sql, schema, address):
 
 HOLDS_THE_GIL = """
 import ctypes
-from bunqueue_py import Tasks
+from bunqueue_py import PostgresStorage, Tasks
 
-tasks = Tasks("jobs.db")
+tasks = Tasks(PostgresStorage({address!r}, schema={schema!r}))
 tasks.worker_options(name="worker-1", **{options})
 
 @tasks.task
@@ -204,9 +204,12 @@ def crunch():
         ({"lock_duration": 1.5, "executor": "process"}, False),
     ],
 )
-def test_a_call_that_holds_the_gil_stalls_without_a_remedy(options, stalls, tmp_path):
-    (tmp_path / "shop.py").write_text(HOLDS_THE_GIL.format(options=options), encoding="utf-8")
-    with QueueManager(tmp_path / "jobs.db", share=True) as manager:
+def test_a_call_that_holds_the_gil_stalls_without_a_remedy(
+    options, stalls, tmp_path, address, schema
+):
+    program = HOLDS_THE_GIL.format(options=options, address=address, schema=schema)
+    (tmp_path / "shop.py").write_text(program, encoding="utf-8")
+    with QueueManager(PostgresStorage(address, schema=schema)) as manager:
         job = Queue("default", manager).add("crunch", {}, attempts=1)
         with running(*COMMAND, "run", "shop:tasks", cwd=tmp_path) as worker:
             until(lambda: job.refresh().state in ("completed", "failed"), "the job has ended")
