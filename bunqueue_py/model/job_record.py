@@ -313,6 +313,7 @@ class JobRecord(Generic[QueueT]):
         extras.stall_count = 0
         extras.lost_unstarted = False
         extras.refused_ms = None
+        extras.is_replaced = False
         extras.progress = 0
         extras.progress_message = None
         extras.progress_event_ms = None
@@ -543,6 +544,8 @@ class JobExtras:
     failed_job: str | None = None
     failure: Failure | None = None
     group: str | None = None
+    #: whether a job with `mode="replace"` has taken the key of this job after it had begun
+    is_replaced: bool = False
     last_retry_ms: int | None = None
     dead_letter: DeadLetterInfo | None = None
     links: Links | None = None
@@ -600,6 +603,7 @@ class ExtrasRow(NamedTuple):
     lost_unstarted: bool = False
     failed_job: str | None = None
     refused_ms: int | None = None
+    is_replaced: bool = False
     last_run: tuple[str, bool] | None = None
     run_lock: RunLock | None = None
     unknown: tuple[tuple[str, Any], ...] = ()
@@ -636,6 +640,7 @@ def extras_row(extras: JobExtras, *, anew: bool = False) -> ExtrasRow:
             extras.lost_unstarted,
             extras.failed_job,
             extras.refused_ms,
+            extras.is_replaced,
             extras.retired[-1] if extras.retired else None,
             None,
             extras.unknown,
@@ -674,6 +679,7 @@ def extras_from(row: ExtrasRow, max_timeline: int) -> JobExtras:
         extras.lost_unstarted,
         extras.failed_job,
         extras.refused_ms,
+        extras.is_replaced,
         last_run,
         _,
         extras.unknown,
@@ -713,6 +719,12 @@ def has_begun(record: JobRecord) -> bool:
     jobs leave it alone."""
     extras = record.extras
     return record.state >= ACTIVE or (extras is not None and extras.step_state is not None)
+
+
+def is_superseded(record: JobRecord) -> bool:
+    """Whether the job must not start again, because it was replaced and has stored no step."""
+    extras = record.extras
+    return extras is not None and extras.is_replaced and extras.step_state is None
 
 
 def forgiven_attempts(extras: JobExtras | ExtrasRow | None) -> int:

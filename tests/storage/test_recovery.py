@@ -498,7 +498,7 @@ def test_a_running_job_that_lost_its_key_does_not_have_it_after_a_kill(bench: Be
     manager.flush()
     manager.push("q", "new", deduplication=key).remove()
     again = bench.reopen(manager)
-    assert again.get_state(old.id) == "waiting"
+    assert again.get_state(old.id) == "cancelled"
     assert Queue("q", again).deduplication.owner("k") is None
 
 

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 from bunqueue_py.engines.interface import ClaimSpec
 from bunqueue_py.engines.memory.ops.expiry import expire, is_expired
+from bunqueue_py.engines.memory.ops.finish import fail_permanently
 from bunqueue_py.engines.memory.ops.persistence.marks import mark
 from bunqueue_py.engines.memory.ops.start import start_run
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.rules.lost_jobs import needs_isolation, was_lost
 from bunqueue_py.job import Job
-from bunqueue_py.model.job_record import PENDING, new_delivery
+from bunqueue_py.model.failure import REPLACED
+from bunqueue_py.model.job_record import PENDING, is_superseded, new_delivery
 
 
 def start_by_id(state: State, queue: QueueState, claim: ClaimSpec, now: int) -> list[Job]:
@@ -24,6 +26,11 @@ def start_by_id(state: State, queue: QueueState, claim: ClaimSpec, now: int) -> 
         return []
     if is_expired(record, now):
         expire(state, queue, record, now)
+        return []
+    if is_superseded(record):
+        fail_permanently(state, queue, record, REPLACED, now)
+        return []
+    if queue.awaits_handler(record):
         return []
     group = None if record.extras is None else record.extras.group
     if group is None:

@@ -163,7 +163,7 @@ create or replace function _retire(j job, why text, lost boolean default false) 
 begin
   j.retired := _last(coalesce(j.retired, '[]') || jsonb_build_array(jsonb_build_array(j.token, lost, why)), 8);
   if j.state = 'active' then
-    perform _note('ended', why || ' ' || j.token);
+    perform _note('ended', why || ' ' || j.token), _wake_sharing(j.queue, j.terms->>0);
   end if;
   if j.extras ? 'steps' then
     j.extras := jsonb_set(j.extras, '{steps,1}', 'null');

@@ -9,6 +9,8 @@
 create or replace function _free_key(job_id text, queue_name text, terms jsonb)
 returns void language plpgsql strict as $$
 begin
+  perform _wake_sharing(queue_name, terms->>0);
+  delete from replaced where job = job_id;
   -- An application's transaction may hold the key's row, and the end of a job must not wait for it.
   -- A locked key goes into `left_key`, and clean-up deletes it later.
   perform from unique_key where queue = queue_name and key = terms->>0 and job = job_id and not held for update skip locked;
@@ -19,6 +21,38 @@ begin
     select queue, key from unique_key where queue = queue_name and key = terms->>0 and job = job_id and not held;
   end if;
 end $$;
+
+-- The ids of the jobs that were replaced through this key after they had begun, and of the key's
+-- holder. Only one of them may run at a time. Empty if no such job was replaced.
+create or replace function _sharing(queue_name text, wanted text) returns text[] language plpgsql stable strict as $$
+declare
+  ids text[] := array(select job::text from replaced where queue = queue_name and key = wanted);
+begin
+  if ids = '{}' then
+    return ids;
+  end if;
+  return ids || array(select job::text from unique_key where queue = queue_name and key = wanted);
+end $$;
+
+-- Lets claims look again at the jobs that may have waited for a run with this key.
+create or replace function _wake_sharing(queue_name text, wanted text) returns void language plpgsql strict as $$
+declare
+  ids text[] := _sharing(queue_name, wanted);
+begin
+  if ids <> '{}' then
+    perform _touch_lanes(queue_name, array(select grp::text from job where id = any(ids) and grp is not null));
+  end if;
+end $$;
+
+-- Whether the job must not start again, because it was replaced and has stored no step.
+create or replace function _is_superseded(j job) returns boolean language plpgsql stable as $$
+begin
+  return j.terms is not null and not j.extras ? 'steps' and exists (select from replaced where job = j.id);
+end $$;
+
+create or replace function _cancel_superseded(j job) returns void language sql as $$
+  select _fail_for_good(j, _failure('cancelled', 'replaced by a newer job with its deduplication key'))
+$$;
 
 create or replace function _is_taken(k unique_key) returns boolean language plpgsql stable as $$
 begin
@@ -285,6 +319,8 @@ begin
       perform _take_key(job_id, queue_name, unit->'terms', prior.id);
       if not _has_begun(prior) then
         perform _delete(array[prior.id], false), _emit(queue_name, 'removed', prior.id);
+      elsif prior.id is not null then
+        insert into replaced values (prior.id, queue_name, unit#>>'{terms,0}') on conflict do nothing;
       end if;
     end if;
   end if;

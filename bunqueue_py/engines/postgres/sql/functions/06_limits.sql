@@ -19,6 +19,22 @@ returns table (priority int) language sql stable as $$
   ) others where state = 'delayed'
 $$;
 
+-- Whether the pending job may not start yet, because a handler with its key is running.
+create or replace function _awaits_handler(job_id text, queue_name text, terms jsonb)
+returns boolean language plpgsql stable as $$
+declare
+  ids text[] := _sharing(queue_name, terms->>0);
+begin
+  if job_id = any(ids) then
+    return exists (select from job where id = any(ids) and state::text = 'active');
+  end if;
+  return false;
+end $$;
+
+-- The ready jobs that wait for no handler. The first test spares most jobs a function call.
+select _define_view('startable', $$
+select * from job where state <= 'prioritized' and (terms is null or not _awaits_handler(id, queue, terms))$$);
+
 create or replace function _active(queue_name text, lane_name text) returns int language plpgsql stable as $$
 begin
   if lane_name = '' then
@@ -107,8 +123,11 @@ begin
     group by 1 order by case when served then max(n) else min(n) end) ordered;
   lanes := _lane_rows(q.name, names);
   update lane l set (turn, opens_ms) = (
-    select case when _room(l, q.group_concurrency) > 0
-      then coalesce(case when not served then l.turn end, (turns->l.name)::bigint) end, _opens(l)
+    select case when is_free and _room(l, q.group_concurrency) > 0
+        then coalesce(case when not served then l.turn end, (turns->l.name)::bigint) end,
+      -- The run that the jobs wait for may end without seeing them, so look again in any case.
+      least(_opens(l), case when not is_free then _now() + 5000 end)
+    from (select exists (select from startable where queue = l.queue and grp = l.name) is_free offset 0) jobs
     where not l.paused and exists (select from job where queue = l.queue and grp = l.name and state <= 'prioritized'))
   where ctid = any(lanes);
 end $$;

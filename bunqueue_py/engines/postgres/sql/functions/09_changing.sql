@@ -202,6 +202,7 @@ begin
   j.progress_event_ms := null;
   j := _make_pending(j, due);
   if j.terms is not null then
+    delete from replaced where job = j.id;
     perform _take_key(j.id, j.queue, j.terms, nullif(key_owner(j.queue, j.terms->>0), _key_rival(j)));
   end if;
   perform _save(j), _emit(j.queue, event_type, j.id);

@@ -37,8 +37,11 @@ begin
   select
     id, queue, state, priority, _rank(priority, options), _place(run_at_ms, seq, options), seq, entered_ms, arrival,
     created_ms, run_at_ms, started_ms, _next_deadline(j), attempts_made, max_timeline, in_line, has_edges,
-    _kept_count(_retention(j)) is not null, extras->>'group', custom_id, name, options, terms, extras, data, result
+    _kept_count(_retention(j)) is not null, extras->>'group', custom_id, name, options, terms,
+    extras - 'replaced', data, result
   from json_populate_recordset(null::job, given) j;
+  insert into replaced select id, queue, terms->>0 from json_populate_recordset(null::job, given)
+  where extras ? 'replaced' and state <= 'active';
 end $$;
 
 create or replace function move_edges(given json) returns void language sql as $$

@@ -6,3 +6,11 @@ update edge set status = 'unmet'
 where status in ('met', 'ignored', 'unlinked')
   and job in (select id from job where state = 'waiting-children' and not extras ? 'step_totals')
   and (select state <= 'active' from job where id = other);
+
+-- The jobs that were replaced through their key after they had begun. This is no column of `job`,
+-- because the add may be in an application's transaction, which must not lock a running job.
+create table replaced (job label primary key, queue label not null, key label not null);
+create index replaced_key on replaced (queue, key);
+
+drop view if exists claimable;
+alter type candidate add attribute key text;
