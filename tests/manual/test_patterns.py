@@ -155,7 +155,7 @@ def test_the_debounced_index_ends_with_the_latest_text_after_a_slow_run(h):
         h.advance(seconds=10)
         assert work.call_count == 1
         slow.cancel()
-        h.advance(seconds=10)
+        h.advance(seconds=30)
         assert latest.refresh().state == "completed"
 
 

@@ -190,7 +190,7 @@ def test_only_the_last_timeout_is_reported(init):
     events = init()
     with Harness() as h:
         queue = h.queue("q")
-        h.worker(queue, lambda job: h.hang(), concurrency=3)
+        h.worker(queue, lambda job: h.hang(), concurrency=3, max_hung=2)
         job = queue.add("a", attempts=2, timeout=1)
         h.advance(seconds=30)
     (event,) = events

@@ -34,7 +34,7 @@ NOTHING_TO_STORE = {
     *("schedules_with_prefix", "has_due_scheduler", "now_ms", "announce_removal"),
     # These operations change only state that ends with the process.
     *("renew", "renew_batch", "announce_closing", "set_worker_group_concurrency"),
-    *("watch_outbox", "webhooks.test"),
+    *("watch_outbox", "webhooks.test", "end_overruns"),
 }
 
 

@@ -74,7 +74,7 @@ def test_a_run_that_does_not_complete_makes_a_dead_letter(h, tasks, pay, calls, 
     with tasks.workers(concurrency=3):
         job = pay.using(timeout=5).delay(how)
         older = h.queue("q").add("pay", {"how": how}, attempts=3, backoff=1, timeout=5)
-        h.advance(seconds=20)
+        h.advance(seconds=40)
     for each in (job, older):
         h.assert_failed(each)
         assert text in each.refresh().error

@@ -266,7 +266,7 @@ def test_the_outcome_of_cancel_depends_on_the_state_of_the_job() -> None:
             worker.cancel(job, 5)  # type: ignore[arg-type]
 
 
-def test_a_cancelled_job_frees_its_concurrency_slot_and_its_key() -> None:
+def test_a_cancelled_job_frees_its_key_at_once_and_its_slot_after_a_lease() -> None:
     from bunqueue_py import Deduplication
 
     with Harness() as h:
@@ -285,6 +285,8 @@ def test_a_cancelled_job_frees_its_concurrency_slot_and_its_key() -> None:
         worker.cancel(first)
         assert queue.deduplication.owner("k") is None
         h.run_until_idle()
+        assert ran == [1]
+        h.advance(seconds=30)
         assert ran == [1, 2]
         h.assert_completed(second)
 

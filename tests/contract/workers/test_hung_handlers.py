@@ -32,7 +32,7 @@ def hanging_worker(h, **options):
 def test_without_the_option_a_hung_handler_keeps_its_slot_and_one_error_says_so(h, caplog):
     queue = hanging_worker(h, concurrency=2)
     queue.add("hang", timeout=5, attempts=2, backoff=0)
-    h.advance(seconds=10.9)
+    h.advance(seconds=40.9)  # two timeouts, and the lease for which the retry waits
     assert STUCK not in caplog.text
     later = queue.add("quick")
     h.advance(minutes=2)

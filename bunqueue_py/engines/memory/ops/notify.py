@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
+from bunqueue_py.engines.memory.shard.overruns import Overrun, names_of
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
-from bunqueue_py.engines.memory.shard.records import Delivery
+from bunqueue_py.engines.memory.shard.records import Delivery, JobRecord
 from bunqueue_py.engines.memory.shard.shard import Shard
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.model.cancel import (
@@ -46,6 +47,20 @@ def cancel_reason(failure: Failure) -> str:
     """Returns the cancellation reason to report to a handler that is still running when its run is
     ended with `failure`."""
     return _REASONS.get(failure.reason, LOCK_LOST)
+
+
+def begin_overrun(record: JobRecord, reason: str, now: int) -> None:
+    """Called under the shard's lock before the job's run is ended for `reason`. A pulled job leaves
+    no overrun, because nobody would report its end."""
+    run = record.delivery
+    if reason not in (TIMEOUT, CANCELLED) or run is None or not isinstance(run.owner, Holder):
+        return
+    # A worker of another process reports its starts late.
+    if run.begun or run.owner.number is not None:
+        group = None if record.extras is None else record.extras.group
+        overrun = Overrun(names_of(record), group, now + (run.lease_ms or 0), run.process)
+        record.queue.watch_handlers()
+        record.queue.overruns.add(run.token, overrun)
 
 
 def interrupt(shard: Shard, delivery: Delivery | None, reason: str) -> None:

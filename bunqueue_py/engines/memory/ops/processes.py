@@ -7,6 +7,7 @@ from collections.abc import Callable, Container
 from functools import partial
 
 from bunqueue_py.engines.memory.ops.locking import NO_WAIT, transact
+from bunqueue_py.engines.memory.ops.overruns import end_overruns_of
 from bunqueue_py.engines.memory.ops.persistence.marks import mark
 from bunqueue_py.engines.memory.ops.requeue import requeue_run
 from bunqueue_py.engines.memory.ops.stall_detection import fail_lost_run
@@ -40,6 +41,7 @@ def end_runs_of_dead(state: State, process: int, why: str) -> None:
     """Ends the runs of a process that has died. They are lost, and their jobs keep their places."""
     failure = Failure(FailureReason.WORKER_LOST, why)
     change_runs_of(state, process, lambda run, now: fail_lost_run(state, run, failure, 0, now))
+    end_overruns_of(state, process)
 
 
 def requeue_runs_of_closed(state: State, process: int) -> None:

@@ -164,6 +164,11 @@ begin
   j.retired := _last(coalesce(j.retired, '[]') || jsonb_build_array(jsonb_build_array(j.token, lost, why)), 8);
   if j.state = 'active' then
     perform _note('ended', why || ' ' || j.token), _wake_sharing(j.queue, j.terms->>0);
+    if j.by_worker and why in ('timeout', 'cancelled') then
+      insert into overrun values (j.queue, j.token, j.id, j.grp, j.custom_id, j.terms->>0, _now() + j.lease_ms);
+      -- Claims that wait must learn when the overrun expires.
+      perform _note('ready', j.queue);
+    end if;
   end if;
   if j.extras ? 'steps' then
     j.extras := jsonb_set(j.extras, '{steps,1}', 'null');

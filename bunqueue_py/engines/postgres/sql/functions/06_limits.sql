@@ -19,21 +19,39 @@ returns table (priority int) language sql stable as $$
   ) others where state = 'delayed'
 $$;
 
--- Whether the pending job may not start yet, because a handler with its key is running.
-create or replace function _awaits_handler(job_id text, queue_name text, terms jsonb)
+-- The overruns that have not expired. Each counts against the concurrency limits of its queue and group.
+select _define_view('lasting_overrun', $$select * from overrun where until_ms > _now()$$);
+
+create or replace function _overruns_in(l lane) returns int language plpgsql stable as $$
+begin
+  return (select count(*) from lasting_overrun where queue = l.queue and l.name in ('', grp));
+end $$;
+
+create or replace function _next_overrun_end(queue_name text) returns bigint language plpgsql stable as $$
+begin
+  return (select min(until_ms) from lasting_overrun where queue = queue_name);
+end $$;
+
+-- Whether the pending job may not start yet, because a handler with its id, its custom id or its
+-- deduplication key is running.
+create or replace function _awaits_handler(job_id text, queue_name text, own_id text, terms jsonb)
 returns boolean language plpgsql stable as $$
 declare
   ids text[] := _sharing(queue_name, terms->>0);
 begin
   if job_id = any(ids) then
-    return exists (select from job where id = any(ids) and state::text = 'active');
+    if exists (select from job where id = any(ids) and state::text = 'active') then
+      return true;
+    end if;
   end if;
-  return false;
+  return exists (
+    select from lasting_overrun where queue = queue_name and (job = job_id or custom_id = own_id or key = terms->>0));
 end $$;
 
 -- The ready jobs that wait for no handler. The first test spares most jobs a function call.
 select _define_view('startable', $$
-select * from job where state <= 'prioritized' and (terms is null or not _awaits_handler(id, queue, terms))$$);
+select * from job where state <= 'prioritized' 
+  and (num_nonnulls(terms, custom_id, retired) = 0 or not _awaits_handler(id, queue, custom_id, terms))$$);
 
 create or replace function _active(queue_name text, lane_name text) returns int language plpgsql stable as $$
 begin
@@ -68,7 +86,8 @@ begin
   end if;
   return greatest(0, least(
     1000000,
-    case when coalesce(l.concurrency, usual) is not null then coalesce(l.concurrency, usual) - _active(l.queue, l.name) end,
+    case when coalesce(l.concurrency, usual) is not null
+      then coalesce(l.concurrency, usual) - _active(l.queue, l.name) - _overruns_in(l) end,
     case when _has_rate(l) then l.max_starts - _used(l) end));
 end $$;
 
@@ -123,11 +142,13 @@ begin
     group by 1 order by case when served then max(n) else min(n) end) ordered;
   lanes := _lane_rows(q.name, names);
   update lane l set (turn, opens_ms) = (
-    select case when is_free and _room(l, q.group_concurrency) > 0
-        then coalesce(case when not served then l.turn end, (turns->l.name)::bigint) end,
+    select case when is_free and has_room then coalesce(case when not served then l.turn end, (turns->l.name)::bigint) end,
       -- The run that the jobs wait for may end without seeing them, so look again in any case.
-      least(_opens(l), case when not is_free then _now() + 5000 end)
-    from (select exists (select from startable where queue = l.queue and grp = l.name) is_free offset 0) jobs
+      least(_opens(l), case when not is_free then _now() + 5000 end,
+        case when not (is_free and has_room) then _next_overrun_end(q.name) end)
+    from (
+      select exists (select from startable where queue = l.queue and grp = l.name) is_free,
+        _room(l, q.group_concurrency) > 0 has_room offset 0) jobs
     where not l.paused and exists (select from job where queue = l.queue and grp = l.name and state <= 'prioritized'))
   where ctid = any(lanes);
 end $$;

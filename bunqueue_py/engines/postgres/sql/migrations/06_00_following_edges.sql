@@ -14,3 +14,20 @@ create index replaced_key on replaced (queue, key);
 
 drop view if exists claimable;
 alter type candidate add attribute key text;
+
+-- Workers' runs that have timed out or were cancelled, and whose handlers may not have returned.
+create table overrun (
+  queue label,
+  token label,
+  job label not null,
+  grp label,
+  custom_id label,
+  key label,
+  until_ms bigint not null,
+  primary key (queue, token)
+);
+
+-- Whether a worker holds the current run, and not a caller of `pull`.
+drop view if exists shown;
+alter table job add column by_worker boolean;
+drop function if exists _claim_in_line;

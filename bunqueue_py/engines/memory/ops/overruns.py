@@ -1,0 +1,26 @@
+"""Ends overruns; see `shard/overruns.py`."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from bunqueue_py.engines.memory.ops.locking import DEFER, check_open, transact
+from bunqueue_py.engines.memory.state import State
+
+
+def end_overruns(state: State, queue_name: str, tokens: Sequence[str]) -> None:
+    queue = state.queues.get(queue_name)
+    if queue is None:
+        check_open(state)
+        return
+    transact(
+        state, queue.shard, lambda now: queue.wake(queue.end_overruns(tokens, now), now), DEFER
+    )
+
+
+def end_overruns_of(state: State, process: int) -> None:
+    """Ends the overruns of a connected process that has died."""
+    for queue in list(state.queues.values()):
+        overruns = queue.overruns.by_token.copy()
+        if tokens := [token for token, each in overruns.items() if each.process == process]:
+            end_overruns(state, queue.name, tokens)
