@@ -53,23 +53,27 @@ class Overruns:
         self.by_token[token] = _Overrun(job_id, arrives_ms, now + self._lease_ms)
 
     def report(self, now: int, *, is_last: bool = False) -> int | None:
-        """Reports the handlers that have returned. Returns when the next of the others is given
-        up, or `None` if there are none. `is_last`: the worker starts no more handlers."""
+        """Reports the handlers that have returned or are given up. Returns when the next of the
+        others is given up, or `None` if there are none. `is_last`: the worker starts no more
+        handlers."""
         if not self.by_token:
             return None
         overruns = self.by_token.copy()
         running = self._running_tokens()
-        returned = []
+        ended = []
         for token, overrun in overruns.items():
             if now >= overrun.until_ms:
                 if self.by_token.pop(token, None) and token in running:
                     self._log_given_up(overrun.job_id)
+                # The engine would wait longer if the handler has called `extend_lock`.
+                ended.append(token)
             elif token not in running and (is_last or now >= overrun.arrives_ms):
-                returned.append(token)
-        if returned:
-            with suppress(BunqueueError), fail_fast():  # The next call sends the tokens again.
-                self._send(returned)
-                for token in returned:
+                ended.append(token)
+        if ended:
+            # After an error, the next call sends the tokens again, unless they were given up.
+            with suppress(BunqueueError), fail_fast():
+                self._send(ended)
+                for token in ended:
                     self.by_token.pop(token, None)
         return min((each.until_ms for each in self.by_token.copy().values()), default=None)
 

@@ -82,6 +82,20 @@ def test_other_jobs_pass_a_retry_that_waits_for_its_handler(h):
     assert (first.refresh().state, other.refresh().state) == ("waiting", "completed")
 
 
+def test_an_extended_lock_does_not_lengthen_the_wait(h):
+    def handle(job):
+        job.extend_lock(3600)
+        return hang() if job.attempt == 1 else None
+
+    queue = h.queue("q")
+    job = queue.add("first", timeout=5, backoff=0)
+    h.worker(queue, handle, concurrency=2, lock_duration=20)
+    h.advance(seconds=24)
+    assert job.refresh().state == "waiting"
+    h.advance(seconds=2)
+    assert job.refresh().state == "completed"
+
+
 def test_the_wait_ends_when_max_hung_replaces_the_thread(h):
     queue = h.queue("q")
     job = queue.add("first", timeout=5, backoff=0)
