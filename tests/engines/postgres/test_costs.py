@@ -10,6 +10,7 @@ import pytest
 
 from bunqueue_py import (
     BulkAddError,
+    Deduplication,
     FlowNode,
     FlowProducer,
     JobSpec,
@@ -198,6 +199,24 @@ def test_a_bulk_add_counts_each_limited_group_once(manager, queue, address, sche
         query = "select pg_stat_get_xact_tuples_returned(%s::regclass)"
         (entries,) = connection.execute(query, [f"{schema}.job_group_ready"]).fetchone()
     assert entries <= len(specs)
+
+
+@pytest.mark.slow
+def test_a_claim_does_not_read_all_overruns_for_each_job(manager, queue, address, schema):
+    keyed = [JobSpec("job", deduplication=Deduplication(f"k{n}")) for n in range(50)]
+    queue.add_bulk(keyed + [JobSpec("job", custom_id=f"c{n}") for n in range(50)])
+    with psycopg.connect(address) as connection:
+        connection.execute(f"""
+            insert into {schema}.overrun
+            select queue, id, 'gone', null, custom_id, terms->>0, 1e15 from {schema}.job""")
+        connection.execute(
+            f"select {schema}.claim('q', 50, null, 't', 1000, 'w', false, true, 0, false)"
+        )
+        query = """
+            select sum(pg_stat_get_xact_tuples_returned(indexrelid)) from pg_index
+            where indrelid = %s::regclass"""
+        (entries,) = connection.execute(query, [f"{schema}.overrun"]).fetchone()
+    assert 100 <= entries <= 500
 
 
 @pytest.mark.slow

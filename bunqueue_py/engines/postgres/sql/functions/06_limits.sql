@@ -44,8 +44,11 @@ begin
       return true;
     end if;
   end if;
-  return exists (
-    select from lasting_overrun where queue = queue_name and (job = job_id or custom_id = own_id or key = terms->>0));
+  -- One search for each index, because a batch that hangs leaves an overrun for each of its jobs.
+  -- The `|| ''` keeps the planner from reading all overruns of the queue through the primary key.
+  return exists (select from lasting_overrun where job = job_id)
+    or exists (select from lasting_overrun where custom_id = own_id and queue || '' = queue_name)
+    or exists (select from lasting_overrun where key = terms->>0 and queue || '' = queue_name);
 end $$;
 
 -- The ready jobs that wait for no handler. The first test spares most jobs a function call.

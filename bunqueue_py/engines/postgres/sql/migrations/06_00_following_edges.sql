@@ -26,6 +26,9 @@ create table overrun (
   until_ms bigint not null,
   primary key (queue, token)
 );
+create index overrun_job on overrun (job);
+create index overrun_custom_id on overrun (custom_id) where custom_id is not null;
+create index overrun_key on overrun (key) where key is not null;
 
 -- Whether a worker holds the current run, and not a caller of `pull`.
 drop view if exists shown;
