@@ -27,7 +27,6 @@ from bunqueue_py import (
     Deduplication,
     FlowNode,
     FlowProducer,
-    JobCounts,
     JobSpec,
     ManagerConfig,
     PostgresStorage,
@@ -49,8 +48,9 @@ STURDY = {"attempts": 100, "backoff": 0.01}
 AT_ONCE, IN_A_GROUP, STARTS, WINDOW_S = 3, 1, 5, 0.1
 EVERY_S, REPEATS, BACKLOG = 0.25, 3, 100
 #: A job's valid sequences of events, by their first two letters: the job is pushed, may be
-#: unblocked, may have unsuccessful runs, and then completes, becomes a dead letter or is removed.
-LIFE = re.compile(r"pu (un )?((ac )?re |ac (st )?fa )*((ac )?co |(ac )?fa dl |re )")
+#: unblocked, may have unsuccessful runs, and then completes, becomes a dead letter, is cancelled
+#: by its replacement, or is removed.
+LIFE = re.compile(r"pu (un )?((ac )?re |ac (st )?fa )*((ac )?co |(ac )?fa dl |(ac (st )?)?ca |re )")
 
 
 # -- a process -------------------------------------------------------------------------------------
@@ -189,7 +189,7 @@ def run_rounds(rounds, seed, *, stops_server=True):
 
         def is_done():
             left = manager.counts()
-            return left == JobCounts(completed=left.completed, failed=left.failed)
+            return left.total == left.completed + left.failed + left.cancelled
 
         processes = [start() for _ in range(4)]
         for n in range(rounds):
@@ -240,6 +240,7 @@ def run_rounds(rounds, seed, *, stops_server=True):
     check_schedule(events, jobs, ticks)
     check_runs(book["ran"], events, results, exact=not stops_server)
     figures.update(jobs=totals.added, runs=len(book["ran"]), events=len(events), ticks=ticks)
+    figures.update(cancelled=types["cancelled"])
     return {**figures, "stalled": types["stalled"], "deadlocks": len(deadlocks)}
 
 
@@ -252,7 +253,7 @@ def check_events(events, jobs):
         assert event.sequence == numbers[event.queue], event
         if event.job_id and event.type not in ("duplicated", "cron_fired"):
             lives[event.job_id] += event.type[:2] + " "
-        if event.type in ("completed", "dlq_added"):
+        if event.type in ("completed", "dlq_added", "cancelled"):
             ended.add(event.job_id)
         elif event.type == "active" and (job := jobs.get(event.job_id)):
             assert ended >= {*job.depends_on, *job.children_ids}, job
@@ -260,6 +261,7 @@ def check_events(events, jobs):
         assert LIFE.fullmatch(life), (job_id, life)
     for job in jobs.values():
         assert job.id in ended, job
+        assert job.state != "cancelled" or "replaced" in job.error, (job, job.error)
         assert (job.state == "failed") == (job.name in ("doomed", "fail_parent")), (job, job.error)
         assert job.attempts_made <= job.stall_count + (job.name in ("flaky", "doomed")), job
 
@@ -319,7 +321,8 @@ def check_runs(ran, events, results, *, exact):
     assert all(job_of[token] == job_id for job_id, token in results.items())
     assert len(job_of) == len(ran), "one claim was run twice"
     if exact:
-        ends = Counter(e.job_id for e in events if e.type in ("completed", "failed", "released"))
+        kinds = "completed", "failed", "released", "cancelled"
+        ends = Counter(event.job_id for event in events if event.type in kinds)
         assert not Counter(job_of.values()) - ends
 
 
