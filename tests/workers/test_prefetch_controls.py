@@ -132,13 +132,12 @@ def test_the_running_job_is_not_taken_back(h):
     assert run_with_control(h, control)[1] == list(range(JOBS))
 
 
-def test_drain_removes_prefetched_jobs_only_after_a_pause(h):
+@pytest.mark.parametrize(
+    "remove", [lambda queue: queue.drain(), lambda queue: len(queue.clean(0, state="waiting"))]
+)
+def test_drain_and_clean_count_the_prefetched_jobs(h, remove):
     def control(queue, jobs):
-        assert queue.drain() == 0
-        assert queue.clean(0, state="waiting") == []
-        queue.pause()
-        assert queue.drain() == JOBS - 1
-        queue.resume()
+        assert remove(queue) == JOBS - 1
 
     assert run_with_control(h, control)[1] == [0]
 
@@ -209,16 +208,16 @@ def test_a_call_of_a_connected_process_applies_to_the_owners_workers(path):
             gate.open.set()
 
 
-def test_the_prefetched_jobs_of_a_connected_process_are_left_alone(path):
+def test_a_call_applies_to_the_workers_of_another_manager_in_its_process(path):
     gate = Gate()
     with two_managers(path) as (owned, connected):
         jobs = owned.add_bulk([("n", n) for n in range(JOBS)])
         with Worker(connected, gate, prefetch=JOBS):
             gate.await_begun()
-            owned.limits.cool_down(60)
             with pytest.raises(JobStateError):
-                jobs[3].remove()
-            assert owned.counts().active == JOBS
+                jobs[3].remove()  # The owner cannot tell whether the job has started.
+            owned.limits.cool_down(60)
+            assert owned.counts().active == 1
             gate.open.set()
 
 

@@ -57,8 +57,8 @@ def test_a_batch_waits_for_more_jobs_until_it_is_full(queue: Queue) -> None:
         calls.append(len(jobs))
 
     with Worker(queue, handler, batch=BatchOptions(3, max_wait=TIMEOUT)):
-        first = queue.add("n")
-        until(lambda: first.refresh().state == "active", "the batch has begun to fill")
+        queue.add("n")
+        threading.Event().wait(0.05)
         assert calls == []
         queue.add("n")
         queue.add("n").result(timeout=TIMEOUT)
@@ -92,6 +92,56 @@ def test_a_batch_that_returns_an_invalid_value_fails_permanently(
         until(lambda: queue.counts().failed == 2, "both have failed")
     assert calls == [2]
     assert {e.reason for e in queue.dlq.entries()} == {"unrecoverable"}
+
+
+def sorted_as_dict(jobs):
+    jobs.sort(key=lambda job: job.data)
+    return {job: ValueError("bad") if job.data == 1 else job.data for job in jobs if job.data != 2}
+
+
+def sorted_as_list(jobs):
+    jobs.sort(key=lambda job: job.data)
+    return [job.data for job in jobs]
+
+
+def popped_as_list(jobs):
+    return [jobs.pop(0).data for _ in range(len(jobs))]
+
+
+def run_batch(queue, handler, kind):
+    async def handle_async(jobs):
+        return handler(jobs)
+
+    jobs = queue.add_bulk([("n", n) for n in (3, 0, 2, 1)])
+    executor = "process" if kind == "process" else "thread"
+    chosen = handle_async if kind == "async" else handler
+    with Worker(queue, chosen, batch=BatchOptions(4), executor=executor):
+        queue.wait_until_empty(timeout=TIMEOUT)
+    return [job.refresh() for job in jobs]
+
+
+KINDS = pytest.mark.parametrize(
+    "kind", ["thread", "async", pytest.param("process", marks=pytest.mark.slow)]
+)
+
+
+@KINDS
+def test_a_dict_gives_each_job_its_own_outcome_and_fails_a_missing_job(queue, kind):
+    three, zero, missing, bad = run_batch(queue, sorted_as_dict, kind)
+    assert (three.result(), zero.result(), bad.error) == (3, 0, "ValueError: bad")
+    assert missing.state == "failed"
+    assert f"lacks job {missing.id}" in missing.error
+
+
+@KINDS
+def test_a_list_for_reordered_jobs_fails_the_batch_without_a_retry(queue, kind):
+    jobs = run_batch(queue, sorted_as_list, kind)
+    assert {(job.state, job.attempts_made) for job in jobs} == {("failed", 1)}
+    assert "has reordered its jobs, so only a dict" in jobs[0].error
+
+
+def test_a_handler_may_take_the_jobs_out_of_its_list(queue):
+    assert [job.result() for job in run_batch(queue, popped_as_list, "thread")] == [3, 0, 2, 1]
 
 
 def test_close_requeues_a_whole_batch_without_using_an_attempt(queue: Queue) -> None:

@@ -4,7 +4,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from bunqueue_py import JobSpec, ManagerConfig, PostgresStorage, Queue, QueueManager, Worker
+from bunqueue_py import Ack, JobSpec, ManagerConfig, PostgresStorage, Queue, QueueManager, Worker
 from bunqueue_py.reports.delayed_jobs import find_later
 from bunqueue_py.testing import VirtualClock
 from tests.support.waiting import until
@@ -127,6 +127,24 @@ def test_an_ignored_failure_does_not_read_the_edges_of_earlier_ones(opened, rows
         assert last.refresh().state == "waiting"
     query = "select idx_tup_read from pg_stat_user_indexes where indexrelid = %s::regclass"
     assert sql(query, [f"{schema}.edge_unmet"]).fetchone()[0] < 20 * MANY
+
+
+def test_paging_through_results_reads_each_edge_once(opened, rows_read):
+    with opened(background=False) as manager:
+        inputs = manager.push_batch("q", [("input", None)] * 300)
+        total = manager.push("total", depends_on=inputs)
+        manager.ack_batch([Ack(job, 1) for job in manager.pull_batch("q", 300)])
+    before = rows_read("edge")
+    with opened(background=False) as manager:
+        job = manager.get_job(total.id)
+        pages = [job.children_values(offset, 10) for offset in range(0, 300, 10)]
+        assert [job_id for page in pages for job_id in page] == [each.id for each in inputs]
+    assert rows_read("edge") - before < 5 * 300
+    with opened(background=False) as manager:
+        job = manager.get_job(total.id)
+        job.children_values(0, 2)
+        job.remove_dependency(inputs[0])
+        assert list(job.children_values(2, 1)) == [inputs[3].id]
 
 
 # -- after an ANALYZE of tables in which one key has most rows -------------------------------------

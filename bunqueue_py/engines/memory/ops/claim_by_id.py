@@ -4,15 +4,12 @@ from __future__ import annotations
 
 from bunqueue_py.engines.interface import ClaimSpec
 from bunqueue_py.engines.memory.ops.expiry import expire, is_expired
-from bunqueue_py.engines.memory.ops.finish import fail_permanently
-from bunqueue_py.engines.memory.ops.persistence.marks import mark
-from bunqueue_py.engines.memory.ops.start import start_run
+from bunqueue_py.engines.memory.ops.start import start_run, take_lost_job, withdraw_if_outdated
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.state import State
-from bunqueue_py.engines.rules.lost_jobs import needs_isolation, was_lost
+from bunqueue_py.engines.rules.lost_jobs import was_lost
 from bunqueue_py.job import Job
-from bunqueue_py.model.failure import REPLACED
-from bunqueue_py.model.job_record import PENDING, is_superseded, new_delivery
+from bunqueue_py.model.job_record import PENDING, new_delivery
 
 
 def start_by_id(state: State, queue: QueueState, claim: ClaimSpec, now: int) -> list[Job]:
@@ -27,9 +24,6 @@ def start_by_id(state: State, queue: QueueState, claim: ClaimSpec, now: int) -> 
     if is_expired(record, now):
         expire(state, queue, record, now)
         return []
-    if is_superseded(record):
-        fail_permanently(state, queue, record, REPLACED, now)
-        return []
     if queue.awaits_handler(record):
         return []
     group = None if record.extras is None else record.extras.group
@@ -37,11 +31,10 @@ def start_by_id(state: State, queue: QueueState, claim: ClaimSpec, now: int) -> 
         queue.ready.remove(record)
     elif not queue.ensure_groups().pop_out_of_turn(record):
         return []
-    if was_lost(record.extras):
-        queue.shard.has_lost_jobs = True
-        mark(queue, record)  # Store the lock even if the job waits to run alone.
+    if withdraw_if_outdated(state, record, group, now):
+        return []
     expires_ms = None if claim.lease_ms is None else now + claim.lease_ms
-    begun = not needs_isolation(record.extras)
+    begun = not was_lost(record.extras) or take_lost_job(queue, record, claim.holder)
     token = state.new_token()
     delivery = new_delivery(
         record, token, claim.holder, claim.lease_ms, expires_ms, begun, state.process

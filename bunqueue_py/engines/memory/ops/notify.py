@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
-from bunqueue_py.engines.memory.shard.overruns import Overrun, names_of
+from bunqueue_py.engines.memory.shard.overruns import OVERRUN_KIND, Overrun, names_of, overrun_key
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.records import Delivery, JobRecord
 from bunqueue_py.engines.memory.shard.shard import Shard
@@ -58,9 +58,14 @@ def begin_overrun(record: JobRecord, reason: str, now: int) -> None:
     # A worker of another process reports its starts late.
     if run.begun or run.owner.number is not None:
         group = None if record.extras is None else record.extras.group
-        overrun = Overrun(names_of(record), group, now + (run.lease_ms or 0), run.process)
-        record.queue.watch_handlers()
-        record.queue.overruns.add(run.token, overrun)
+        lease_ms = run.lease_ms or 0
+        overrun = Overrun(names_of(record), group, now + lease_ms, run.process)
+        queue = record.queue
+        queue.watch_handlers()
+        queue.overruns.add(run.token, overrun)
+        if run.process and queue.shard.dirty is not None:
+            body = [overrun.names, group, lease_ms, run.process]
+            queue.shard.dirty.mark_metadata(OVERRUN_KIND, overrun_key(queue.name, run.token), body)
 
 
 def interrupt(shard: Shard, delivery: Delivery | None, reason: str) -> None:

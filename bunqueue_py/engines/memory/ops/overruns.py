@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from bunqueue_py.engines.memory.ops.locking import DEFER, check_open, transact
+from bunqueue_py.engines.memory.ops.locking import NO_WAIT, check_open, transact
 from bunqueue_py.engines.memory.state import State
 
 
@@ -14,7 +14,7 @@ def end_overruns(state: State, queue_name: str, tokens: Sequence[str]) -> None:
         check_open(state)
         return
     transact(
-        state, queue.shard, lambda now: queue.wake(queue.end_overruns(tokens, now), now), DEFER
+        state, queue.shard, lambda now: queue.wake(queue.end_overruns(tokens, now), now), NO_WAIT
     )
 
 

@@ -3,7 +3,7 @@
 An overrun is a worker's run that has timed out or was cancelled, and whose handler may not have
 returned. It keeps its place in the concurrency limits, and no job with its id, custom id or
 deduplication key starts beside it. It lasts until the worker reports the handler's return, and at
-most for one more lease.
+most for one more lease. A file stores the overruns of connected processes, which outlast its owner.
 """
 
 from __future__ import annotations
@@ -14,6 +14,9 @@ from typing import NamedTuple
 from bunqueue_py.engines.memory.shard.records import JobRecord
 
 Name = tuple[str, str]
+
+OVERRUN_KIND = "overrun"
+"""The kind of the stored rows. Their body is [names, group, lease, process]."""
 
 
 class Overrun(NamedTuple):
@@ -28,6 +31,10 @@ def names_of(record: JobRecord) -> list[Name]:
     """The values that a job must not share with an overrun."""
     names = {"id": record.id, "custom id": record.custom_id, "key": record.unique_key}
     return [(kind, name) for kind, name in names.items() if name is not None]
+
+
+def overrun_key(queue: str, token: str) -> str:
+    return f"{queue}\0{token}"
 
 
 class Overruns:

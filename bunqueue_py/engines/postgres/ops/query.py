@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import json
+import threading
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple, cast
+
+from cachetools import TTLCache
 
 from bunqueue_py.engines.postgres.rows import jobs_from, record_of
 from bunqueue_py.engines.rules.errors import expired_dependency_error, expired_result_error
@@ -230,6 +233,27 @@ class _Dependency(NamedTuple):
     result: bytes | None
     code: int
     error: str
+    #: the edge's place in the order of all edges; 0 on an old schema
+    number: int = 0
+
+
+class PageEnds:
+    """Where the latest page of each job's results has ended, so that the next page need not count
+    the edges before it."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._ends: TTLCache[str, tuple[int, int]] = TTLCache(1024, ttl=10)
+
+    def note(self, job_id: str, offset: int, number: int) -> None:
+        with self._lock:
+            self._ends[job_id] = offset, number
+
+    def take(self, job_id: str, offset: int | None = None) -> int:
+        """Returns the number of the edge before `offset`, or 0 if that is not known. Forgets it."""
+        with self._lock:
+            end, number = self._ends.pop(job_id, (0, 0))
+        return number if end == offset else 0
 
 
 def _dependencies(
@@ -238,19 +262,27 @@ def _dependencies(
     results: bool = False,
     offset: int = 0,
     limit: int | None = None,
+    after_number: int = 0,
 ) -> Iterator[_Dependency]:
-    rows = engine.db.rows("list_dependencies", job_id, results, offset, limit)
+    values = (0, limit, after_number) if after_number else (offset, limit)
+    rows = engine.db.rows("list_dependencies", job_id, results, *values)
     for other, standing, data, fields in rows:
         status, child, error, *sent = json.loads(fields)
         code = sent[0] if sent else edge(FAIL, child=child) | _CODES_OF_OLD_SCHEMAS[status]
-        yield _Dependency(other.decode(), cast(Standing, standing.decode()), data, code, error)
+        yield _Dependency(
+            other.decode(), cast(Standing, standing.decode()), data, code, error, *sent[1:]
+        )
 
 
 def dependency_results(
     engine: PostgresEngine, job_id: str, offset: int, limit: int | None
 ) -> dict[str, Any]:
     results = {}
-    for other in _dependencies(engine, job_id, True, offset, limit):
+    after_number = engine.page_ends.take(job_id, offset)
+    page = list(_dependencies(engine, job_id, True, offset, limit, after_number))
+    if page and len(page) == limit:
+        engine.page_ends.note(job_id, offset + len(page), page[-1].number)
+    for other in page:
         if other.standing == "done":
             results[other.id] = decoded_result(engine, other.id, other.result)
         elif (other.standing, status_of(other.code)) == ("gone", MET):

@@ -42,6 +42,7 @@ from bunqueue_py.types import ANY, FailureReason, Outcome
 if TYPE_CHECKING:
     from bunqueue_py.engines.postgres.engine import PostgresEngine
 
+MAX_COUNT_PAUSE_MS = 50
 RESCAN_MS = 1_000
 """How often a claim scans from the head of the queue, where a job may have been committed late."""
 
@@ -78,6 +79,8 @@ class Runs:
         self._drained: LRUCache[str, bool] = LRUCache(1024)
         #: by queue: how many jobs the next claim may prefetch, if the last one had too much data
         self._prefetch_limits: LRUCache[str, int] = LRUCache(1024)
+        #: by queue: since when a worker has waited for more jobs than may start
+        self._filling_since_ms: dict[str, int] = {}
         self._claim_numbers = count(1)
         self._times = RunTimes()
         self._pulls = PullCounter()
@@ -90,6 +93,10 @@ class Runs:
         says in how many ms one may start, if that is known."""
         function = "claim" if claim.job_id is None else "claim_by_id"
         while True:
+            if claim.fill_ms:
+                is_due, wait_ms = self._check_batch(claim)
+                if not is_due:
+                    return [], wait_ms
             values, until = self.claim_values(claim)
             with self._engine.timed("pull"):
                 reply = self._engine.db.rows(function, *values, False, if_resent=(*values, True))
@@ -97,6 +104,26 @@ class Runs:
             # If every claimed job was unreadable or is gone, others may be ready behind them.
             if jobs or len(reply) == 1:
                 return jobs, wait_ms
+
+    def _check_batch(self, claim: ClaimSpec) -> tuple[bool, int | None]:
+        """Returns whether a batch is to be claimed now, and otherwise in how many ms to ask again;
+        see `ClaimSpec.fill_ms`."""
+        self._engine.check_open()
+        db = self._engine.db
+        began_ms = self._engine.context.now()
+        wanted, startable, wait_ms = db.repeatable("count_startable", claim.queue, claim.limit)
+        now = self._engine.context.now()
+        with self._lock:
+            since_ms = self._filling_since_ms.pop(claim.queue, now)
+            left_ms = since_ms + claim.fill_ms - now
+            if not 0 < startable < wanted or left_ms <= 0:
+                return startable > 0, wait_ms
+            self._filling_since_ms[claim.queue] = since_ms
+        # Each add asks for another count, so a large batch would keep the server busy.
+        pause_ms = min(left_ms, 4 * (now - began_ms), MAX_COUNT_PAUSE_MS)
+        threading.Event().wait(pause_ms / 1000)
+        left_ms -= pause_ms
+        return False, left_ms if wait_ms is None else min(left_ms, wait_ms)
 
     def is_drained(self, queue: str) -> bool:
         """Whether the last claim has found no job, so that the next would probably find none."""

@@ -126,6 +126,7 @@ class Claims:
             handle.number,
             not wanted.prefetch,
             wanted.job_id,
+            wanted.fill_ms,
         )
 
     def start_ack_and_claim(

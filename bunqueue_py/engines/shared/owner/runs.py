@@ -135,7 +135,14 @@ class PeerRuns:
             )
         prefetch = not claim.start_all
         wanted = ClaimSpec(
-            claim.queue, claim.limit, claim.lease_ms, holder, prefetch, claim.group, claim.job_id
+            claim.queue,
+            claim.limit,
+            claim.lease_ms,
+            holder,
+            prefetch,
+            claim.group,
+            claim.job_id,
+            claim.fill_ms,
         )
         unlisted = self._unlisted
         jobs = pull.take(self._state, wanted, waiter, claim.timeout_ms)

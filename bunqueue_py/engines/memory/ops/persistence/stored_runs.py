@@ -15,6 +15,8 @@ from bunqueue_py.engines.memory.ops.requeue import requeue_run
 from bunqueue_py.engines.memory.ops.stall_detection import fail_lost_run
 from bunqueue_py.engines.memory.ops.start import start_run
 from bunqueue_py.engines.memory.shard.deadlines import TIMEOUT
+from bunqueue_py.engines.memory.shard.overruns import Overrun
+from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.ready_queue import seq_of, unqueued_key
 from bunqueue_py.engines.memory.shard.records import Delivery, JobRecord
 from bunqueue_py.engines.memory.state import State
@@ -104,6 +106,33 @@ def _delivery_from(lock: RunLock, record: JobRecord, now: int, *, begun: bool) -
     delivery.beat_ms = now
     delivery.suspected_ms = None
     return delivery
+
+
+def read_overrun(body: Any, now: int) -> Overrun:
+    """Reads a stored overrun, and gives it a new lease: its worker knows when the old one ends, and
+    reports that. Raises `ValueError` and the like for a malformed row."""
+    names, group, lease_ms, process = body
+    pairs = [(str(kind), str(name)) for kind, name in names]
+    return Overrun(pairs, group and str(group), now + int(lease_ms), int(process))
+
+
+def settle_overruns(state: State, overruns: Iterable[tuple[QueueState, str, Overrun]]) -> None:
+    """Restores the overruns of living processes, and deletes the others. Each comes with its queue
+    and its token."""
+    is_alive = cache(state.processes.is_alive)
+
+    def settle(queue: QueueState, token: str, overrun: Overrun, now: int) -> None:
+        groups = queue.ensure_groups()
+        queue.overruns.add(token, overrun)
+        if not is_alive(overrun.process):
+            queue.end_overruns([token], now)
+            return
+        state.processes.absent.add(overrun.process)
+        if overrun.group in groups.by_name:
+            groups.update(groups.by_name[overrun.group], now)
+
+    for queue, token, overrun in overruns:
+        transact(state, queue.shard, partial(settle, queue, token, overrun), DEFER)
 
 
 def settle_runs(state: State, runs: Iterable[Delivery], *, clean: bool) -> int:

@@ -169,17 +169,18 @@ end $$;
 
 -- In each row, the tag is the dependency's `kind` from `_standing`, and the data is its result.
 -- With `with_results`, a dependency whose result was erased is 'gone', and unlinked ones are left out.
-create or replace function list_dependencies(job_id text, with_results boolean, skipped bigint, most bigint)
-returns setof sent_job language plpgsql stable as $$
+create or replace function list_dependencies(
+  job_id text, with_results boolean, skipped bigint, most bigint, after_number bigint default 0
+) returns setof sent_job language plpgsql stable as $$
 begin
   if not exists (select from job where id = job_id) then
     perform _find(job_id);
   end if;
   return query
   select other::text, case when ended.tag = 'erased' then 'gone' else seen.kind end, ended.data,
-    json_build_array(status, is_child, coalesce(seen.error, ''), _code(is_child, policy, status))::text
+    json_build_array(status, is_child, coalesce(seen.error, ''), _code(is_child, policy, status), number)::text
   from (
-    select * from listed_edge where job = job_id and (status <> 'unlinked' or not with_results)
+    select * from listed_edge where job = job_id and number > after_number and (status <> 'unlinked' or not with_results)
     order by number offset skipped limit most
   ) e cross join _standing(other) seen
   left join lateral (select tag, data from get_outcome(other) where with_results offset 0) ended on true;

@@ -1,0 +1,2 @@
+-- This function gains a parameter with a default.
+drop function if exists list_dependencies;
