@@ -84,7 +84,7 @@ def test_a_webhook_is_sent_for_the_result_of_a_new_class():
         evaluate("following.delay(Order(1))")
         with service():
             until(lambda: server.requests, "the webhook is sent")
-    assert b'"dataOmitted": true' in server.requests[0].body
+    assert b'"data": {' in server.requests[0].body
 
 
 def test_it_keeps_the_file_of_a_django_backend():

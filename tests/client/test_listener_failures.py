@@ -239,16 +239,16 @@ def test_stats_have_the_backlog_and_lost_events_of_each_listener(
                 queue.add("x", n)
             found = manager.stats().listeners
             names = [one.name.partition(" ")[0] for one in found.each]
-            assert names == ["events-1", "events", "iterator", "webhook-events"]
-            assert [(one.backlog, one.lost) for one in found.each] == [(5, 2)] * 3 + [(5, 9)]
-            assert (found.count, found.backlog, found.lost) == (4, 20, 15)
+            assert names == ["events-1", "events", "iterator"], "webhooks have no buffer"
+            assert [(one.backlog, one.lost) for one in found.each] == [(5, 2)] * 3
+            assert (found.count, found.backlog, found.lost) == (3, 15, 6)
             problems = manager.health().problems
-            assert len(problems) == 4, problems
+            assert len(problems) == 3, problems
             assert next(reader).type == "pushed"
         stop()
         gone = manager.stats().listeners
-        assert gone.count == 1
-        assert gone.lost == 15, "removing a listener must not lower the count of lost events"
+        assert gone.count == 0
+        assert gone.lost == 6, "removing a listener must not lower the count of lost events"
         for hook in manager.webhooks.list():
             manager.webhooks.disable(hook)
 

@@ -12,7 +12,7 @@ from hypothesis.stateful import invariant, rule
 from bunqueue_py.client.queue import queue_without_creating
 from tests.stateful.base import STATISTICS, Base, needs, seldom
 from tests.stateful.choices import QUEUES
-from tests.support.webhook_server import to
+from tests.support.webhook_server import SECRET, to
 
 KINDS = ("completed", "failed")
 
@@ -48,9 +48,9 @@ class CountRules(Base):
         STATISTICS[f"webhook {what}"] += 1
         hooks = self.manager.webhooks
         if what == "add" or not self.hooks:
-            hooks._resolve = to()
-            found = hooks.add("http://nobody.example/", "job.failed", queue="nobody", secret="s")
-            self.hooks[found] = True
+            hooks.resolve = to()
+            url = f"http://nobody.example/{len(self.hooks)}"
+            self.hooks[hooks.add(url, "job.failed", queue="nobody", secret=SECRET)] = True
         elif what == "remove":
             found, _ = self.hooks.popitem()
             assert hooks.remove(found)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from unittest.mock import patch
 
 import pytest
 
@@ -23,7 +24,8 @@ from bunqueue_py.model.failure import DISCARDED
 from bunqueue_py.model.selection import Scope
 from bunqueue_py.model.state_words import READY
 from tests.support.journal import never_committing, rows_after_kill
-from tests.support.webhook_server import HookServer
+from tests.support.waiting import until
+from tests.support.webhook_server import ANSWERS, HookServer
 
 NOTHING_TO_STORE = {
     # These operations only read or wait.
@@ -61,10 +63,15 @@ class World:
         self.parent, self.child = flow.job, flow.children[0].job
         q.schedulers.upsert("hourly", every=3600)
         Queue("limited", manager).limits.set_rate_limit(5, 60)
-        self.hook = self.add_webhook()
+        self.hook = manager.webhooks.add(self.url, "job.completed", queue="unused")
 
-    def add_webhook(self) -> str:
-        return self.m.webhooks.add(self.url, "job.completed", queue="unused")
+    def add_dead_delivery(self) -> None:
+        """Also disables the webhook, so that no sender changes the delivery after its retry."""
+        gone = patch.dict(ANSWERS, {"/ok": b"HTTP/1.1 410 Gone\r\n\r\n"})
+        with gone, patch("bunqueue_py.model.deliveries.GIVE_UP_MS", -1):
+            self.m.push("unused")
+            self.m.ack(self.m.pull("unused"))
+            until(lambda: self.m.webhooks.list()[0].dead, "the delivery is dead")
 
 
 ALIKE = [("a", None), ("a", None), ("a", "1"), ("a", None), ("b", None), ("a", None)]
@@ -142,13 +149,17 @@ CHANGES: dict[str, Step] = {
     "run_schedule_now": lambda w: w.q.schedulers.run_now("hourly"),
     "register_outbox": lambda w: w.engine.register_outbox(str(w.database)),
     "leave_deletion_to_adds": lambda w: w.engine.leave_deletion_to_adds(str(w.database)),
-    "webhooks.add": World.add_webhook,
+    "webhooks.add": lambda w: w.m.webhooks.add(w.url, "job.failed", queue="unused"),
+    "webhooks.retry": lambda w: w.m.webhooks.retry(w.hook),
     "webhooks.remove": lambda w: w.m.webhooks.remove(w.hook),
     "webhooks.disable": lambda w: w.m.webhooks.disable(w.hook),
     "webhooks.enable": lambda w: w.m.webhooks.enable(w.hook),
 }
 
-PREPARATIONS: dict[str, Step] = {"webhooks.enable": CHANGES["webhooks.disable"]}
+PREPARATIONS: dict[str, Step] = {
+    "webhooks.enable": CHANGES["webhooks.disable"],
+    "webhooks.retry": World.add_dead_delivery,
+}
 
 
 def test_every_operation_is_tested_here_or_stores_nothing() -> None:

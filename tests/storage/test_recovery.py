@@ -42,7 +42,7 @@ from tests.support.internals import claim_with_prefetch, memory_engine
 from tests.support.pulling import pulled
 from tests.support.sqlite_files import as_root, crash_copy, fork, mounted, neighbour, remount
 from tests.support.storage_check import check_storage
-from tests.support.webhook_server import URL, to
+from tests.support.webhook_server import SECRET, URL, to
 
 START = datetime(2030, 1, 1, tzinfo=timezone.utc)
 
@@ -849,8 +849,8 @@ def test_all_other_stored_state_survives_a_kill(tmp_path: Path) -> None:
     mail.groups["a"].set_concurrency(2)
     mail.groups["b"].pause()
     mail.schedulers.upsert("nightly", every=3600, job=JobSpec("report"))
-    manager.webhooks._resolve = to()
-    hook = manager.webhooks.add(URL, "job.failed", secret="hush")
+    manager.webhooks.resolve = to()
+    hook = manager.webhooks.add(URL, "job.failed", secret=SECRET)
     # This job leaves a tombstone: it is deleted on completion, while its dependent still waits for
     # another job.
     left = other.add("left", remove_on_complete=True)
@@ -883,7 +883,7 @@ def test_all_other_stored_state_survives_a_kill(tmp_path: Path) -> None:
         check_storage(manager, str(path))
         mail, other = Queue("mail", manager), Queue("other", manager)
         assert said_of(manager) == before
-        assert memory_engine(manager).state.webhooks.spec(hook).secret == "hush"
+        assert memory_engine(manager).state.webhooks.find(hook).hook.spec.secret == SECRET
         assert manager.wait_for(left.id, timeout=0) == {"n": 1}
         assert [e.text for e in other.logs(done.id).entries] == ["half"]
         assert manager.get_state(waits.id) == "waiting-children"

@@ -1,5 +1,6 @@
 """A local HTTP server whose path says how it answers, and which keeps all requests."""
 
+import json
 import shutil
 import socket
 import ssl
@@ -16,6 +17,9 @@ ANSWERS = {
     "/created": b"HTTP/1.1 201 Created\r\nContent-Length: 0\r\n\r\n",
     "/broken": b"HTTP/1.1 500 Oops\r\nContent-Length: 6\r\n\r\nsecret",
     "/missing": b"HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n",
+    "/hints": b"HTTP/1.1 103 Early Hints\r\nLink: </a>\r\n\r\n" * 2 + b"HTTP/1.1 204 Ok\r\n\r\n",
+    "/busy": b"HTTP/1.1 429 Busy\r\nretry-after: 900\r\nContent-Length: 0\r\n\r\n",
+    "/binary": b"\0\xff\r\n\r\n",
     "/nonsense": b"SMTP 220 hello\r\n\r\n",
 }
 
@@ -145,6 +149,43 @@ def _read(sock: socket.socket) -> Request | None:
 
 
 URL = "https://hook.example/"
+SECRET = "hush, only the two of us know"
+
+
+class Post(NamedTuple):
+    path: str
+    headers: dict[str, str]
+    body: dict[str, Any]
+    at_s: float
+
+    @property
+    def id(self) -> str:
+        return self.headers["webhook-id"]
+
+
+class FakeReceiver:
+    """Takes the place of the network. `answer(post)` returns the status, or the status and the
+    header `Retry-After`."""
+
+    def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
+        self.posts: list[Post] = []
+        self.answer: Any = lambda post: 200
+        monkeypatch.setattr("bunqueue_py.engines.runtime.http.post", self._post)
+        monkeypatch.setattr(
+            "bunqueue_py.engines.runtime.http.addresses_of", lambda *given: to()("", 0)
+        )
+
+    def answers(self, answer: Any) -> None:
+        self.answer = lambda post: answer
+
+    def job_ids(self) -> list[str]:
+        return [post.body["jobId"] for post in self.posts]
+
+    def _post(self, target: Any, body: bytes, headers: dict[str, str], **options: Any) -> Any:
+        at_s = int(headers["X-Webhook-Timestamp"]) / 1000
+        self.posts.append(post := Post(target.path, headers, json.loads(body), at_s))
+        answer = self.answer(post)
+        return answer if isinstance(answer, tuple) else (answer, None)
 
 
 def to(*addresses: str) -> Any:

@@ -7,12 +7,15 @@ import sqlite3
 from contextlib import closing
 from unittest.mock import patch
 
+import pytest
+
 from bunqueue_py import Job, StorageCorruptError
 from bunqueue_py.engines.interface import ClaimSpec
 from bunqueue_py.engines.memory.ops import start
 from bunqueue_py.engines.memory.ops.cleanup import delete_unused_queue
 from bunqueue_py.model.payloads import OnDisk
 from tests.support.internals import memory_engine
+from tests.support.webhook_server import URL, FakeReceiver
 from tests.threads.interrupted_jobs import cleaned_up
 from tests.threads.interruption import DAY, LEASE, Verb, World, scenario_with
 
@@ -110,3 +113,42 @@ def adding_of_a_webhook(world: World) -> Verb:
     # Nothing is delivered, because the event never occurs. The socket only reserves a port.
     port = world.closers.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1]
     return lambda: world.manager.webhooks.add(f"http://127.0.0.1:{port}/", "job.progress")
+
+
+def with_two_deliveries(world: World) -> tuple[FakeReceiver, str]:
+    """Afterwards, both events must still arrive, whatever the operation was."""
+    receiver = FakeReceiver(world.closers.enter_context(pytest.MonkeyPatch.context()))
+    hook = world.manager.webhooks.add(URL, "job.completed")
+    job_ids = {world.complete().id, world.complete("x" * 5000).id}
+
+    def aftermath() -> None:
+        receiver.answers(200)
+        for _ in range(2):
+            world.clock.advance(minutes=5)
+            world.manager.run_pending()
+        assert job_ids <= set(receiver.job_ids())
+        assert not any(hook.pending for hook in world.manager.webhooks.list())
+
+    world.aftermath = aftermath
+    return receiver, hook
+
+
+@scenario
+def sending_of_deliveries(world: World) -> Verb:
+    receiver, _ = with_two_deliveries(world)
+    receiver.answer = lambda post: 200 if len(post.body["data"]) < 10 else 500
+    return world.manager.backend.webhooks.step
+
+
+@scenario
+def completion_with_a_delivery(world: World) -> Verb:
+    with_two_deliveries(world)
+    job = world.hold()
+    return lambda: world.manager.ack(job)
+
+
+@scenario
+def replacing_of_a_webhook(world: World) -> Verb:
+    _, hook = with_two_deliveries(world)
+    world.manager.webhooks.add(URL, ["job.completed", "job.failed"])
+    return lambda: world.manager.webhooks.remove(hook)

@@ -16,7 +16,6 @@ from bunqueue_py.engines.memory.ops import locking
 from bunqueue_py.engines.memory.ops.queries import query
 from bunqueue_py.engines.memory.ops.workflows import dependents
 from bunqueue_py.engines.memory.registries.dependencies import Dependencies
-from bunqueue_py.engines.memory.webhooks import DeliveryQueue
 from bunqueue_py.workers.executors.acks import PendingAcks
 from bunqueue_py.workers.executors.async_calls import RunningCalls
 from bunqueue_py.workers.executors.base import Slot
@@ -111,11 +110,6 @@ def edges_below_a_job():
     return lambda: query.ids_below(state, "job"), changing_dict(edges)
 
 
-def held_back_webhooks():
-    outbox = DeliveryQueue(Mock(), None, None, None, threaded=False)
-    return lambda: len(outbox), changing_dict(outbox._held_back, deque())
-
-
 @pytest.mark.parametrize(
     "case",
     [
@@ -129,7 +123,6 @@ def held_back_webhooks():
         dependents_in_a_shard,
         edges_for_a_retry,
         edges_below_a_job,
-        held_back_webhooks,
     ],
 )
 def test_a_collection_can_be_read_while_another_thread_changes_it(case):

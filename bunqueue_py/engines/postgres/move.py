@@ -30,15 +30,18 @@ from bunqueue_py.engines.memory.shard.ready_queue import seq_of
 from bunqueue_py.engines.memory.shard.records import JobRecord
 from bunqueue_py.engines.memory.shard.unique_keys import policy_applies
 from bunqueue_py.engines.memory.state import State, build_state
+from bunqueue_py.engines.memory.webhooks import read_hooks
 from bunqueue_py.engines.postgres.connection import Address, Disconnected, ServerError
 from bunqueue_py.engines.postgres.database import BEGIN
 from bunqueue_py.engines.postgres.maintenance import ServerClock
 from bunqueue_py.engines.postgres.schema import prepare
 from bunqueue_py.engines.postgres.upgrade import SchemaConnection
+from bunqueue_py.engines.postgres.webhooks import arguments_to_add
 from bunqueue_py.engines.runtime.retention import KEEP_ALL, NamedRetention
 from bunqueue_py.errors import BunqueueError, StorageError, StorageLockedError
 from bunqueue_py.model.codec import extras_parts, options_text
-from bunqueue_py.model.job_record import extras_row, links_of
+from bunqueue_py.model.deliveries import Hook
+from bunqueue_py.model.job_record import FAILED, extras_row, links_of
 from bunqueue_py.model.limits import Limits
 from bunqueue_py.model.minute_counts import MINUTE_MS, unpacked
 from bunqueue_py.model.options import Options
@@ -46,7 +49,6 @@ from bunqueue_py.model.payloads import in_memory
 from bunqueue_py.model.rows import dedup_row
 from bunqueue_py.model.schedule import definition_body
 from bunqueue_py.model.settings import DlqSettings, StallSettings
-from bunqueue_py.model.webhooks import WEBHOOK_EVENTS
 from bunqueue_py.storage.base import Recovered
 from bunqueue_py.storage.outbox import DatabaseLocked, read_rows
 from bunqueue_py.storage.postgres import PostgresStorage
@@ -171,7 +173,8 @@ class _Copy:
         recover()
         for (job_id,) in connection.execute("SELECT id FROM jobs"):
             # recovery deletes a job whose last run was lost, if failed jobs are not kept
-            if job_id not in state.index and state.tombstones.get(job_id) is None:
+            is_known = job_id in state.index or job_id in state.webhooks.records
+            if not is_known and state.tombstones.get(job_id) is None:
                 raise StorageError(
                     f"nothing was moved: the row of job {shown(job_id)} in {shown(path)} is "
                     "damaged. Repair or delete it; verify() says what is wrong"
@@ -234,7 +237,7 @@ class _Target(SchemaConnection):
 def _send_all(target: _Target, state: State, file: _Copy) -> None:
     now = state.now()
     names = sorted(state.queues)
-    hooks = state.webhooks.views()
+    hooks = read_hooks(state)
     collision = target.call("begin_move", names, [hook.id for hook in hooks])
     if collision is not None:
         raise BunqueueError(
@@ -260,12 +263,8 @@ def _send_all(target: _Target, state: State, file: _Copy) -> None:
     }.items():
         target.send("move_rows", rows, table)
     target.send("move_minutes", _minutes(state, now))
-    for hook in hooks:
-        spec = state.webhooks.body(hook.id) or {}
-        del spec["enabled"]
-        interests = [(WEBHOOK_EVENTS[name], hook.queue or "") for name in hook.events]
-        target.call("add_webhook", hook.id, json.dumps(spec), interests)
-        target.call("enable_webhook", hook.id, hook.enabled)
+    target.send("move_webhooks", map(_webhook, hooks))
+    target.send("move_jobs", _deliveries(state))
     _check_counts(state, target.call("count_moved", names), now)
     # The queues' settings go last, since their workers must wait from here until the commit.
     target.send("move_queues", (_settings(state.queues[name], now) for name in names))
@@ -316,6 +315,22 @@ def _jobs(state: State, file: _Copy, blocks: list[int], now: int) -> Iterator[Ro
                 "result": None if record.result_size < 0 else _bytea(file.result_of(record.id)),
             }
         first += len(arrivals)
+
+
+def _webhook(hook: Hook) -> Row:
+    _, spec, interests = arguments_to_add(hook)
+    return vars(hook) | {"spec": spec, "interests": interests}
+
+
+def _deliveries(state: State) -> Iterator[Row]:
+    for number, record in enumerate(state.webhooks.records.values(), 1):
+        row = _job(record, record.run_at_ms)
+        row.update(seq=number, arrival=number, in_line=False)
+        if record.state == FAILED:
+            row["extras"]["letter"] = record.entered_ms, None, None, 0
+        elif record.attempts_made:
+            row["state"] = "delayed"
+        yield row
 
 
 def _job(record: JobRecord, now: int) -> Row:

@@ -45,7 +45,7 @@ def test_deliveries_do_not_each_read_the_certificates(url, cert, reads, monkeypa
         manager.webhooks.add(url, "job.pushed")
         manager.push_batch("mail", [("send", n) for n in range(30)])
         until(lambda: manager.webhooks.list()[0].delivered == 30, "all deliveries")
-    assert reads.call_count <= 8  # Each of four threads reads them, and a minute may end meanwhile.
+    assert reads.call_count <= 6  # Three threads may start at once, and a minute may end meanwhile.
 
 
 def test_the_certificates_are_read_again_after_a_minute(url, cert, reads, monkeypatch):

@@ -3,7 +3,6 @@
 import hashlib
 import hmac
 import json
-import logging
 import socket
 import threading
 from base64 import b64encode
@@ -13,16 +12,15 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from urllib3.connection import HTTPConnection
 
-from bunqueue_py import JobEvent, ManagerConfig, Queue, QueueManager, Worker
+from bunqueue_py import ManagerConfig, Queue, QueueManager, Worker
 from tests.support.checks import webhook_sender
 from tests.support.waiting import TIMEOUT, until
 from tests.support.webhook_server import ANSWERS, HookServer, https_server
 
 PRIVATE = ManagerConfig(allow_private_webhooks=True)
 SECRET = "only the two of us know"
-SHARE = 3
-"""Senders that one webhook may keep busy."""
 
 
 @pytest.fixture
@@ -33,8 +31,8 @@ def server() -> Iterator[HookServer]:
 
 @pytest.fixture
 def manager(monkeypatch: pytest.MonkeyPatch) -> Iterator[QueueManager]:
-    monkeypatch.setattr("bunqueue_py.engines.runtime.webhooks.FIRST_RETRY_MS", 1)
-    monkeypatch.setattr("bunqueue_py.engines.runtime.webhooks.TIMEOUT", TIMEOUT)
+    monkeypatch.setattr("bunqueue_py.model.deliveries.FIRST_PAUSE_MS", 1)
+    monkeypatch.setattr("bunqueue_py.engines.runtime.webhook_requests.TIMEOUT", TIMEOUT)
     with QueueManager(config=PRIVATE) as manager:
         yield manager
     assert not [t for t in threading.enumerate() if "webhook" in t.name], "webhook threads leaked"
@@ -88,7 +86,15 @@ def test_the_events_of_a_job_are_sent_signed_and_as_json(
     assert bodies[good.id, "job.completed"]["data"] == {"sent": True}
     assert bodies[bad.id, "job.failed"]["error"] == "ValueError: no"
     assert bodies[bad.id, "job.failed"]["data"]["terminal"] is True
-    assert set(bodies[good.id, "job.started"]) == {"event", "timestamp", "jobId", "queue"}
+    assert set(bodies[good.id, "job.started"]) == {
+        "event",
+        "timestamp",
+        "jobId",
+        "queue",
+        "name",
+        "group",
+        "customId",
+    }
     assert manager.webhooks.remove(hook)
 
 
@@ -102,93 +108,73 @@ def test_a_cancelled_job_is_sent_as_cancelled_and_not_as_failed(manager, server)
     assert [(body["event"], body["jobId"]) for body in bodies] == [("job.cancelled", job.id)]
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize(
-    ("path", "tries", "error"),
+    ("path", "error"),
     [
-        ("/ok", 1, None),
-        ("/created", 1, None),
-        ("/flaky", 3, None),
-        ("/endless", 1, None),
-        ("/broken", 3, "the answer was 500"),
-        ("/missing", 3, "the answer was 404"),
-        ("/redirect", 3, "the answer was 302"),
-        ("/nonsense", 3, "BadStatusLine"),
-        ("/close", 3, "RemoteDisconnected"),
-        ("/hang", 3, "Timeout"),
-        ("/drip", 3, "Timeout"),
+        ("/ok", None),
+        ("/created", None),
+        ("/hints", None),
+        ("/endless", None),
+        ("/broken", "the answer was 500"),
+        ("/missing", "the answer was 404"),
+        ("/redirect", "the answer was 302"),
+        ("/nonsense", "BadStatusLine"),
+        ("/binary", "BadStatusLine"),
+        ("/close", "RemoteDisconnected"),
+        pytest.param("/hang", "Timeout", marks=pytest.mark.slow),
+        pytest.param("/drip", "Timeout", marks=pytest.mark.slow),
     ],
 )
 def test_each_answer_of_a_server_is_handled_as_documented(
     manager: QueueManager,
     server: HookServer,
     path: str,
-    tries: int,
     error: str | None,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
+    monkeypatch.setattr("bunqueue_py.model.deliveries.FIRST_PAUSE_MS", 300_000)
     if error == "Timeout":
-        monkeypatch.setattr("bunqueue_py.engines.runtime.webhooks.TIMEOUT", 0.15)
+        monkeypatch.setattr("bunqueue_py.engines.runtime.webhook_requests.TIMEOUT", 0.15)
     manager.webhooks.add(server.url(path), "job.completed")
     run_one(manager)
 
     def ended() -> bool:
         (hook,) = manager.webhooks.list()
-        return hook.delivered + hook.failed == 1
+        return hook.delivered + hook.failures_in_a_row == 1
 
-    until(ended, "the end of the delivery")
+    until(ended, "the end of the try")
     (hook,) = manager.webhooks.list()
-    assert len(server.requests) == tries, "wrong number of tries, or a redirect was followed"
-    assert len({request.headers["x-webhook-id"] for request in server.requests}) == 1
-    assert (hook.delivered, hook.failed) == ((1, 0) if error is None else (0, 1))
+    until(lambda: len(server.requests) == 1, "one request, and no redirect is followed")
+    assert (hook.delivered, hook.pending) == ((1, 0) if error is None else (0, 1))
     if error is not None:
         assert error in str(hook.last_error)
         assert "secret" not in str(hook.last_error), "the error must not include the response"
 
 
-def test_a_webhook_that_fails_twenty_times_in_a_row_is_disabled_and_logged(
-    manager: QueueManager, server: HookServer, caplog: pytest.LogCaptureFixture
+def test_a_webhook_stays_enabled_through_an_outage_and_gets_every_event(
+    manager: QueueManager, server: HookServer, monkeypatch: pytest.MonkeyPatch, caplog
 ) -> None:
-    hook = manager.webhooks.add(server.url("/broken?token=hush"), "job.pushed", secret=SECRET)
-    reported: list[JobEvent] = []
-    manager.events.subscribe(reported.append, types="health")
-    with caplog.at_level(logging.INFO, "bunqueue_py"):
-        for n in range(20):
-            manager.push("q", n)
-        until(lambda: not manager.webhooks.list()[0].enabled, "it is disabled")
-        until(lambda: reported, "an event")
-    assert reported[0].reason == "webhook_disabled"
-    assert hook in str(reported[0].error)
-    assert any("is disabled" in record.getMessage() for record in caplog.records)
-    assert "disable_failing_webhooks=False" in caplog.text
-    assert "are failing" not in caplog.text
+    monkeypatch.setattr("bunqueue_py.model.deliveries.MAX_PAUSE_MS", 2)
+    monkeypatch.setitem(ANSWERS, "/restarts", ANSWERS["/broken"])
+    manager.webhooks.add(server.url("/restarts?token=hush"), "job.pushed", secret=SECRET)
+    job_ids = {manager.push("q", n).id for n in range(30)}
+    until(lambda: manager.webhooks.list()[0].failures_in_a_row >= 25, "many tries have failed")
+    ANSWERS["/restarts"] = ANSWERS["/ok"]
+    until(lambda: manager.webhooks.list()[0].delivered == 30, "all events arrive")
+    assert {json.loads(request.body)["jobId"] for request in server.requests} == job_ids
+    assert caplog.text.count("will be retried: the answer was 500") == 1
     assert SECRET not in caplog.text
     assert "hush" not in caplog.text
-    before = len(server.requests)
-    manager.push("q")
-    assert manager.webhooks.enable(hook)
-    assert manager.webhooks.list()[0].failures_in_a_row == 0
-    manager.push("q")
-    until(lambda: len(server.requests) == before + 3, "the request is repeated")
 
 
-def test_a_webhook_can_stay_enabled_through_an_outage_and_gets_every_later_event(
-    server: HookServer, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
-) -> None:
-    monkeypatch.setattr("bunqueue_py.engines.runtime.webhooks.FIRST_RETRY_MS", 1)
-    monkeypatch.setitem(ANSWERS, "/restarts", ANSWERS["/broken"])
-    config = ManagerConfig(allow_private_webhooks=True, disable_failing_webhooks=False)
-    with QueueManager(config=config) as manager:
-        manager.webhooks.add(server.url("/restarts"), "job.pushed")
-        for n in range(25):
-            manager.push("q", n)
-        until(lambda: manager.webhooks.list()[0].failures_in_a_row == 25, "all have failed")
-        server.requests.clear()
-        ANSWERS["/restarts"] = ANSWERS["/ok"]
-        later = {manager.push("q", n).id for n in range(5)}
-        until(lambda: manager.webhooks.list()[0].delivered == 5, "the later events arrive")
-    assert {json.loads(request.body)["jobId"] for request in server.requests} == later
-    assert caplog.text.count("are failing: the answer was 500") == 1
+def test_the_header_retry_after_is_read_from_the_response(server: HookServer, clock) -> None:
+    with QueueManager(config=PRIVATE, clock=clock, background=False) as manager:
+        manager.webhooks.add(server.url("/busy"), "job.pushed")
+        manager.push("q")
+        for seconds, requests in ((0, 1), (899, 1), (1, 2)):
+            clock.advance(seconds=seconds)
+            manager.run_pending()
+            assert len(server.requests) == requests
 
 
 def test_the_test_method_sends_one_request_and_returns_the_outcome(
@@ -218,7 +204,7 @@ def test_a_host_that_later_resolves_to_an_internal_address_is_not_contacted(
         return [(socket.AF_INET, socket.SOCK_STREAM, 6, "", (a, server.port)) for a in found]
 
     with QueueManager() as manager:
-        webhook_sender(manager)._resolve = resolve
+        webhook_sender(manager).resolve = resolve
         hook = manager.webhooks.add(f"http://rebind.example:{server.port}/ok", "job.pushed")
         for bad in ("127.0.0.1", "127.0.0.1", "::ffff:127.0.0.1"):
             result = manager.webhooks.test(hook)
@@ -237,7 +223,7 @@ def test_the_connection_uses_the_address_that_was_checked(
         asked.append((host, port))
         return [(socket.AF_INET, socket.SOCK_STREAM, 6, "", ("127.0.0.1", server.port))]
 
-    webhook_sender(manager)._resolve = resolve
+    webhook_sender(manager).resolve = resolve
     hook = manager.webhooks.add("http://no.such.name.example/ok", "job.pushed")
     assert manager.webhooks.test(hook).ok
     assert asked == [("no.such.name.example", 80)]
@@ -258,7 +244,7 @@ def test_the_next_address_of_a_host_is_tried_if_the_first_does_not_answer(
             waits.connect_ex(dead.getsockname())
         manager = stack.enter_context(QueueManager(config=PRIVATE))
         ports = [dead.getsockname()[1], server.port]
-        webhook_sender(manager)._resolve = lambda *given: [
+        webhook_sender(manager).resolve = lambda *given: [
             (socket.AF_INET, socket.SOCK_STREAM, 6, "", ("127.0.0.1", port)) for port in ports
         ]
         hook = manager.webhooks.add("http://two.example/ok", "job.pushed")
@@ -270,8 +256,8 @@ def test_the_next_address_of_a_host_is_tried_if_the_first_does_not_answer(
     ("secret", "key"),
     [
         (SECRET, SECRET.encode()),
-        ("whsec_" + b64encode(b"bytes \xff").decode(), b"bytes \xff"),
-        ("whsec_no base64", b"whsec_no base64"),
+        ("whsec_" + b64encode(b"bytes \xff" * 4).decode(), b"bytes \xff" * 4),
+        ("whsec_not in base64", b"whsec_not in base64"),
     ],
 )
 def test_requests_are_signed_as_standard_webhooks_requires(
@@ -290,41 +276,45 @@ def test_requests_are_signed_as_standard_webhooks_requires(
     assert len({request.headers["webhook-id"] for request in server.requests}) == 1
 
 
-def test_adding_a_webhook_that_repeats_an_enabled_one_logs_a_warning(
-    manager: QueueManager, server: HookServer, caplog: pytest.LogCaptureFixture
-) -> None:
-    url = server.url("/ok?token=hush")
-    first = manager.webhooks.add(url, "job.pushed", secret=SECRET)
-    manager.webhooks.add(url, "job.pushed", queue="mail", secret="with a \0")
-    manager.webhooks.add(url, "job.pushed", headers={"X-Tenant": "ann"})
-    manager.webhooks.add(url + "ed", "job.pushed")
-    manager.webhooks.disable(manager.webhooks.add(url, "job.failed"))
-    manager.webhooks.add(url, "job.failed")
-    assert "repeats" not in caplog.text
-    second = manager.webhooks.add(url, "job.pushed", secret="a new secret")
-    assert f"webhook {second} repeats webhook {first}" in caplog.text
-    manager.webhooks.add(url, "job.pushed")
-    assert (caplog.text.count("repeats"), len(manager.webhooks)) == (1, 8)
-    assert "hush" not in caplog.text
-
-
-def test_custom_headers_replace_the_default_ones_of_the_same_name(
-    manager: QueueManager, server: HookServer
-) -> None:
-    own = {"Webhook-Id": "billing", "user-agent": "shop/1"}
-    hook = manager.webhooks.add(server.url("/ok"), "job.pushed", headers=own)
+def test_the_user_agent_can_be_replaced(manager: QueueManager, server: HookServer) -> None:
+    hook = manager.webhooks.add(server.url("/ok"), "job.pushed", headers={"user-agent": "shop/1"})
     assert manager.webhooks.test(hook).ok
     (request,) = server.requests
-    assert request.headers["webhook-id"] == "billing"
     assert request.headers["user-agent"] == "shop/1"
     assert "webhook-signature" not in request.headers, "there is no secret"
+
+
+def test_a_hosts_trailing_dot_is_kept_for_the_lookup(manager, tmp_path, monkeypatch) -> None:
+    """Without the dot, the resolver could append a search domain, and find another host."""
+    asked = []
+    with https_server(tmp_path / "cert.pem") as server:
+        monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "cert.pem"))
+        address = (socket.AF_INET, socket.SOCK_STREAM, 6, "", ("127.0.0.1", server.port))
+        webhook_sender(manager).resolve = lambda host, *more: asked.append(host) or [address]
+        hook = manager.webhooks.add("https://hook.example./ok", "job.pushed")
+        assert manager.webhooks.test(hook).ok
+    assert asked == ["hook.example."]
+    assert server.requests[0].headers["host"] == "hook.example"
+
+
+def test_urllib3_cannot_make_a_connection_of_its_own(manager, server, monkeypatch) -> None:
+    request = HTTPConnection.request
+
+    def reconnect(connection, *arguments, **options):
+        connection.close()
+        request(connection, *arguments, **options)
+
+    monkeypatch.setattr(HTTPConnection, "request", reconnect)
+    result = manager.webhooks.test(manager.webhooks.add(server.url("/ok"), "job.pushed"))
+    assert "an address that was not checked" in result.error
+    assert server.requests == []
 
 
 def test_a_server_without_a_known_certificate_is_refused(
     manager: QueueManager, server: HookServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # This server never answers the handshake.
-    monkeypatch.setattr("bunqueue_py.engines.runtime.webhooks.TIMEOUT", 0.15)
+    monkeypatch.setattr("bunqueue_py.engines.runtime.webhook_requests.TIMEOUT", 0.15)
     hook = manager.webhooks.add(f"https://127.0.0.1:{server.port}/ok", "job.pushed")
     assert not manager.webhooks.test(hook).ok
 
@@ -335,7 +325,7 @@ def test_tls_is_checked_against_the_known_certificates(
     cert = tmp_path / "cert.pem"
     with https_server(cert) as server:
         address = (socket.AF_INET, socket.SOCK_STREAM, 6, "", ("127.0.0.1", server.port))
-        webhook_sender(manager)._resolve = lambda *given: [address]
+        webhook_sender(manager).resolve = lambda *given: [address]
         good = manager.webhooks.add(f"https://hook.example:{server.port}/ok", "job.pushed")
         other = manager.webhooks.add(f"https://other.example:{server.port}/ok", "job.pushed")
         refused = manager.webhooks.test(good)
@@ -347,17 +337,15 @@ def test_tls_is_checked_against_the_known_certificates(
         assert len(server.requests) == 1
 
 
-@pytest.mark.slow
-@pytest.mark.differs_on("postgres", "Webhooks", reason="deliveries wait in a table")
-def test_a_closing_manager_sends_pending_requests_and_abandons_hanging_ones(
-    server: HookServer, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_closing_manager_sends_its_last_events(server: HookServer) -> None:
     with QueueManager(config=PRIVATE) as manager:
         manager.webhooks.add(server.url("/ok"), "job.pushed")
-        for _ in range(5):
-            manager.push("q")
-    assert len(server.requests) == 5
-    monkeypatch.setattr("bunqueue_py.engines.runtime.webhooks.CLOSE_MS", 50)
+        manager.push_batch("q", [("job", n) for n in range(20)])
+    assert len(server.requests) == 20
+
+
+def test_a_closing_manager_abandons_a_hanging_request(server: HookServer, monkeypatch) -> None:
+    monkeypatch.setattr("bunqueue_py.engines.runtime.webhook_sender.CLOSE_S", 0.05)
     with QueueManager(config=PRIVATE) as manager:
         manager.webhooks.add(server.url("/hang"), "job.pushed")
         manager.push("q")
@@ -367,48 +355,28 @@ def test_a_closing_manager_sends_pending_requests_and_abandons_hanging_ones(
     until(lambda: not any("webhook" in t.name for t in threading.enumerate()), "its end")
 
 
-@pytest.mark.slow
-def test_a_hanging_webhook_does_not_block_the_others(
-    server: HookServer, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr("bunqueue_py.engines.runtime.webhooks.TIMEOUT", 30.0)
+def test_hanging_receivers_delay_no_other_receiver_and_no_job(server: HookServer) -> None:
     with QueueManager(config=PRIVATE) as manager:
-        manager.webhooks.add(server.url("/hang"), "job.pushed")
-        for n in range(8):
-            manager.push("q", n)
-        until(lambda: len(server.requests) == SHARE, "as many hang as may")
-        manager.webhooks.add(server.url("/ok"), "job.pushed")
-        for n in range(8):
-            manager.push("q", n)
-        until(lambda: len(server.to("/ok")) == 8, "the other hears all the same")
-        assert len(server.to("/hang")) == SHARE
-        assert manager.stats().memory["webhook_deliveries"] == 16 - SHARE
+        for number in range(40):
+            manager.webhooks.add(server.url(f"/hang?{number}"), "job.pushed", queue="slow")
+        manager.push_batch("slow", [("job", n) for n in range(8)])
+        until(lambda: len({request.path for request in server.requests}) == 40, "all hang")
+        manager.webhooks.add(server.url("/ok"), "job.completed")
+        for _ in range(8):
+            run_one(manager)
+        until(lambda: manager.webhooks.list()[-1].delivered == 8, "the other gets its events")
+        assert manager.stats().memory["webhook_deliveries"] == 320
         for hook in manager.webhooks.list():
             manager.webhooks.disable(hook)
         server.release.set()
-        until(
-            lambda: not manager.stats().memory["webhook_deliveries"],
-            "the pending requests are dropped",
-        )
-        senders = getattr(webhook_sender(manager), "_outbox", webhook_sender(manager))
-        until(lambda: not senders._busy, "nothing is counted as under way")
 
 
-@pytest.mark.slow
-@pytest.mark.differs_on("postgres", "Webhooks", reason="deliveries wait in a table")
-def test_requests_beyond_the_bound_are_dropped_and_counted(
-    server: HookServer, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
-) -> None:
-    monkeypatch.setattr("bunqueue_py.engines.memory.webhooks.MAX_DELIVERIES", 3)
-    monkeypatch.setattr("bunqueue_py.engines.runtime.webhooks.TIMEOUT", 0.5)
-    monkeypatch.setattr("bunqueue_py.engines.runtime.webhooks.CLOSE_MS", 50)
+def test_a_receiver_gets_three_requests_at_a_time(server: HookServer) -> None:
     with QueueManager(config=PRIVATE) as manager:
-        manager.webhooks.add(server.url("/hang"), "job.pushed")
-        for _ in range(20):
-            manager.push("q")
-        until(lambda: len(server.requests) == 3, "every sender that one webhook may have hangs")
-        until(lambda: webhook_sender(manager)._outbox.dropped, "the rest is dropped")
-        assert manager.counts("q").waiting == 20, "hanging webhooks must not block pushes"
+        slow = manager.webhooks.add(server.url("/hang"), "job.pushed")
+        manager.webhooks.add(server.url("/ok"), "job.pushed")
+        manager.push_batch("q", [("job", n) for n in range(8)])
+        until(lambda: len(server.to("/ok")) == 8 and len(server.to("/hang")) >= 3, "requests")
+        manager.webhooks.disable(slow)
         server.release.set()
-    assert "were dropped" in caplog.text
-    until(lambda: not any("webhook" in t.name for t in threading.enumerate()), "its end")
+    assert len(server.to("/hang")) == 3

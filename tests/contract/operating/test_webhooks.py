@@ -2,21 +2,37 @@
 
 import json
 import socket
+import sqlite3
 import sys
+import threading
 from collections.abc import Iterator
-from datetime import timedelta
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from dataclasses import dataclass
+from datetime import date, timedelta
+from enum import Enum
+from math import nan
 from pathlib import Path
 from typing import Any
 
 import pytest
 
-from bunqueue_py import ManagerClosedError, QueueManager, ValidationError
-from bunqueue_py.engines.runtime.webhooks import signature
-from bunqueue_py.model.webhooks import Target, is_public
+from bunqueue_py import (
+    FlowNode,
+    FlowProducer,
+    JsonSerializer,
+    ManagerClosedError,
+    ManagerConfig,
+    Queue,
+    QueueManager,
+    ValidationError,
+)
+from bunqueue_py.engines.runtime.webhook_requests import signature
+from bunqueue_py.model.webhooks import WEBHOOK_EVENTS, is_public
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import steps, webhook_sender
 from tests.support.internals import memory_engine
-from tests.support.webhook_server import URL, to
+from tests.support.webhook_server import SECRET, URL, FakeReceiver, to
 
 
 def numeric(host: str, port: int, family: int = 0, kind: int = 0) -> Any:
@@ -81,16 +97,16 @@ def test_internal_hosts_are_refused_in_every_spelling(manager: QueueManager, hos
 
 
 def test_a_host_name_with_one_internal_address_is_refused(manager: QueueManager) -> None:
-    webhook_sender(manager)._resolve = to("1.1.1.1", "10.0.0.1")
+    webhook_sender(manager).resolve = to("1.1.1.1", "10.0.0.1")
     with pytest.raises(ValidationError, match=r"resolves to 10\.0\.0\.1"):
         manager.webhooks.add("http://both.example/", "job.completed")
-    webhook_sender(manager)._resolve = to("1.1.1.1", "not an address")
+    webhook_sender(manager).resolve = to("1.1.1.1", "not an address")
     with pytest.raises(ValidationError, match="resolves to not an address"):
         manager.webhooks.add("http://odd.example/", "job.completed")
 
 
 def test_a_host_name_that_cannot_be_resolved_now_is_accepted(manager: QueueManager) -> None:
-    webhook_sender(manager)._resolve = to()
+    webhook_sender(manager).resolve = to()
     assert manager.webhooks.add("http://later.example/", "job.completed")
 
 
@@ -140,6 +156,11 @@ def test_anything_but_a_plain_http_url_is_refused(manager: QueueManager, url: An
         {"queue": "no spaces please"},
         {"secret": ""},
         {"secret": 7},
+        {"secret": "15 bytes, short"},
+        {"secret": "whsec_" + "QUJD" * 5},
+        {"headers": {"Webhook-Id": "shop"}},
+        {"headers": {"webhook-timestamp": "0"}},
+        {"headers": {"WEBHOOK-SIGNATURE": "v1,"}},
         {"secret": "\ud800"},
         {"secret": "x" * 2000},
         {"headers": {"Host": "evil"}},
@@ -169,7 +190,7 @@ def test_a_registered_webhook_does_not_show_its_secrets(manager: QueueManager) -
         URL,
         ["job.stalled", "job.completed", "job.stalled"],
         queue="mail",
-        secret="hush",
+        secret=SECRET,
         headers={"Authorization": "Bearer hush"},
     )
     (hook,) = manager.webhooks.list()
@@ -179,7 +200,7 @@ def test_a_registered_webhook_does_not_show_its_secrets(manager: QueueManager) -
     shown = (
         repr(hook)
         + repr(manager.webhooks)
-        + repr(memory_engine(manager).state.webhooks.spec(hook_id))
+        + repr(memory_engine(manager).state.webhooks.find(hook_id).hook)
     )
     assert "hush" not in shown
 
@@ -202,7 +223,12 @@ def test_enabling_and_disabling_return_whether_they_changed_anything(manager: Qu
     assert manager.webhooks.remove(hook)
     assert not manager.webhooks.remove(hook)
     assert not memory_engine(manager).state.events.any
-    for call in (manager.webhooks.enable, manager.webhooks.disable, manager.webhooks.test):
+    for call in (
+        manager.webhooks.enable,
+        manager.webhooks.disable,
+        manager.webhooks.test,
+        manager.webhooks.retry,
+    ):
         with pytest.raises(ValidationError, match="there is no webhook"):
             call(hook)
 
@@ -211,22 +237,20 @@ def test_webhooks_survive_restarts_with_their_secrets(tmp_path: Path) -> None:
     path = tmp_path / "jobs.db"
     clock = VirtualClock()
     with QueueManager(path, clock=clock, background=False) as manager:
-        a = manager.webhooks.add(URL, "job.failed", "mail", "hush", {"X-A": "b"})
+        a = manager.webhooks.add(URL, "job.failed", "mail", SECRET, {"X-A": "b"})
         b = manager.webhooks.add(URL, "job.pushed")
-        gone = manager.webhooks.add(URL, "job.pushed")
+        gone = manager.webhooks.add(URL, "job.started")
         manager.webhooks.disable(b)
         manager.webhooks.remove(gone)
         before = {hook.id: hook for hook in manager.webhooks.list()}
-        spec = memory_engine(manager).state.webhooks.spec(a)
+        spec = memory_engine(manager).state.webhooks.find(a).hook.spec
     with QueueManager(path, clock=clock, background=False) as manager:
         assert {hook.id: hook for hook in manager.webhooks.list()} == before
-        assert memory_engine(manager).state.webhooks.spec(a) == spec
+        assert memory_engine(manager).state.webhooks.find(a).hook.spec == spec
         assert set(memory_engine(manager).state.events.publishers) == {"failed"}
 
 
 def test_a_damaged_webhook_in_a_file_is_skipped(tmp_path: Path) -> None:
-    import sqlite3
-
     path = tmp_path / "jobs.db"
     with QueueManager(path, clock=VirtualClock(), background=False) as manager:
         kept = manager.webhooks.add(URL, "job.failed")
@@ -239,145 +263,159 @@ def test_a_damaged_webhook_in_a_file_is_skipped(tmp_path: Path) -> None:
         assert [hook.id for hook in manager.webhooks.list()] == [kept]
 
 
-def test_without_threads_run_pending_sends_the_requests(monkeypatch: pytest.MonkeyPatch) -> None:
-    clock = VirtualClock()
-    posted: list[Any] = []
-
-    def post(target: Any, body: bytes, headers: dict[str, str], **options: Any) -> int:
-        posted.append(json.loads(body))
-        return 200 if len(posted) > 2 else 503
-
-    monkeypatch.setattr("bunqueue_py.engines.runtime.http.post", post)
-    with QueueManager(clock=clock, background=False) as manager:
-        manager.webhooks.add(URL, "job.pushed", queue="mail")
-        manager.push("mail")
-        manager.push("other")
-        assert posted == []
-        manager.run_pending()
-        assert len(posted) == 1
-        memory = manager.stats().memory
-        assert (memory["webhooks"], memory["webhook_deliveries"]) == (1, 1)
-        manager.run_pending()
-        assert len(posted) == 1, "the second try is a second later"
-        clock.advance(seconds=1)
-        manager.run_pending()
-        assert len(posted) == 2
-        clock.advance(seconds=1)
-        manager.run_pending()
-        assert len(posted) == 2, "the third try is two seconds after the second"
-        clock.advance(seconds=1)
-        manager.run_pending()
-        assert [body["queue"] for body in posted] == ["mail"] * 3
-        assert manager.webhooks.list()[0].delivered == 1
+@pytest.fixture
+def receiver(monkeypatch: pytest.MonkeyPatch) -> FakeReceiver:
+    return FakeReceiver(monkeypatch)
 
 
-def test_a_result_that_is_too_long_or_not_json_is_left_out_of_the_request(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    from datetime import date
+def test_a_stored_webhook_keeps_its_short_secret_but_not_a_header_of_ours(tmp_path, receiver):
+    path = tmp_path / "jobs.db"
+    QueueManager(path, background=False).close()
+    stored = {"url": URL, "events": ["job.pushed"], "queue": None, "secret": "s"}
+    stored["headers"] = {"Webhook-Id": "shop"}
+    with closing(sqlite3.connect(path)) as connection, connection:
+        body = json.dumps(stored | {"enabled": True})
+        connection.execute("INSERT INTO rest VALUES ('webhook', 'old', ?)", (body,))
+    with QueueManager(path, background=False) as manager:
+        assert manager.webhooks.add(**stored) == "old"
+        manager.push("q")
+    (post,) = receiver.posts
+    assert "shop" not in post.headers.values()
+    assert "webhook-signature" in post.headers
 
-    posted: list[Any] = []
-    monkeypatch.setattr(
-        "bunqueue_py.engines.runtime.http.post", lambda t, body, h, **o: posted.append(body) or 200
-    )
-    with QueueManager(clock=VirtualClock(), background=False) as manager:
-        manager.webhooks.add(URL, "job.completed")
-        for result in (date(2030, 1, 2), {"x": b"\0"}, "x" * 300_000, {7: 1}, [float("nan")]):
-            manager.push("q")
-            job = manager.pull("q")
-            assert job is not None
-            manager.ack(job, result)
-            manager.run_pending()
-    first, second, third, keys, nan = (json.loads(body) for body in posted)
-    assert first["data"] == "2030-01-02"
-    assert "data" in second
-    assert third["dataOmitted"] is True
-    assert "data" not in third
-    assert keys["data"] == {"7": 1}
-    assert nan["dataOmitted"] is True
+
+def test_adding_the_same_webhook_again_returns_it_and_leaves_it_disabled(manager):
+    given = {"url": URL, "events": ["job.failed", "job.pushed"], "queue": "mail"}
+    given |= {"secret": SECRET + "\0", "headers": {"X-A": "1", "X-B": "2"}}
+    hook = manager.webhooks.add(**given)
+    manager.webhooks.disable(hook)
+    reordered = {"events": ["job.pushed", "job.failed"], "headers": {"x-b": "2", "X-A": "1"}}
+    assert manager.webhooks.add(**given | reordered) == hook
+    assert [each.enabled for each in manager.webhooks.list()] == [False]
+    others = {"url": URL + "b", "events": "job.failed", "queue": None, "secret": SECRET}
+    for name, value in (others | {"headers": {"X-A": "1", "X-B": "3"}}).items():
+        assert manager.webhooks.add(**given | {name: value}) != hook
+    assert len(manager.webhooks) == 6
+
+
+@pytest.mark.threads
+def test_threads_that_add_the_same_webhook_at_once_get_one(manager):
+    barrier = threading.Barrier(4)
+
+    def add(_):
+        barrier.wait()
+        return manager.webhooks.add(URL, "job.failed")
+
+    with ThreadPoolExecutor(4) as pool:
+        assert len(set(pool.map(add, range(4)))) == len(manager.webhooks) == 1
+
+
+def test_without_threads_run_pending_sends_the_requests(manager, receiver):
+    manager.webhooks.add(URL, "job.pushed", queue="mail")
+    job = manager.push("mail")
+    manager.push("other")
+    assert receiver.posts == []
+    manager.run_pending()
+    assert receiver.job_ids() == [job.id]
+    assert manager.webhooks.list()[0].delivered == 1
+
+
+def test_every_event_names_its_job_even_if_the_job_is_deleted_at_once(manager, receiver):
+    manager.webhooks.add(URL, WEBHOOK_EVENTS)
+    queue = Queue("orders", manager)
+    options = {"group": "ann", "custom_id": "17", "attempts": 1}
+    options |= {"remove_on_complete": True, "remove_on_fail": True}
+    queue.add("ship", **options)
+    job = manager.pull(queue)
+    job.update_progress(50)
+    manager.ack(job)
+    queue.add("ship", **options)
+    manager.fail(manager.pull(queue), "no")
+    queue.add("ship", **options).cancel()
+    manager.run_pending()
+    bodies = [post.body for post in receiver.posts]
+    expected = "pushed started progress completed pushed started failed pushed cancelled"
+    assert [body["event"] for body in bodies] == [f"job.{name}" for name in expected.split()]
+    assert {(b["name"], b["group"], b["customId"]) for b in bodies} == {("ship", "ann", "17")}
+
+
+def test_every_way_to_add_a_job_is_sent(manager, clock, receiver):
+    manager.webhooks.add(URL, "job.pushed")
+    queue = Queue("q", manager)
+    queue.add("plain").remove()
+    queue.add_bulk([("bulk", 1), ("bulk", 2)])
+    FlowProducer(manager).add(FlowNode("q", "parent", children=[FlowNode("other", "child")]))
+    queue.schedulers.upsert("timed", every=60)
+    clock.advance(seconds=60)
+    manager.run_pending()
+    names = sorted(post.body["name"] for post in receiver.posts)
+    assert names == ["bulk", "bulk", "child", "parent", "plain", "timed"]
+
+
+def sent_results(manager, receiver, *results):
+    manager.webhooks.add(URL, "job.completed")
+    for result in results:
+        manager.push("q")
+        manager.ack(manager.pull("q"), result)
+    manager.run_pending()
+    return [post.body.get("data", post.body.get("dataOmitted")) for post in receiver.posts]
+
+
+def test_a_result_that_is_too_long_or_not_json_is_left_out_of_the_request(manager, receiver):
+    results = date(2030, 1, 2), {7: 1}, "y" * 9_000, None, "x" * 300_000, "x" * 1_100_000, [nan]
+    sent = sent_results(manager, receiver, *results)
+    assert sent == ["2030-01-02", {"7": 1}, "y" * 9_000, None, True, True, True]
+    assert all("data" not in post.body for post in receiver.posts[3:])
+
+
+class Color(Enum):
+    RED = "red"
+
+
+@dataclass
+class Paint:
+    color: Color
+    made: date
+
+
+def test_a_typed_result_is_sent_as_json_without_its_excluded_fields(receiver):
+    pydantic = pytest.importorskip("pydantic")
+    fields = {"password": (str, ...), "digest": (str, pydantic.Field(exclude=True))}
+    account = pydantic.create_model("Account", **fields)
+    serializer = JsonSerializer()
+    for each in (account, Color, Paint):
+        serializer.register(each)
+    results = account(password="shown", digest="tulip"), [Paint(Color.RED, date(2030, 1, 2))]
+    with QueueManager(config=ManagerConfig(serializer=serializer), background=False) as manager:
+        sent = sent_results(manager, receiver, *results)
+    assert sent == [{"password": "shown"}, [{"color": "red", "made": "2030-01-02"}]]
 
 
 @pytest.mark.differs_on("postgres", "Clock", reason="the server has one clock")
 def test_retries_ignore_wall_clock_jumps_and_are_signed_with_their_own_time(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    clock = VirtualClock()
-    tries: list[dict[str, str]] = []
-
-    def post(target: Target, body: bytes, headers: dict[str, str], **options: Any) -> int:
-        stamp = str(clock.wall_ms())
-        tries.append({**headers, "now": stamp, "signed": signature("hush", stamp, body)})
-        return 503
-
-    monkeypatch.setattr("bunqueue_py.engines.runtime.http.post", post)
-    with QueueManager(clock=clock, background=False) as manager:
-        manager.webhooks.add(URL, "job.pushed", secret="hush")
-        manager.push("q")
-        manager.run_pending()
-        clock.set_wall_clock(clock.now + timedelta(days=3650))
-        manager.run_pending()
-        assert len(tries) == 1, "the jump of the wall clock caused a retry"
-        clock.advance(seconds=1)
-        manager.run_pending()
-        clock.set_wall_clock(clock.now - timedelta(days=7300))
-        clock.advance(seconds=2)
-        manager.run_pending()
-        assert len(tries) == 3
-        assert manager.webhooks.list()[0].failed == 1
-    for headers in tries:
-        assert headers["X-Webhook-Timestamp"] == headers["now"]
-        assert headers["X-Webhook-Signature"] == headers["signed"]
-    assert len({headers["now"] for headers in tries}) == 3
-    assert len({headers["X-Webhook-Id"] for headers in tries}) == 1
+    manager, clock, receiver
+):
+    receiver.answers(503)
+    manager.webhooks.add(URL, "job.pushed", secret=SECRET)
+    manager.push("q")
+    manager.run_pending()
+    clock.set_wall_clock(clock.now + timedelta(days=3650))
+    manager.run_pending()
+    assert len(receiver.posts) == 1, "the jump of the wall clock caused a retry"
+    clock.advance(seconds=2)
+    manager.run_pending()
+    assert receiver.posts[1].at_s == clock.wall_ms() / 1000
+    clock.set_wall_clock(clock.now - timedelta(days=7300))
+    clock.advance(seconds=4)
+    manager.run_pending()
+    assert len({post.at_s for post in receiver.posts}) == 3
+    assert len({post.id for post in receiver.posts}) == 1
+    for _, headers, body, _ in receiver.posts:
+        signed = signature(SECRET, headers["X-Webhook-Timestamp"], json.dumps(body).encode())
+        assert headers["X-Webhook-Signature"] == signed
 
 
-def test_pending_requests_of_a_disabled_or_removed_webhook_are_dropped(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    """Otherwise a webhook that always fails would occupy the sender threads for hours."""
-    posted: list[str] = []
-
-    def post(target: Target, *arguments: Any, **options: Any) -> int:
-        posted.append(target.path)
-        return 500
-
-    monkeypatch.setattr("bunqueue_py.engines.runtime.http.post", post)
-    clock = VirtualClock()
-    with QueueManager(clock=clock, background=False) as manager:
-        bad = manager.webhooks.add(f"{URL}bad", "job.pushed", queue="q")
-        for _ in range(25):
-            manager.push("q")
-        for _ in range(3):
-            manager.run_pending()
-            clock.advance(seconds=3)
-        (hook,) = manager.webhooks.list()
-        assert not hook.enabled
-        # The webhook is disabled after 20 failed deliveries, so the other five get no third try.
-        assert (hook.failed, len(posted)) == (20, 25 + 25 + 20)
-        manager.webhooks.remove(bad)
-        gone = manager.webhooks.add(f"{URL}gone", "job.pushed")
-        manager.push("q")
-        manager.webhooks.remove(gone)
-        manager.run_pending()
-        assert "/gone" not in posted
-
-
-@pytest.fixture
-def posted(monkeypatch: pytest.MonkeyPatch) -> list[tuple[str, str]]:
-    """The path and the queue of each request. All requests succeed."""
-    requests: list[tuple[str, str]] = []
-
-    def post(target: Target, body: bytes, headers: dict[str, str], **options: Any) -> int:
-        requests.append((target.path, json.loads(body)["queue"]))
-        return 200
-
-    monkeypatch.setattr("bunqueue_py.engines.runtime.http.post", post)
-    return requests
-
-
-def test_each_webhook_gets_its_own_events_while_others_come_and_go(
-    manager: QueueManager, posted: list[tuple[str, str]]
-) -> None:
+def test_each_webhook_gets_its_own_events_while_others_come_and_go(manager, receiver):
     manager.webhooks.remove(manager.webhooks.add(URL + "removed", "job.pushed"))
     manager.webhooks.add(URL + "mail", "job.pushed", queue="mail")
     manager.webhooks.add(URL + "all", "job.pushed")
@@ -386,27 +424,8 @@ def test_each_webhook_gets_its_own_events_while_others_come_and_go(
     manager.push("mail")
     manager.push("other")
     manager.run_pending()
-    assert sorted(posted) == [("/all", "mail"), ("/all", "other"), ("/mail", "mail")]
-
-
-@pytest.mark.differs_on("postgres", "Webhooks", reason="deliveries wait in a table")
-@pytest.mark.parametrize("closes", [False, True])
-def test_the_log_has_the_number_of_all_dropped_deliveries(
-    posted: list[tuple[str, str]],
-    monkeypatch: pytest.MonkeyPatch,
-    caplog: pytest.LogCaptureFixture,
-    closes: bool,
-) -> None:
-    monkeypatch.setattr("bunqueue_py.engines.memory.webhooks.MAX_DELIVERIES", 3)
-    with QueueManager(clock=VirtualClock(), background=False) as manager:
-        manager.webhooks.add(URL, "job.pushed")
-        for _ in range(20):
-            manager.push("q")
-        if not closes:
-            manager.run_pending()
-            assert "17 webhook deliveries were dropped in all" in caplog.text
-    assert len(posted) == 3
-    assert caplog.text.count("17 webhook deliveries were dropped in all") == 1
+    posted = sorted((post.path, post.body["queue"]) for post in receiver.posts)
+    assert posted == [("/all", "mail"), ("/all", "other"), ("/mail", "mail")]
 
 
 @pytest.mark.not_on("shared postgres", reason="it counts the steps of the memory engine")
@@ -442,8 +461,8 @@ def test_without_its_extra_adding_a_webhook_names_what_to_install(
     assert manager.webhooks.list() == []
 
 
-def test_a_removed_webhook_no_longer_counts_as_a_listener(manager: QueueManager) -> None:
-    webhook_sender(manager)._resolve = to()
+def test_a_webhook_does_not_count_as_a_listener(manager: QueueManager) -> None:
+    webhook_sender(manager).resolve = to()
     before = manager.stats().listeners.count
-    manager.webhooks.remove(manager.webhooks.add("https://hooks.example.com/", ["job.failed"]))
+    manager.webhooks.add("https://hooks.example.com/", ["job.failed"])
     assert manager.stats().listeners.count == before

@@ -98,6 +98,7 @@ def test_upgrade_changes_the_schema_and_no_job(run, old):
     # Cancelled jobs get a state of their own.
     state = "replace(state::text, 'cancelled', 'failed')"
     rows = f"select array_agg((id, {state}, run_at_ms)::text order by id) from bunqueue.job"
+    rows += " where not starts_with(id, '/')"  # The deliveries of webhooks become jobs.
     before = old(rows)
     stored = old("select to_json(s) from bunqueue.bunqueue_schema s")
     level = {"version": stored["version"], "revision": stored.get("revision", 0)}

@@ -38,6 +38,7 @@ from tests.support.faulty_disk import close_with_a_failing_disk
 from tests.support.internals import memory_engine
 from tests.support.sqlite_files import kill_with_a_journal
 from tests.support.waiting import until
+from tests.support.webhook_server import SECRET, URL, FakeReceiver
 
 pytestmark = pytest.mark.slow
 url, run = tools.url, tools.run
@@ -120,6 +121,38 @@ def test_a_file_written_by_a_release_can_be_moved(folder, name, tmp_path, storag
         assert sorted(map(program.ROWS.index, calls)) == STORIES[folder][name]["calls"]
     else:
         move_and_compare(path, storage, RELEASE.LATER)
+
+
+def test_undelivered_events_are_moved_with_their_webhook(path, storage, monkeypatch):
+    receiver, clock = FakeReceiver(monkeypatch), VirtualClock()
+    receiver.answers(500)
+    options = {"clock": clock, "background": False}
+    options["config"] = ManagerConfig(disable_failing_webhooks=False)
+    with QueueManager(path, **options) as manager:
+        hook = manager.webhooks.add(URL, "job.completed", secret=SECRET + "\0")
+        for result in ("tried", "dead", "untried" * 1000):
+            manager.push("q")
+            manager.ack(manager.pull("q"), result)
+        manager.run_pending()
+        clock.advance(days=4)
+        manager.run_pending()
+        before = manager.webhooks.list()
+    move(path, storage, clock)
+    receiver.answers(200)
+    with QueueManager(storage, **options) as manager:
+        assert (manager.webhooks.list(), manager.verify().problems) == (before, ())
+        assert manager.webhooks.retry(hook) == 1
+        clock.advance(minutes=5)
+        manager.push("q")
+        manager.ack(manager.pull("q"), "new")
+        manager.run_pending()
+    assert {post.body["data"] for post in receiver.posts[2:]} == {
+        "tried",
+        "dead",
+        "untried" * 1000,
+        "new",
+    }
+    assert len({post.id for post in receiver.posts}) == 4
 
 
 def test_jobs_keep_their_steps_and_continue_after_a_move(path, storage):

@@ -12,7 +12,7 @@ from bunqueue_py.engines.shared.owner.handlers import PeerChanges
 from bunqueue_py.testing import Harness, VirtualClock
 from tests.engines.shared import restart_trial
 from tests.engines.shared.programs import address_file, program
-from tests.support.internals import claim_with_prefetch
+from tests.support.internals import claim_with_prefetch, memory_engine
 from tests.support.waiting import TIMEOUT, until
 from tests.support.webhook_server import HookServer
 
@@ -125,23 +125,43 @@ def test_a_listener_hears_of_a_change_that_the_owner_is_making_when_it_closes(pa
     assert [event.job_id for event in heard] == [job.id]
 
 
-@pytest.mark.parametrize("calls_disable", [False, True])
-def test_refusals_of_a_private_address_disable_a_webhook_only_for_that_owner(path, calls_disable):
+@pytest.mark.threads
+def test_a_closing_owner_serves_the_others_while_it_waits_for_a_receiver(path, monkeypatch):
+    monkeypatch.setattr("bunqueue_py.engines.runtime.webhook_sender.CLOSE_S", TIMEOUT)
+    with (
+        HookServer() as receiver,
+        QueueManager(path, share=True, config=CONFIG) as owner,
+        QueueManager(path, share="join", config=CONFIG) as guest,
+        ThreadPoolExecutor() as pool,
+    ):
+        webhooks = memory_engine(owner).webhooks
+        guest.webhooks.add(receiver.url("/hang"), "job.pushed", queue="q")
+        guest.push("q")
+        until(lambda: receiver.requests, "the request")
+        closing = pool.submit(owner.close)
+        until(lambda: webhooks._is_closing, "the owner waits for the receiver")
+        guest.ack(guest.pull("q"))
+        assert not closing.done()
+        receiver.release.set()
+
+
+def test_an_owner_that_refuses_a_private_address_leaves_the_events_to_the_next(path):
     with HookServer() as receiver:
         with Harness(path, config=CONFIG) as h:
             h.manager.webhooks.add(receiver.url("/ok"), "job.pushed")
         clock = VirtualClock()
         with QueueManager(path, clock=clock, background=False) as script:
             script.push_batch("q", [("job", n) for n in range(25)])
-            for _ in range(4):
+            for _ in range(3):
                 script.run_pending()
-                clock.advance(seconds=2)
+                clock.advance(days=2)
             (hook,) = script.webhooks.list()
-            if calls_disable:
-                script.webhooks.disable(hook)
-        assert (hook.enabled, receiver.requests) == (False, [])
-        with Harness(path, config=CONFIG) as h:
-            assert [hook.enabled for hook in h.manager.webhooks.list()] == [not calls_disable]
+        assert (hook.enabled, hook.dead, receiver.requests) == (True, 1, [])
+        assert "not a public address" in hook.last_error
+        with QueueManager(path, clock=clock, background=False, config=CONFIG) as service:
+            clock.advance(minutes=5)
+            service.webhooks.retry(hook)
+        assert len(receiver.requests) == 25
 
 
 @pytest.mark.slow
@@ -215,7 +235,7 @@ def test_the_process_that_takes_over_reports_a_lost_run_to_its_listener_and_the_
 
 @pytest.mark.slow
 @pytest.mark.threads
-def test_a_start_after_all_processes_were_killed_sends_no_webhook(path):
+def test_a_start_after_all_processes_were_killed_reports_the_lost_runs_to_webhooks(path):
     consumer = """
         config = ManagerConfig(allow_private_webhooks=True)
         manager = QueueManager(path, share="join", config=config)
@@ -233,7 +253,7 @@ def test_a_start_after_all_processes_were_killed_sends_no_webhook(path):
             owner.kill()
         with QueueManager(path, share=True, config=CONFIG) as manager:
             assert manager.get_state(job_id) == "failed"
-    assert receiver.requests == []
+    assert [json.loads(request.body)["jobId"] for request in receiver.requests] == [job_id]
 
 
 @pytest.mark.slow

@@ -12,6 +12,7 @@ from bunqueue_py.engines.rules.errors import expired_dependency_error, expired_r
 from bunqueue_py.engines.runtime.context import decode
 from bunqueue_py.engines.values import DeadLetterStats, Found, GroupView, LimitsView
 from bunqueue_py.job import Job
+from bunqueue_py.model.deliveries import RESERVED
 from bunqueue_py.model.links import (
     FAIL,
     FAILED_CHILD,
@@ -131,7 +132,7 @@ def recent_flows(engine: PostgresEngine, limit: int, look_at: int) -> Found:
     rows = engine.db.rows("recent_dependents", look_at)
     jobs = {job.id: job for job in jobs_from(engine.context, rows)}
     roots = flow_roots(map(record_of, jobs.values()))
-    total = engine.db.value("select count(*) from $.job")
+    total = engine.db.value("select count(*) from $.job where not starts_with(id, $1)", RESERVED)
     return [jobs[root.id] for root in roots[:limit]], len(roots), min(total, look_at), total
 
 

@@ -40,5 +40,8 @@ class RemoteWebhooks(Webhooks):
     def disable(self, hook_id: str | Webhook) -> bool:
         return self._calls.once(Request(Webhooks.disable, hook_id))
 
+    def retry(self, hook_id: str | Webhook) -> int:
+        return self._calls.once(Request(Webhooks.retry, hook_id))
+
     def test(self, hook_id: str | Webhook) -> WebhookTest:
         return self._calls.repeatable(Request(Webhooks.test, hook_id))

@@ -19,7 +19,6 @@ from bunqueue_py._util.forwarded_logs import log_record_of_other_process
 from bunqueue_py._util.loggers import get_logger
 from bunqueue_py.clock import SystemIds, elapsed
 from bunqueue_py.config import ManagerConfig
-from bunqueue_py.engines.runtime.webhooks import as_json
 from bunqueue_py.engines.shared.keeper import messages
 from bunqueue_py.engines.shared.protocol import this_process
 from bunqueue_py.errors import StorageError
@@ -192,13 +191,12 @@ class Keeper:
         if isinstance(subject, messages.CallBackoff):
             backoff = Backoff("custom", fn=ByPath(subject.path))
             return backoff.wait_ms(subject.retry, subject.error, SystemIds().random) / 1000
+        from bunqueue_py.engines.runtime.webhook_requests import result_as_json
+
         try:
-            body = as_json(self._serializer.loads(subject.data))
-            return math.nan if body is None else json.loads(body)
+            return result_as_json(subject.data, self._serializer.loads)
         except Exception:  # The application's serializer may raise anything.
-            text = "a job's result could not be decoded for a webhook"
-            _log.error(text, exc_info=True)
-            return math.nan
+            return math.nan  # The keeper omits a result with NaN.
 
 
 def _start_process(path: str) -> Any:

@@ -17,6 +17,7 @@ from typing import IO, Any
 from bunqueue_py._util import stderr_handler
 from bunqueue_py._util.concurrency.threads import spawn
 from bunqueue_py.clock import SystemIds, elapsed
+from bunqueue_py.engines.rules.errors import closed_error
 from bunqueue_py.engines.shared.keeper import messages
 from bunqueue_py.model.timing import DEFAULT_BACKOFF
 
@@ -182,8 +183,10 @@ class ParentsSerializer:
         self.name = name
 
     def loads(self, data: bytes) -> Any:
-        # JSON cannot hold NaN, so without an answer the webhook says `dataOmitted`.
-        return self._parent.ask(messages.DecodeResult(data), math.nan)
+        value = self._parent.ask(messages.DecodeResult(data), None)
+        if self._parent.has_died():
+            raise closed_error()  # This leaves the delivery to the file's next owner.
+        return value
 
     def dumps(self, value: Any) -> bytes:
         raise NotImplementedError("a keeper encodes no values")

@@ -164,17 +164,12 @@ class Peer:
         handlers = {name: getattr(operations, name) for name in OPERATIONS}
         handlers |= {name: partial(getattr(MemoryEngine, name), engine) for name in ENGINE_CALLS}
         for name in Webhooks.__abstractmethods__:
-            handlers[name] = partial(self._call_webhooks, name)
+            handlers[name] = getattr(engine.webhooks, name)
         for part in self._changes, self._workers, self._runs, self.readers:
             for name, method in vars(type(part)).items():
                 if method in MESSAGES:
                     handlers[name] = getattr(part, name)
         return handlers
-
-    def _call_webhooks(self, name: str, *args: object) -> object:
-        """Calls a method of the engine's `webhooks`. Looks that attribute up on each call, because
-        the engine does not have it yet during a takeover."""
-        return getattr(self._engine.webhooks, name)(*args)
 
     def start(self) -> None:
         """Registers the process as connected, and begins to send notices. Without threads, the

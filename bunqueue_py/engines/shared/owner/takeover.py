@@ -29,7 +29,6 @@ class Takeover:
         self._state = state
         self._expected = expected
         self._lock = make_lock("takeover", LEAF)
-        self._has_survivor = False
         self._all_reconnected = threading.Event()
         #: set once no events are held
         self.events_released = threading.Event()
@@ -62,7 +61,6 @@ class Takeover:
     def note_reconnected(self) -> None:
         """Notes that one more process has resent its calls, and registered its listeners."""
         with self._lock:
-            self._has_survivor = True
             self._expected -= 1
             if self._expected <= 0:
                 self._all_reconnected.set()
@@ -74,7 +72,3 @@ class Takeover:
     def wait(self) -> None:
         """Waits for the other processes. The caller then opens the engine."""
         wait_for_event(self._all_reconnected, RECONNECT_S)
-        if not self._has_survivor:
-            # All processes have ended, so this is an ordinary start after a kill. Its lost runs get
-            # no webhooks, because the opener may be a script that lacks the settings to send them.
-            self._release_events()

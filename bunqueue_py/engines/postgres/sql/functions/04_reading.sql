@@ -212,6 +212,9 @@ create or replace function find_problems() returns text[] language sql stable as
     select 'the deduplication key %L outlasts its job', key from unique_key
     where not held and (_standing(job)).kind <> 'live' and (queue, key) not in (table left_key)
     union all
+    select 'webhook %s has the wrong count of its deliveries', id from webhook w where (undelivered, dead) <> (
+      select count(*), count(*) filter (where state = 'failed') from listed where queue = _delivery_queue(w.id))
+    union all
     select distinct 'deleted job %s has left rows behind', job
     from (select job from edge union select job from log_line union select job from step) rest where (_standing(job)).deleted
   ) problems (problem, subject) limit 100)

@@ -497,8 +497,10 @@ begin
     job_id, job_name, payload, queue_name, _pending_state(level, false), level, _rank(level, '{}'), now, n, n, now, now, now,
     steps, level = 0, settings, '{}');
   if heard then
-    insert into new_event (type, queue, job, at_ms, details)
-    values ('pushed', queue_name, job_id, now, jsonb_build_object('state', _pending_state(level, false)));
+    insert into new_event (type, queue, job, at_ms, details, labels)
+    values (
+      'pushed', queue_name, job_id, now, jsonb_build_object('state', _pending_state(level, false)),
+      jsonb_build_array(job_name, null, null));
   end if;
   -- A queue's name has no character that JSON would escape, so `concat` is safe.
   return concat('[', now, ',[["ready","', queue_name, '"]',

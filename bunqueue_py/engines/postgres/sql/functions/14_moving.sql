@@ -58,6 +58,16 @@ begin
   ) using given;
 end $$;
 
+create or replace function move_webhooks(given json) returns void language sql as $$
+  insert into webhook (
+    id, spec, interests, enabled, undelivered, dead, delivered, failed, lost, in_a_row, last_error, failing_since_ms,
+    paused_until_ms, asked_until_ms, lost_ms)
+  select id, (spec#>>'{}')::json, interests, enabled, undelivered, dead, delivered, failed, lost, in_a_row, last_error,
+    failing_since_ms, paused_until_ms, asked_until_ms, lost_ms
+  from json_populate_recordset(null::webhook, given);
+  select _set_interests(id, interests) from json_populate_recordset(null::webhook, given) where enabled;
+$$;
+
 create or replace function move_minutes(given json) returns void language sql as $$
   insert into minute_count as m select * from json_populate_recordset(null::minute_count, given)
   on conflict (queue, at_ms) do update set completed = m.completed + excluded.completed, failed = m.failed + excluded.failed

@@ -1,0 +1,227 @@
+-- Webhooks. A delivery is a job of its webhook's queue; see `model/deliveries.py`. That queue has no
+-- row in the table `queue`, and its jobs have no deadline, so no other function meets them. An untried
+-- delivery is 'waiting', and one that has failed stays 'delayed' even when it is due.
+-- Whoever changes a delivery first locks the row of its webhook.
+
+create or replace function _delivery_queue(hook_id text) returns text language sql immutable as $$
+  select '/webhooks/' || hook_id
+$$;
+
+-- The data of a delivery's job, as `StoredEvent.pack` makes it.
+create or replace function _delivery_data(e event) returns bytea language sql stable as $$
+  select convert_to(jsonb_build_array(
+    e.type, e.queue, e.job, e.at_ms, e.labels,
+    case when octet_length(e.result) > 1048576 then '{"is_result_omitted": true}' else e.details end
+  )::text || chr(10), 'UTF8') || case when octet_length(e.result) <= 1048576 then e.result else '' end
+$$;
+
+-- Counts deliveries that the webhook has just got. Beyond its limit, deletes its oldest dead letters,
+-- and then the newest of the others.
+create or replace function _count_deliveries(hook_id text, added int, added_dead int) returns void language plpgsql as $$
+declare
+  excess int;
+  dead_ids text[];
+begin
+  update webhook set undelivered = undelivered + added, dead = dead + added_dead where id = hook_id
+  returning undelivered - 100000 into excess;
+  if excess > 0 then
+    dead_ids := array(
+      select id from listed where queue = _delivery_queue(hook_id) and state = 'failed'
+      order by entered_ms, arrival limit excess);
+    delete from job where id = any(dead_ids || array(
+      select id::text from listed where queue = _delivery_queue(hook_id) and state = 'waiting'
+      order by entered_ms desc, arrival desc limit excess - cardinality(dead_ids)));
+    update webhook set
+      undelivered = undelivered - excess, dead = dead - cardinality(dead_ids), lost = lost + excess, lost_ms = _now()
+    where id = hook_id;
+  end if;
+  perform _note('deliveries', ''::text);
+end $$;
+
+-- Adds the deliveries of the events after the id `base`. The caller holds the lock `counters`.
+create or replace function _add_deliveries(base bigint) returns void language plpgsql as $$
+declare
+  w record;
+  now bigint := _now();
+  added int;
+begin
+  for w in select id, interests, undelivered from webhook where enabled order by number loop
+    insert into job (
+      id, queue, name, state, priority, rank, place, seq, arrival, entered_ms, created_ms, run_at_ms,
+      max_timeline, options, extras, data)
+    select '/' || gen_random_uuid(), _delivery_queue(w.id), (e).type, 'waiting', 0, 1, now, (e).id, (e).id, now,
+      (e).at_ms, now, 0, '{}', '{}', _delivery_data(e)
+    from (
+      select e, row_number() over (order by id) n from event e
+      where id > base and exists (
+        select from jsonb_array_elements(w.interests) pair where pair->>0 = e.type and pair->>1 in (e.queue, ''))
+    ) wanted where (e).type <> 'progress' or w.undelivered + n <= 1000;
+    get diagnostics added = row_count;
+    if added > 0 then
+      perform _count_deliveries(w.id, added, 0);
+    end if;
+  end loop;
+end $$;
+
+-- Returns the id of the new webhook, or of an equal one that another process has just added.
+create or replace function add_webhook(hook_id text, new_spec json, wanted jsonb) returns text language plpgsql as $$
+declare
+  existing text;
+begin
+  perform pg_advisory_xact_lock(_lock_id('counters', ''));
+  select id into existing from webhook where spec::text = new_spec::text order by number limit 1;
+  if not found then
+    insert into webhook (id, spec, interests) values (hook_id, new_spec, wanted);
+    perform _set_interests(hook_id, wanted);
+  end if;
+  return coalesce(existing, hook_id);
+end $$;
+
+-- Enables or disables a webhook, and ends its back-off. Returns whether its state has changed.
+create or replace function enable_webhook(hook_id text, enable boolean) returns boolean language plpgsql as $$
+declare
+  w webhook;
+begin
+  select * into w from webhook where id = hook_id for update;
+  update webhook set enabled = enable, in_a_row = 0, failing_since_ms = null, paused_until_ms = 0, asked_until_ms = 0
+  where id = hook_id;
+  perform _set_interests(hook_id, case when enable then w.interests end);
+  return w.enabled <> enable;
+end $$;
+
+-- Removes a webhook. Each delivery passes to the first of the `heirs` that subscribes to its event.
+create or replace function remove_webhook(hook_id text, heirs jsonb) returns boolean language plpgsql as $$
+declare
+  heir webhook;
+  heir_id text;
+  passed record;
+begin
+  -- Without this lock, `number_events` could add deliveries after the last statement below.
+  perform pg_advisory_xact_lock(_lock_id('counters', ''));
+  delete from webhook where id = hook_id;
+  if not found then
+    return false;
+  end if;
+  perform _set_interests(hook_id, null);
+  foreach heir_id in array _texts(heirs) loop
+    select * into heir from webhook where id = heir_id for update;
+    continue when not found;
+    with changed as (
+      update job set queue = _delivery_queue(heir_id), attempts_made = 0, token = null,
+        state = case when state = 'failed' then state else 'waiting' end
+      where queue = _delivery_queue(hook_id) and arrival > 0 and jsonb_path_query_array(heir.interests, '$[*][0]') ? name
+      returning state)
+    select count(*)::int total, (count(*) filter (where state = 'failed'))::int dead into passed from changed;
+    perform _count_deliveries(heir_id, passed.total, passed.dead);
+  end loop;
+  delete from job where queue = _delivery_queue(hook_id) and arrival > 0;
+  return true;
+end $$;
+
+-- Makes the webhook's dead letters pending, and returns how many there were.
+create or replace function retry_deliveries(hook_id text) returns int language plpgsql as $$
+declare
+  retried int;
+begin
+  update webhook set dead = 0 where id = hook_id;
+  update job set state = 'delayed', run_at_ms = _now(), place = _now(), attempts_made = 1, extras = '{}'
+  where queue = _delivery_queue(hook_id) and state = 'failed' and arrival > 0;
+  get diagnostics retried = row_count;
+  return retried;
+end $$;
+
+-- Whether a claimed delivery may be claimed again: its lease has expired, or its sender's session has
+-- been silent for ten seconds. A token begins with the id of its session.
+create or replace function _is_delivery_lost(claimed_ms bigint, claim_token text) returns boolean language sql stable as $$
+  select claimed_ms <= _now() - 60000 or claimed_ms <= _now() - 10000 and not exists (
+    select from session where id = split_part(claim_token, '.', 1) and seen_ms > _now() - 10000)
+$$;
+
+-- The webhook's next delivery, when it is due, and the number of open requests. `job_id` is null if
+-- there is no delivery, or no room for another request.
+create or replace function _next_delivery(w webhook, per_webhook int, out job_id text, out due bigint, out requests int)
+language plpgsql as $$
+declare
+  queue_name text := _delivery_queue(w.id);
+begin
+  select count(*) filter (where not is_lost), min(id) filter (where is_lost) into requests, job_id
+  from listed, _is_delivery_lost(beat_ms, token) is_lost where queue = queue_name and state = 'active';
+  if requests >= (case when w.in_a_row > 0 then 1 else per_webhook end) then
+    job_id := null;
+    return;
+  end if;
+  if job_id is null then
+    select id, least(entered_ms, _now()) into job_id, due from listed
+    where queue = queue_name and state = 'waiting' order by entered_ms, arrival limit 1;
+  end if;
+  if job_id is null then
+    select id, run_at_ms into job_id, due from job
+    where queue = queue_name and state = 'delayed' order by run_at_ms, seq limit 1;
+  end if;
+  due := greatest(due, w.paused_until_ms, w.asked_until_ms);
+end $$;
+
+-- See `Deliveries.claim`. Returns [id, webhook, tries, time of the event, data], or a time, or null.
+create or replace function claim_delivery(claim_token text, per_webhook int) returns jsonb language plpgsql as $$
+declare
+  w webhook;
+  best record;
+  j job;
+begin
+  perform _commit_lazily();
+  select hook.id, n.due into best from webhook hook, _next_delivery(hook, per_webhook) n
+  where hook.enabled and hook.undelivered > hook.dead and n.job_id is not null
+  order by greatest(n.due, _now()), n.requests, n.due, hook.number limit 1;
+  if not found or best.due > _now() then
+    return to_jsonb(best.due);
+  end if;
+  select * into w from webhook where id = best.id and enabled for update;
+  -- Another sender may have been faster, so look again under the lock.
+  update job set state = 'active', token = claim_token, beat_ms = _now()
+  where id = (select job_id from _next_delivery(w, per_webhook) where due <= _now()) returning * into j;
+  if not found then
+    return to_jsonb(_now());
+  end if;
+  return jsonb_build_array(j.id, to_json(w)::text, j.attempts_made, j.created_ms, encode(j.data, 'hex'));
+end $$;
+
+-- See `Deliveries.end`. `setback` has the fields of a `Setback`, or is null after a success.
+create or replace function end_delivery(hook_id text, job_id text, claim_token text, setback jsonb)
+returns boolean language plpgsql as $$
+declare
+  w webhook;
+  now bigint := _now();
+  retry_at bigint := now + (setback->>'delay_ms')::bigint;
+  error text := setback->>'error';
+begin
+  perform _commit_lazily();
+  select * into w from webhook where id = hook_id for update;
+  if (select state = 'active' and token = claim_token from job where id = job_id) is not true then
+    return false;
+  elsif error is null then
+    delete from job where id = job_id;
+    update webhook set delivered = delivered + 1, undelivered = undelivered - 1 where id = hook_id;
+    update webhook set in_a_row = 0, failing_since_ms = null, paused_until_ms = 0
+    where id = hook_id and enabled and in_a_row > 0;
+    return false;
+  elsif retry_at is null then
+    update job set state = 'failed', attempts_made = attempts_made + 1, entered_ms = now, extras = jsonb_build_object(
+      'failure', _failure('max_attempts_exceeded', error), 'letter', jsonb_build_array(now, null, null, 0))
+    where id = job_id;
+    update webhook set failed = failed + 1, dead = dead + 1 where id = hook_id;
+  else
+    update job set state = 'delayed', attempts_made = attempts_made + 1, run_at_ms = retry_at, place = retry_at
+    where id = job_id;
+  end if;
+  update webhook set last_error = error where id = hook_id;
+  update webhook set in_a_row = in_a_row + 1, failing_since_ms = coalesce(failing_since_ms, now),
+    paused_until_ms = greatest(paused_until_ms, now + (setback->>'pause_ms')::bigint),
+    asked_until_ms = greatest(asked_until_ms, now + (setback->>'asked_ms')::bigint)
+  where id = hook_id and enabled returning * into w;
+  if found and greatest(0, now - w.failing_since_ms) >= (setback->>'disable_after_ms')::bigint then
+    update webhook set enabled = false where id = hook_id;
+    perform _set_interests(hook_id, null);
+    return true;
+  end if;
+  return false;
+end $$;

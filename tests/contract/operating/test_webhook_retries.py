@@ -1,0 +1,356 @@
+"""What becomes of deliveries while a receiver fails, on a virtual clock."""
+
+from datetime import timedelta
+from email.utils import format_datetime
+from itertools import pairwise
+
+import pytest
+
+from bunqueue_py import ManagerConfig, Queue, QueueManager, ValidationError
+from bunqueue_py.model.deliveries import MAX_BEFORE_PROGRESS, MAX_UNDELIVERED, delivery_queue
+from tests.support.internals import postgres_engine
+from tests.support.webhook_server import SECRET, URL, FakeReceiver
+
+KEEPS_ENABLED = pytest.mark.parametrize(
+    "config", [ManagerConfig(disable_failing_webhooks=False)], ids=["stays enabled"]
+)
+
+
+@pytest.fixture
+def receiver(monkeypatch):
+    return FakeReceiver(monkeypatch)
+
+
+@pytest.fixture
+def hook(receiver, manager):
+    return manager.webhooks.add(URL, "job.pushed")
+
+
+@pytest.fixture
+def wait(manager, clock):
+    """`wait(times, seconds=...)` lets that time pass so many times, and sends what is due."""
+
+    def wait(times=1, **duration):
+        manager.run_pending()
+        for _ in range(times):
+            clock.advance(**duration)
+            manager.run_pending()
+
+    return wait
+
+
+def push(manager, count=1):
+    """Adds jobs that cause an event each, and that are no problem for `health()`."""
+    return [manager.push("q", delay=timedelta(days=100)).id for _ in range(count)]
+
+
+def state_of(manager):
+    (hook,) = manager.webhooks.list()
+    return hook
+
+
+def test_a_failing_webhook_tries_one_delivery_after_each_growing_pause(
+    manager, hook, receiver, wait
+):
+    receiver.answers(503)
+    job_ids = push(manager, 20)
+    wait(12, seconds=0.5)
+    wait(60, seconds=10)
+    wait(40, seconds=30)
+    assert receiver.job_ids() == job_ids[: len(receiver.posts)], "each try takes another delivery"
+    pauses = [b.at_s - a.at_s for a, b in pairwise(receiver.posts)]
+    assert 1 <= pauses[0] <= 2 <= pauses[1] <= 4
+    assert len(pauses) >= 11
+    assert all(150 <= pause <= 300 for pause in pauses[8:])
+    assert state_of(manager).failures_in_a_row == len(receiver.posts)
+    assert (state_of(manager).pending, state_of(manager).failed) == (20, 0)
+
+
+def test_the_pauses_of_webhooks_that_fail_together_differ(manager, receiver, wait):
+    receiver.answers(503)
+    for number in range(10):
+        manager.webhooks.add(f"{URL}{number}", "job.pushed")
+    push(manager)
+    wait(10, seconds=0.2)
+    assert len({post.at_s for post in receiver.posts[10:]}) > 1
+
+
+def test_a_success_ends_the_back_off(manager, hook, receiver, wait):
+    receiver.answers(503)
+    job_ids = push(manager, 10)
+    wait(4, minutes=5)
+    receiver.posts.clear()
+    receiver.answers(204)
+    wait(minutes=5)
+    assert sorted(receiver.job_ids()) == sorted(job_ids)
+    found = state_of(manager)
+    assert (found.delivered, found.pending, found.failures_in_a_row) == (10, 0, 0)
+
+
+def test_deliveries_that_are_always_rejected_do_not_hold_up_new_ones(manager, hook, receiver, wait):
+    rejected = push(manager, 5)
+    receiver.answer = lambda post: 400 if post.body["jobId"] in rejected else 200
+    wait(6, minutes=5)
+    good = push(manager, 3)
+    receiver.posts.clear()
+    wait(minutes=5)
+    assert receiver.job_ids()[:3] == good
+
+
+@pytest.mark.parametrize("form", ["seconds", "date"])
+def test_retry_after_pauses_the_whole_webhook(manager, hook, receiver, wait, form):
+    until = manager.now + timedelta(seconds=900)
+    receiver.answers((429, "900" if form == "seconds" else format_datetime(until, usegmt=True)))
+    push(manager, 2)
+    wait(seconds=898)
+    assert len(receiver.posts) == 1
+    receiver.answers(200)
+    wait(seconds=2)
+    assert state_of(manager).delivered == 2
+
+
+@pytest.mark.parametrize(
+    ("header", "seconds"), [("soon", 2), ("-5", 2), ("nan", 2), ("inf", 2), ("9" * 30, 86_400)]
+)
+def test_an_absurd_retry_after_cannot_stop_a_webhook(
+    manager, hook, receiver, wait, header, seconds
+):
+    receiver.answers((503, header))
+    push(manager)
+    wait(seconds=seconds)
+    assert len(receiver.posts) == 2
+
+
+def test_410_disables_the_webhook_which_keeps_its_events(manager, hook, receiver, wait, caplog):
+    receiver.answers(410)
+    kept = push(manager, 3)
+    wait(hours=1)
+    push(manager)
+    wait(hours=1)
+    assert (len(receiver.posts), state_of(manager).enabled) == (1, False)
+    (problem,) = manager.health().problems
+    assert f"webhook {hook} is disabled" in problem
+    assert problem in caplog.text
+    receiver.answers(200)
+    assert manager.webhooks.enable(hook)
+    manager.run_pending()
+    assert sorted(receiver.job_ids()[1:]) == sorted(kept)
+    assert manager.health().ok
+
+
+def test_a_webhook_that_the_application_disables_is_no_problem(manager, hook, receiver, wait):
+    receiver.answers(410)
+    push(manager, 2)
+    wait(hours=1)
+    assert not manager.webhooks.disable(hook)
+    assert manager.health().ok
+    assert state_of(manager).pending == 2
+
+
+def test_health_names_a_webhook_that_has_failed_for_five_minutes(manager, hook, receiver, wait):
+    receiver.answers(500)
+    push(manager)
+    wait(seconds=299)
+    assert manager.health().ok
+    wait(seconds=1)
+    (problem,) = manager.health().problems
+    assert f"webhook {hook} keep failing: the answer was 500" in problem
+    receiver.answers(200)
+    wait(minutes=5)
+    assert manager.health().ok
+
+
+def test_only_three_days_without_a_success_disable_a_webhook(manager, hook, receiver, wait):
+    (rejected,) = push(manager)
+    receiver.answer = lambda post: 500 if post.body["jobId"] == rejected else 200
+    wait(days=2)
+    push(manager)
+    wait(minutes=5)
+    receiver.answers(500)
+    push(manager, 5)
+    wait(2, hours=35)
+    assert state_of(manager).enabled
+    wait(hours=3)
+    found = state_of(manager)
+    assert (found.enabled, found.pending + found.dead) == (False, 6)
+
+
+@KEEPS_ENABLED
+def test_a_delivery_dies_only_when_its_own_try_fails_after_three_days(
+    manager, hook, receiver, wait
+):
+    receiver.answers(500)
+    job_ids = push(manager, 4)
+    wait(days=3)
+    assert state_of(manager).dead == 0
+    wait(days=30)
+    found = state_of(manager)
+    assert (found.enabled, found.pending, found.dead, found.failed) == (True, 3, 1, 1)
+    dead = receiver.posts[-1]
+    receiver.answers(200)
+    receiver.posts.clear()
+    wait(2, minutes=5)
+    assert sorted(receiver.job_ids()) == sorted(set(job_ids) - {dead.body["jobId"]})
+    assert manager.health().ok
+    assert (manager.webhooks.retry(hook), manager.webhooks.retry(hook)) == (1, 0)
+    manager.run_pending()
+    assert (receiver.posts[-1].id, receiver.posts[-1].body) == (dead.id, dead.body)
+    assert (state_of(manager).delivered, state_of(manager).dead) == (4, 0)
+
+
+@pytest.fixture
+def leave_room(manager, monkeypatch):
+    """`leave_room(hook, n)` makes a webhook without deliveries reach its limit at n of them."""
+
+    def leave_room(hook, room):
+        if engine := postgres_engine(manager):
+            query = "update $.webhook set undelivered = $1 where id = $2 returning id::text"
+            engine.db.select(query, MAX_UNDELIVERED - room, hook)
+        else:
+            monkeypatch.setattr("bunqueue_py.model.deliveries.MAX_UNDELIVERED", room)
+
+    yield leave_room
+    for hook in manager.webhooks.list():
+        manager.webhooks.remove(hook)
+
+
+@KEEPS_ENABLED
+def test_at_the_limit_an_event_replaces_the_oldest_dead_one_or_is_dropped(
+    manager, hook, receiver, wait, clock, leave_room
+):
+    leave_room(hook, 3)
+    receiver.answers((500, "3600"))
+    first, second, third = push(manager, 3)
+    wait(2, days=4)
+    assert receiver.job_ids() == [first, second, third]
+    (fourth,) = push(manager)
+    manager.run_pending()
+    assert (state_of(manager).dead, state_of(manager).lost) == (1, 1)
+    assert manager.webhooks.retry(hook) == 1
+    push(manager, 2)
+    manager.run_pending()
+    assert state_of(manager).lost == 3
+    assert any(f"webhook {hook} is losing events" in text for text in manager.health().problems)
+    receiver.answers(200)
+    receiver.posts.clear()
+    wait(hours=1)
+    assert sorted(receiver.job_ids()) == sorted([first, third, fourth])
+    assert manager.health().ok
+
+
+def test_progress_is_dropped_long_before_the_limit(manager, receiver):
+    receiver.answers(500)
+    manager.webhooks.add(URL, ["job.pushed", "job.progress"])
+    manager.push_batch("q", [("job", n) for n in range(MAX_BEFORE_PROGRESS - 1)])
+    for _ in range(3):
+        manager.pull("q").update_progress(10)
+    manager.run_pending()
+    assert (state_of(manager).pending, state_of(manager).lost) == (MAX_BEFORE_PROGRESS, 0)
+
+
+@KEEPS_ENABLED
+def test_a_removed_webhooks_events_pass_to_one_with_its_url_and_queue(manager, receiver, wait):
+    receiver.answers(401)
+    old = manager.webhooks.add(URL, ["job.pushed", "job.cancelled"], queue="q", secret=SECRET)
+    job_ids = push(manager, 3)
+    manager.get_job(job_ids[0]).cancel()
+    wait(days=4)
+    earlier = {post.body["jobId"]: post.id for post in receiver.posts}
+    manager.webhooks.add(URL, "job.cancelled")
+    manager.webhooks.add(URL + "other", "job.cancelled", queue="q")
+    new = manager.webhooks.add(URL, "job.pushed", queue="q", headers={"X-Key": "new"})
+    manager.webhooks.disable(manager.webhooks.add(URL, "job.pushed", queue="q"))
+    assert manager.webhooks.remove(old)
+    counts = [(hook.pending, hook.dead) for hook in manager.webhooks.list()]
+    assert counts == [(0, 0), (0, 0), (2, 1), (0, 0)]
+    receiver.answers(200)
+    receiver.posts.clear()
+    manager.webhooks.retry(new)
+    manager.run_pending()
+    sent = {post.body["jobId"]: post.id for post in receiver.posts if post.headers["X-Key"]}
+    assert sorted(receiver.job_ids()) == sorted(job_ids)
+    assert earlier.items() <= sent.items(), "a delivery keeps its id"
+    assert manager.stats().memory["webhook_deliveries"] == 0
+
+
+def test_events_that_pass_to_a_full_webhook_count_as_lost(manager, hook, receiver, leave_room):
+    push(manager, 5)
+    heir = manager.webhooks.add(URL, "job.pushed", secret=SECRET)
+    leave_room(heir, 3)
+    manager.webhooks.remove(hook)
+    manager.run_pending()
+    assert (len(receiver.posts), state_of(manager).lost) == (3, 2)
+
+
+def test_a_delivery_whose_webhook_is_replaced_during_its_request_is_not_lost(
+    manager, hook, receiver
+):
+    def replace(post):
+        receiver.answers(200)
+        manager.webhooks.add(URL, "job.pushed", secret=SECRET)
+        manager.webhooks.remove(hook)
+        return 410
+
+    receiver.answer = replace
+    push(manager)
+    manager.run_pending()
+    assert receiver.posts[0].id == receiver.posts[1].id
+    assert (state_of(manager).enabled, state_of(manager).delivered) == (True, 1)
+
+
+def test_a_delivery_whose_try_was_interrupted_is_sent_after_a_minute(manager, hook, receiver, wait):
+    def interrupt(post):
+        raise KeyboardInterrupt
+
+    receiver.answer = interrupt
+    push(manager)
+    with pytest.raises(KeyboardInterrupt):
+        manager.run_pending()
+    receiver.answers(200)
+    wait(minutes=1)
+    assert state_of(manager).delivered == 1
+
+
+@KEEPS_ENABLED
+def test_deliveries_are_not_among_the_applications_jobs(manager, hook, receiver, wait):
+    events = []
+    manager.events.subscribe(events.append)
+    receiver.answers(500)
+    push(manager, 3)
+    wait(days=4)
+    assert (state_of(manager).pending, state_of(manager).dead) == (2, 1)
+    assert {event.queue for event in events if event.type != "health"} == {"q"}
+    assert list(manager.queues()) == [each.name for each in manager.overview()] == ["q"]
+    stats = manager.stats()
+    assert stats.counts == manager.counts() == manager.counts("q")
+    assert (tuple(stats.totals), stats.pulled) == ((3, 0, 0), 0)
+    assert manager.get_job(receiver.posts[0].id) is None
+    with pytest.raises(ValidationError):
+        Queue(delivery_queue(hook), manager)
+
+
+@pytest.mark.not_on("postgres", reason="it has no max_backlog_bytes")
+def test_deliveries_use_none_of_the_limits_of_the_applications_jobs(receiver, clock):
+    config = ManagerConfig(max_backlog_bytes=20_000, keep_completed=10)
+    receiver.answers(500)
+    with QueueManager(config=config, clock=clock, background=False) as manager:
+        hook = manager.webhooks.add(URL, "job.completed")
+        for _ in range(10):
+            manager.push("q")
+            manager.ack(manager.pull("q"), "x" * 10_000)
+        receiver.answers(200)
+        manager.webhooks.enable(hook)
+        manager.run_pending()
+        assert (len(receiver.posts), manager.counts().completed) == (10, 10)
+
+
+@pytest.mark.not_on("file shared postgres", reason="only memory loses them")
+def test_a_manager_in_memory_says_how_many_events_it_loses_at_its_close(
+    manager, hook, receiver, caplog
+):
+    receiver.answers(500)
+    push(manager, 3)
+    manager.close()
+    assert "undelivered events of webhooks, which are lost since they were only in memory: 3" in (
+        caplog.text
+    )
