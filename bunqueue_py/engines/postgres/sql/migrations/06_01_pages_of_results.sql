@@ -1,2 +1,0 @@
--- This function gains a parameter with a default.
-drop function if exists list_dependencies;
