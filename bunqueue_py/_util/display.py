@@ -12,6 +12,8 @@ from enum import Enum
 from typing import Any
 from uuid import UUID
 
+from bunqueue_py._util.serialization.private_fields import private_fields
+from bunqueue_py._util.serialization.pydantic_models import is_model
 from bunqueue_py.types import ResultOf
 
 HIDDEN = "(hidden)"
@@ -113,28 +115,47 @@ def _json_scalar(value: object) -> str | float | None:
     return value.total_seconds() if isinstance(value, timedelta) else str(value)
 
 
-def as_json_value(value: Any, hides: Callable[[str], object] | None = None, depth: int = 0) -> Any:
-    """Converts decoded data to what strict JSON can hold. The values of keys and fields for which
-    `hides` is true are replaced."""
+def as_json_value(
+    value: Any,
+    hides: Callable[[str], object] | None = None,
+    describe: Callable[[object], str] = repr,
+    depth: int = 0,
+) -> Any:
+    """Converts decoded data to what strict JSON can hold, without the private fields of dataclasses
+    and models. The values of keys and fields for which `hides` is true are replaced. `describe`
+    returns the text for any other object."""
     if isinstance(value, Enum):
         value = value.value
     if value is None or isinstance(value, _SCALARS) or type(value).__module__ in PATH_MODULES:
         return _json_scalar(value)
     if isinstance(value, ResultOf):
         return f"(result of job {value.job_id})"
-    if is_dataclass(value):
-        value = {field.name: getattr(value, field.name, None) for field in fields(value)}
-    elif hasattr(value, "_asdict"):
-        value = value._asdict()
+    if type(value) not in (dict, list):
+        value = opened(value)
     if isinstance(value, Mapping) and depth < MAX_DEPTH:
         return {
-            str(key): HIDDEN if hides and hides(str(key)) else as_json_value(part, hides, depth + 1)
+            str(key): HIDDEN
+            if hides and hides(str(key))
+            else as_json_value(part, hides, describe, depth + 1)
             for key, part in value.items()
         }
     if isinstance(value, (list, tuple, set, frozenset)) and depth < MAX_DEPTH:
-        return [as_json_value(part, hides, depth + 1) for part in value]
-    # The object's repr could show a value that must be hidden.
-    return f"<{type(value).__name__}>" if hides else repr(value)
+        return [as_json_value(part, hides, describe, depth + 1) for part in value]
+    return describe(value)
+
+
+def opened(value: Any) -> Any:
+    """Returns the public fields of a dataclass, model or named tuple, and any other value as it is.
+    A model arrives here only from a serializer such as pickle."""
+    kind = type(value)
+    if is_dataclass(kind):
+        names = [field.name for field in fields(value)]
+    elif is_model(kind):
+        names = [*kind.model_fields, *(value.model_extra or ())]
+    else:
+        return value._asdict() if hasattr(value, "_asdict") else value
+    private = private_fields(kind)
+    return {name: getattr(value, name, None) for name in names if name not in private}
 
 
 def has_more_values(data: object, limit: int) -> bool:

@@ -77,6 +77,7 @@ def causes_of(groups: Iterable[CauseCount]) -> list[DlqCause]:
             newest_id=group.newest_id,
             error=group.error,
             queue=group.queue,
+            other_errors=group.other_errors,
         )
         for group in groups
     ]

@@ -128,11 +128,28 @@ class FirstFailures:
         return None, f"{job.name} failed: {self._error_of(job)}"
 
 
+def quoted_jobs(error: str) -> list[str]:
+    """Returns the ids of the failed dependencies whose errors this error quotes."""
+    return _FAILED_DEPENDENCY.findall(error)
+
+
 def _quoted_job(reason: str | None, error: str | None) -> str | None:
     # A job's error quotes the error of its failed dependency, and so on, so the last id belongs to
     # the earliest quoted failure. Parsing the text is cheaper than reading the flow.
-    ids = _FAILED_DEPENDENCY.findall(error or "") if may_quote_failure(reason, error) else []
+    ids = quoted_jobs(error or "") if may_quote_failure(reason, error) else []
     return ids[-1] if ids else None
+
+
+def lacks_a_job(manager: BaseManager, job_id: str) -> bool:
+    """Whether the job's flow can never be retried, because a job that it needs was deleted."""
+    if isinstance(manager, ReadonlyManager):
+        return False  # It cannot tell how a deleted job had ended.
+    flow = manager._flow(job_id)
+    try:
+        flow._plan_retry(flow._read_all(), include_cancelled=True)
+    except JobStateError as error:
+        return error._obstacle == ("deleted", "")
+    return False
 
 
 def retry_flow(

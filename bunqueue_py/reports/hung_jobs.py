@@ -10,7 +10,6 @@ from bunqueue_py._util.display import time_span
 from bunqueue_py._util.durations import datetime_to_ms
 from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.client.manager import QueueManager
-from bunqueue_py.engines.rules.health import overdue_problem
 from bunqueue_py.model.figures import HealthReport, HungRun
 from bunqueue_py.types import DlqCause
 
@@ -77,5 +76,7 @@ def hung_of_tasks(manager: BaseManager, causes: Iterable[DlqCause]) -> list[Hung
 def other_problems(report: HealthReport, hung: list[HungJob]) -> list[str]:
     """Returns the problems of a health report, except those about the jobs in `hung`, which have a
     better description of their own."""
-    covered = {overdue_problem(job.run.job_id, job.run.worker) for job in hung}
+    ids = {job.run.job_id for job in hung}
+    overdue = (each for each in report.findings if each.reason == "handler_overdue")
+    covered = {each.message for each in overdue if each.subject in ids}
     return [problem for problem in report.problems if problem not in covered]

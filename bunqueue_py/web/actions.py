@@ -11,18 +11,21 @@ from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.errors import JobStateError, ValidationError
 from bunqueue_py.job import not_found_error
 from bunqueue_py.model.checks import checked_name
+from bunqueue_py.model.failure import DEPENDENCY_REASONS
 from bunqueue_py.model.search import SearchTerms
 from bunqueue_py.model.state_words import UNSUCCESSFUL_STATES
 from bunqueue_py.reports.changes import Changes, changed_error
-from bunqueue_py.reports.flow_status import retry_flow
+from bunqueue_py.reports.flow_status import lacks_a_job, retry_flow
 from bunqueue_py.reports.seen_states import is_as_seen, seen_state
 from bunqueue_py.types import JobState
 from bunqueue_py.web.bulk import ON_MATCHING, ON_SELECTED
 from bunqueue_py.web.dead_letters import DeadLetters
+from bunqueue_py.web.hiding import Hider
 from bunqueue_py.web.job_list import JobList
-from bunqueue_py.web.redaction import Hider
 
 Query = Mapping[str, str]
+
+LACKS_A_JOB = "A job that this flow needs was removed, so the flow can only be started anew."
 
 _RETRIED_STATES = {"retry": UNSUCCESSFUL_STATES, "run-again": (JobState.COMPLETED,)}
 
@@ -75,6 +78,8 @@ def _change_one(manager: BaseManager, query: Query, hider: Hider) -> Changes:
     if do not in _RETRIED_STATES:
         ON_SELECTED[f"{do}-selected"].run(changes, [job])
     elif job.state in _RETRIED_STATES[do]:
+        if job.failed_reason in DEPENDENCY_REASONS and lacks_a_job(manager, job.id):
+            raise JobStateError(f"Nothing was retried. {LACKS_A_JOB}")
         changes.retry_one(job)
     else:
         raise changed_error(job.id)
@@ -133,17 +138,20 @@ def _retry_flow(manager: BaseManager, query: Query, hider: Hider) -> int:
     try:
         return retry_flow(manager, query["id"], include_cancelled, remedy)
     except JobStateError as error:
+        if lacks_a_job(manager, query["id"]):
+            raise JobStateError(f"Nothing was retried. {LACKS_A_JOB}") from None
         text = str(error)
         raise JobStateError(f"{text[0].upper()}{text[1:]}.", job_id=error.job_id) from None
 
 
 class Action(NamedTuple):
     """What a button does. `needs`: the required query parameters. `done`: the message on the next
-    page, in which `{}` stands for the number of jobs."""
+    page, in which `{}` stands for the number of jobs. `if_none`: the message if that is 0."""
 
     needs: tuple[str, ...]
     run: Callable[[BaseManager, Query, Hider], object]
     done: str
+    if_none: str = ""
 
 
 _QUEUE = ("queue",)
@@ -159,11 +167,17 @@ ACTIONS = {
     "promote": Action(_ID, _change_one, "Made {} ready."),
     "cancel": Action(_ID, _change_one, "Cancelled {}."),
     "remove": Action(_ID, _change_one, "Removed {}."),
-    "retry-flow": Action(_ID, _retry_flow, "Retried {}."),
+    "retry-flow": Action(
+        _ID,
+        _retry_flow,
+        "Retried {}.",
+        "Nothing was retried: the flow needs no failed job.",
+    ),
     "cancel-flow": Action(
         _ID,
         lambda m, q, _: m._flow(q["id"]).cancel("in the dashboard"),  # noqa: SLF001
         "Cancelled {}.",
+        "Nothing was cancelled: all jobs of the flow had already finished.",
     ),
     "signal": Action(_ID, lambda m, q, _: _send_signal(m, q), "The signal was sent."),
     **{do: Action(("ids",), _change_selected, each.done) for do, each in ON_SELECTED.items()},
@@ -171,7 +185,10 @@ ACTIONS = {
     "retry-all": Action(_QUEUE, _retry_dead_letters, "Retried {}."),
     "purge": Action(_QUEUE, _purge_dead_letters, "Removed {}."),
     "run-now": Action(
-        _BOTH, lambda m, q, _: not m.schedulers.run_now(q["queue"], q["id"]).duplicate, "Added {}."
+        _BOTH,
+        lambda m, q, _: not m.schedulers.run_now(q["queue"], q["id"]).duplicate,
+        "Added {}.",
+        "No job was added: an unfinished job has the same custom id or deduplication key.",
     ),
     "pause-schedule": Action(
         _BOTH, lambda m, q, _: m.schedulers.pause(q["queue"], q["id"]), "The schedule is paused."

@@ -7,21 +7,30 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from bunqueue_py._util.display import counted, time_span
+from bunqueue_py._util.durations import datetime_to_ms
 from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.client.readonly import ReadonlyManager
 from bunqueue_py.job import Job
 from bunqueue_py.model.failure import one_line
 from bunqueue_py.model.figures import HealthReport, QueueOverview
+from bunqueue_py.model.minute_counts import HOUR_MS
+from bunqueue_py.model.search import JobFilter
+from bunqueue_py.model.selection import Load, Order, Scope, Window
 from bunqueue_py.reports.delayed_jobs import find_later
 from bunqueue_py.reports.hung_jobs import HungJob, hung_jobs, other_problems
 from bunqueue_py.storage.sqlite.ownership import read_owner
-from bunqueue_py.web.redaction import Hider, RedactedJob
+from bunqueue_py.tasks.registry import PERIODIC_PREFIX
+from bunqueue_py.types import JobState
+from bunqueue_py.web.hiding import Hider
+from bunqueue_py.web.redaction import RedactedJob
 from bunqueue_py.web.render import link, relative_time
 
 LONG_WAIT = 300
 """Seconds of waiting after which a queue is shown as being behind."""
 MAX_RETRYING = 1_000
 """How many retrying jobs are read: those that are due first."""
+MAX_DEAD = 1_000
+"""How many of a queue's new dead letters are counted."""
 REPEATED_FAILURES = 3
 """A task is reported if one of its retrying jobs has failed this often."""
 MANY_RETRYING = 5
@@ -48,16 +57,36 @@ def find_alerts(
     """Returns the alerts, worst first. `health` is `None` for a read-only view."""
     hung = hung_jobs(manager)
     waiting = sorted((q for q in queues if q.ready and not q.paused), key=_wait, reverse=True)
+    idle = {f.subject for f in health.findings if f.reason == "queue_idle"} if health else set()
     return [
         *_file_not_open(manager, queues),
-        *map(Alert, [] if health is None else other_problems(health, hung)),
+        *(() if health is None else _of_health(health, hung, waiting)),
         *_without_workers(waiting),
         *_hanging(hung),
-        *_failing(queues),
+        *_failing(manager, queues),
         *_retrying(manager, queues, hider),
-        *_behind(waiting, hung),
+        *_behind([queue for queue in waiting if queue.name not in idle], hung),
         *_paused(manager, queues),
+        *_paused_schedules(manager),
     ]
+
+
+def _of_health(
+    health: HealthReport, hung: list[HungJob], waiting: Sequence[QueueOverview]
+) -> Iterator[Alert]:
+    findings = {each.message: each for each in health.findings}
+    queues = {queue.name: queue for queue in waiting}
+    for problem in other_problems(health, hung):
+        finding = findings.get(problem)
+        if finding is not None and finding.reason == "schedule_blocked":
+            yield Alert(problem, "", "See the job", link(page="job", id=finding.subject))
+        elif finding is not None and finding.reason == "queue_idle" and finding.subject in queues:
+            queue = queues[finding.subject]
+            reason = f": {queue.why_waiting}" if queue.why_waiting else ""
+            if queue.concurrency != 0:  # Otherwise `_without_workers` reports the queue.
+                yield Alert(problem, reason, "See the jobs", _waiting_jobs(queue))
+        else:
+            yield Alert(problem)
 
 
 def _wait(queue: QueueOverview) -> float:
@@ -109,16 +138,29 @@ def _hanging(hung: Sequence[HungJob]) -> Iterator[Alert]:
             yield Alert(headline, detail, "See the job", link(page="job", id=oldest.run.job_id))
 
 
-def _failing(queues: Sequence[QueueOverview]) -> Iterator[Alert]:
-    for queue in sorted(queues, key=lambda queue: -sum(queue.failed_by_minute)):
-        failed = sum(queue.failed_by_minute)
-        if failed and queue.counts.failed:
+def _failing(manager: BaseManager, queues: Sequence[QueueOverview]) -> Iterator[Alert]:
+    """Counts the dead letters themselves. The counts by minute include jobs that were retried or
+    removed since, and can have one job several times."""
+    hour_ago_ms = datetime_to_ms(manager.now, "now") - HOUR_MS
+    counts = {}
+    for queue in queues:
+        if queue.counts.failed and any(queue.failed_by_minute):
+            counts[queue.name] = _dead_since(manager, queue, hour_ago_ms)
+    for name, count in sorted(counts.items(), key=lambda item: -item[1]):
+        if count:
             yield Alert(
-                f"{counted(failed, 'job')} of {queue.name} failed permanently",
+                f"{'More than ' * (count > MAX_DEAD)}{counted(min(count, MAX_DEAD), 'job')} "
+                f"of {name} failed permanently",
                 " in the last hour.",
                 "See the failures",
-                link(page="dead-letters", queue=queue.name),
+                link(page="dead-letters", queue=name),
             )
+
+
+def _dead_since(manager: BaseManager, queue: QueueOverview, since_ms: int) -> int:
+    window = Window(Order.NEWEST, Load.IDS, limit=0, look_at=MAX_DEAD + 1)
+    scope = Scope(queue.name, [JobState.FAILED])
+    return manager._engine.select(scope, JobFilter(newer_ms=since_ms), window).matches  # noqa: SLF001
 
 
 def _retrying(
@@ -180,3 +222,17 @@ def _paused(manager: BaseManager, queues: Sequence[QueueOverview]) -> Iterator[A
                 is_urgent=False,
                 paused_queue=queue.name,
             )
+
+
+def _paused_schedules(manager: BaseManager) -> Iterator[Alert]:
+    paused = [each for each in manager.schedulers.list(with_data=False) if each.paused]
+    if paused:
+        name = paused[0].id.removeprefix(PERIODIC_PREFIX)
+        others = f", and so are {len(paused) - 1:,} more" if paused[2:] else ", and so is 1 more"
+        yield Alert(
+            f"The schedule {name} of {paused[0].queue} is paused",
+            f"{others if paused[1:] else ''}.",
+            "See the schedules",
+            link(page="schedules"),
+            is_urgent=False,
+        )

@@ -2,6 +2,11 @@
 groups:
   - name: bunqueue_py
     rules:
+      - alert: Unhealthy
+        expr: min(bunqueue_healthy) == 0
+        for: 5m
+        annotations:
+          summary: "health() reports a problem. The command bunqueue-py health prints it"
       - alert: QueueIsBehind
         expr: max by (queue) (bunqueue_oldest_waiting_seconds) > 300 unless max by (queue) (bunqueue_queue_paused) == 1
         for: 5m

@@ -95,8 +95,10 @@ def fail_first_run(manager, queue, retry_after, **options):
     return pulled.id
 
 
-@pytest.mark.parametrize("listing", ["status", "schedules"])
-def test_the_job_that_blocks_a_schedule_is_named(run, path, listing):
+@pytest.mark.parametrize(
+    ("arguments", "code"), [(["status", "--max-wait", "1"], 1), (["schedules"], 0)]
+)
+def test_the_job_that_blocks_a_schedule_is_named(run, path, arguments, code):
     clock = clock_in_the_past(minutes=2)
     with QueueManager(path, clock=clock, background=False) as manager:
         blocker = fail_first_run(manager, "stock", 3_000, every=60)
@@ -106,43 +108,30 @@ def test_the_job_that_blocks_a_schedule_is_named(run, path, listing):
         clock.advance(minutes=1)
         manager.run_pending()
         manager.schedulers.pause("paused", "sync")
-    code, _, err = run(listing)
+    found, _, err = run(*arguments)
     (line,) = [line for line in err.splitlines() if "skips" in line]
-    assert line.startswith(f"stock: schedule 'sync' skips its runs while job {blocker} waits")
-    assert code == 0
-    assert blocker not in run(listing, "--json")[2]
-    assert blocker not in run(listing, "daily" if listing == "status" else "daily/sync")[2]
+    assert line.startswith(f"stock: schedule 'sync' skips its runs while job {blocker} is delayed")
+    assert found == code
+    assert blocker not in run("schedules", "--json")[2]
+    assert blocker not in run(*arguments, "daily" if code else "daily/sync")[2]
 
 
-def test_status_names_a_blocked_schedule_behind_many_earlier_retries(run, path):
-    clock = clock_in_the_past(minutes=2)
+def test_max_wait_counts_from_the_first_skipped_run(run, path):
+    clock = clock_in_the_past(hours=3)
     with QueueManager(path, clock=clock, background=False) as manager:
-        blocker = fail_first_run(manager, "stock", 3_000, every=60)
-        manager.push_batch("mail", [JobSpec("send", backoff=Backoff.fixed(600))] * 1_000)
-        for job in manager.pull_batch("mail", 1_000):
-            manager.fail(job, "no")
-        clock.advance(minutes=1)
-        manager.run_pending()
-    assert blocker in run("status")[2]
+        fail_first_run(manager, "stock", 30_000, every=3_600)
+        for _ in range(3):
+            clock.advance(hours=1)
+            manager.run_pending()
+    assert [run("status", "--max-wait", wait)[0] for wait in ("110min", "130min")] == [1, 0]
 
 
-@pytest.mark.parametrize(
-    ("queues", "more_retries"), [(["idle"], 0), (["mail", "sms"], 0), (["mail"], 1_000)]
-)
-def test_status_reads_no_schedulers_for_retries_in_another_queue(run, path, queues, more_retries):
+def test_status_reads_no_schedulers_without_max_wait(run, path):
     with QueueManager(path, clock=clock_in_the_past(minutes=2), background=False) as manager:
         fail_first_run(manager, "stock", 3_000, every=60)
-        manager.push_batch("stock", [JobSpec("count", backoff=Backoff.fixed(600))] * more_retries)
-        for job in manager.pull_batch("stock", 1_000):
-            manager.fail(job, "no")
-        manager.push("idle")
-        manager.push("mail", delay=3_000)
-        manager.push("sms", delay=3_000)
     with patch("bunqueue_py.client.schedulers.ManagerSchedulers.list") as read:
-        assert run("status", *queues)[0] == 0
+        assert run("status")[0] == 0
         read.assert_not_called()
-        run("status", "stock")
-        read.assert_called_once()
 
 
 def test_only_five_blocked_schedules_are_named(run, path):
@@ -152,7 +141,7 @@ def test_only_five_blocked_schedules_are_named(run, path):
             fail_first_run(manager, f"q{n}", 3_000, every=60)
         clock.advance(minutes=1)
         manager.run_pending()
-    err = run("status")[2]
+    err = run("schedules")[2]
     assert (err.count("skips its runs"), "7 schedules are blocked in all" in err) == (5, True)
 
 

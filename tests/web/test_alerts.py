@@ -5,7 +5,7 @@ import re
 from bunqueue_py import QueueManager
 from bunqueue_py.testing import hang
 from bunqueue_py.web import alerts
-from tests.support.dashboard import addresses, client
+from tests.support.dashboard import OWN, addresses, client
 
 
 def headlines(manager, address="?"):
@@ -105,3 +105,12 @@ def test_a_view_of_an_unshared_file_says_that_workers_are_unknown(path):
         assert note not in client(owner).get().text
         assert note in client(view).get().text
         assert headlines(view) == []
+
+
+def test_an_action_on_a_file_that_is_not_open_says_why_nothing_has_changed(path):
+    QueueManager(path).close()
+    with QueueManager.open_readonly(path) as view:
+        reply = client(view).post("?do=pause&queue=q&back=?page%3Djobs", headers=OWN)
+    assert (reply.status_code, "Nothing was changed" in reply.text) == (403, True)
+    assert "no process has the file open" in reply.text
+    assert addresses(reply.text, label="Go back") == ["?page=jobs"]

@@ -101,19 +101,19 @@ def test_errors_and_logs_are_withheld_if_the_data_cannot_be_decoded():
     with QueueManager(config=ManagerConfig(serializer=Unreadable())) as manager:
         fail(manager, ValueError("SECRET"), {"iban": "SECRET"}, log="SECRET")
         everything = crawl(client(manager, hide={"iban"}))
+        assert "ValueError: SECRET" in client(manager).get("?page=jobs").text
     assert ("SECRET" in everything, "--serializer" in everything) == (False, True)
 
 
-@pytest.mark.parametrize(("size", "job_page_reads_it"), [(2**16, True), (2**20, False)])
-def test_large_data_is_not_read_and_its_error_is_withheld(h, size, job_page_reads_it):
+@pytest.mark.parametrize(("size", "job_page_shows_it"), [(2**16, True), (2**20, False)])
+def test_large_data_is_not_shown_but_its_secrets_are_known(h, size, job_page_shows_it):
     job = fail(h.manager, "bad SECRET", {"iban": "SECRET", "scan": "x" * size})
     web, address = client(h.manager, hide={"iban"}), f"?page=job&id={job.id}"
     assert "SECRET" not in crawl(web)
-    for page in ("jobs", "dead-letters"):
-        assert "(withheld: its data has" in web.get(f"?page={page}").text
-    assert ("bad (hidden)" in web.get(address).text) is job_page_reads_it
+    for page in ("?page=jobs", "?page=dead-letters", address):
+        assert "bad (hidden)" in web.get(page).text
     without_hide = client(h.manager).get(address).text
-    assert ("bad SECRET" in without_hide, "xxx" in without_hide) == (True, job_page_reads_it)
+    assert ("bad SECRET" in without_hide, "xxx" in without_hide) == (True, job_page_shows_it)
 
 
 @pytest.mark.parametrize("hide", [(), {"iban"}])

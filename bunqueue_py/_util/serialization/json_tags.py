@@ -35,6 +35,11 @@ from bunqueue_py._util.durations import find_zone
 from bunqueue_py._util.loggers import get_logger
 from bunqueue_py._util.serialization import numpy_pandas, pydantic_models
 from bunqueue_py._util.serialization.numpy_scalars import from_numpy
+from bunqueue_py._util.serialization.private_fields import (
+    has_private_parts,
+    private_fields,
+    public_json,
+)
 from bunqueue_py.errors import SerializationError, ValidationError
 
 _log = get_logger("bunqueue_py.storage")
@@ -58,7 +63,8 @@ _SEQUENCES: dict[type, str] = {list: "list", tuple: "tuple", set: "set", frozens
 _KINDS = {"enum": "an enum", "dataclass": "a dataclass", "model": "a model", "fields": "a model"}
 """The tags of the application's classes. A model is stored as its own JSON, or by its fields."""
 _SCRIPTS = ("__main__", "__mp_main__")
-_FOR_DISPLAY = ContextVar("bunqueue_py decodes for display", default=False)
+_OMITTED = ContextVar[list[Any] | None]("bunqueue_py decodes for display", default=None)
+"""Within `for_display`, the private fields that were met so far."""
 _COPYABLE = (int, float, dict, list, tuple, set, frozenset, bytes, Decimal)
 _PANDAS_ADVICE = {
     "DataFrame": 'Convert it with its method to_dict("records").',
@@ -257,7 +263,10 @@ class Tags:
                 return self._open_model(child)
             top.put(self._encode_model(child, *dumped))
         else:
-            return _OpenContainer(child, _stored_fields(child), ["dataclass", self._names[kind]])
+            head: list[Any] = ["dataclass", self._names[kind]]
+            if private := private_fields(kind):
+                head.append(["list", *private])
+            return _OpenContainer(child, _stored_fields(child), head)
         return None
 
     def _encode_model(self, model: Any, text: str, unset: pydantic_models.Unset) -> Any:
@@ -272,13 +281,18 @@ class Tags:
                     opened.out += [name, self.encode(part, "exact")]
                 return opened.out
         lists = {path: ["list", *names] for path, names in unset.items()}
-        return ["model", self._names[type(model)], text, lists]
+        node = ["model", self._names[type(model)], text, lists]
+        # The process that shows or sends the model may lack its class.
+        public = public_json(model, text)
+        return node if public is None else [*node, public]
 
     def _open_model(self, model: Any) -> _OpenContainer:
         try:
-            notes, values = pydantic_models.dump_fields(model, self._can_encode)
+            notes, values = pydantic_models.dump_fields(model, self._can_encode, has_private_parts)
         except pydantic_models.ModelError as error:
             raise _Refusal(str(error), error.path) from None
+        if private := private_fields(type(model)):
+            notes["excluded"] = [*private, *notes.get("excluded", ())]
         head = ["fields", self._names[type(model)], json.dumps(notes, separators=(",", ":"))]
         return _OpenContainer(model, iter(values.items()), head)
 
@@ -324,10 +338,13 @@ class Tags:
         tag = node[0] if node else None
         try:
             if type(tag) is str and tag in _KINDS:
-                return self._build_for_display(node) if _FOR_DISPLAY.get() else self._object(node)
+                omitted = _OMITTED.get()
+                if omitted is None:
+                    return self._object(node)
+                return self._build_for_display(node, omitted)
             if type(tag) is str and tag in _BUILDERS:
                 return _BUILDERS[tag](*node[1:])
-            builders = numpy_pandas.FOR_DISPLAY if _FOR_DISPLAY.get() else numpy_pandas.BUILDERS
+            builders = numpy_pandas.BUILDERS if _OMITTED.get() is None else numpy_pandas.FOR_DISPLAY
             if type(tag) is str and tag in builders:
                 return builders[tag](**_pairs(node[1:]))
         except (SerializationError, RecursionError, MemoryError):
@@ -365,15 +382,25 @@ class Tags:
                 f"{brief(str(error))}."
             ) from None
 
-    def _build_for_display(self, node: list[Any]) -> Any:
+    def _build_for_display(self, node: list[Any], omitted: list[Any]) -> Any:
         if node[0] == "model":
-            return json.loads(node[2])
+            shown = json.loads(node[4] if node[4:] else node[2])
+            if node[4:]:
+                omitted += _missing_from(shown, json.loads(node[2]))
+            return shown
         if node[0] == "fields":
-            return pydantic_models.shown_fields(json.loads(node[2]), _pairs(node[3:]))
+            notes, values = json.loads(node[2]), _pairs(node[3:])
+            shown = pydantic_models.shown_fields(notes, values)
+            names = [name for name in values if notes["aliases"].get(name, name) not in shown]
+            omitted += [{name: values[name]} for name in names]
+            return shown
+        if node[0] == "dataclass":
+            values = _dataclass_values(node)
+            omitted += [{name: values.pop(name)} for name in (node[2] if len(node) % 2 else ())]
         try:
             return self._object(node)
         except SerializationError:
-            return node[2] if node[0] == "enum" else _pairs(node[2:])
+            return node[2] if node[0] == "enum" else values
 
     def _class(self, name: str, tag: str) -> type:
         cls = self._classes.get(name) or self._moved_class(name)
@@ -415,14 +442,29 @@ class Tags:
 
 
 @contextmanager
-def for_display() -> Iterator[None]:
+def for_display() -> Iterator[list[Any]]:
     """Within the block, a model, and any other object that cannot be decoded, is decoded as its
-    fields. So tools can show it without the application's classes."""
-    token = _FOR_DISPLAY.set(True)
+    fields. So tools can show it without the application's classes. `as_json_value` then leaves out
+    every private field. Yields a list that collects those fields, each as a small dict."""
+    omitted: list[Any] = []
+    token = _OMITTED.set(omitted)
     try:
-        yield
+        yield omitted
     finally:
-        _FOR_DISPLAY.reset(token)
+        _OMITTED.reset(token)
+
+
+def _missing_from(shown: Any, whole: Any) -> list[Any]:
+    """Returns the fields of the JSON value `whole` that `shown` lacks."""
+    if type(shown) is dict and type(whole) is dict:
+        missing = [{key: part} for key, part in whole.items() if key not in shown]
+        pairs = [(part, whole[key]) for key, part in shown.items() if key in whole]
+    elif type(shown) is list and type(whole) is list:
+        missing = []
+        pairs = list(zip(shown, whole, strict=False))
+    else:
+        return []
+    return missing + [part for pair in pairs for part in _missing_from(*pair)]
 
 
 def _kind_of(cls: type) -> str | None:
@@ -688,6 +730,11 @@ def _pairs(items: list[Any]) -> dict[str, Any]:
     return dict(zip(items[::2], items[1::2], strict=True))
 
 
+def _dataclass_values(node: list[Any]) -> dict[str, Any]:
+    """The list of the private fields, if there are any, comes before the names and values."""
+    return _pairs(node[3:] if len(node) % 2 and type(node[2]) is list else node[2:])
+
+
 def _add_defaults(
     cls: Any, fields: dict[str, Any], stored: dict[str, Any], others: Collection[str] = ()
 ) -> list[str]:
@@ -721,7 +768,7 @@ def _model(cls: Any, notes: dict[str, Any], stored: dict[str, Any]) -> Any:
 
 def _instance(cls: Any, node: list[Any]) -> Any:
     """Creates an instance of a dataclass from its stored fields, without calling `__init__`."""
-    stored = _pairs(node[2:])
+    stored = _dataclass_values(node)
     # A pydantic dataclass keeps the defaults that were given with `Field` in its own table.
     own = vars(cls).get("__pydantic_fields__", {})
     _add_defaults(cls, {f.name: own.get(f.name, f) for f in dataclasses.fields(cls)}, stored)

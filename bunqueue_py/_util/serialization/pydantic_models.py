@@ -89,7 +89,7 @@ def load(cls: Any, text: str, unset: Unset) -> Any:
 
 
 def dump_fields(
-    model: Any, has_tags: Callable[[Any], bool]
+    model: Any, has_tags: Callable[[Any], bool], has_private_parts: Callable[[Any], bool]
 ) -> tuple[dict[str, Any], dict[str, Any]]:
     """Takes a model apart, and returns notes for `load_fields` and the values by name. A value that
     its field's type can restore, such as a URL, is given as JSON. `has_tags(value)` says whether
@@ -99,6 +99,7 @@ def dump_fields(
     fields = _fields(model)
     values = parts_of(model)
     as_json = []
+    unshown = []
     extra = list(model.__pydantic_extra__ or ())
     for name in fields:
         if type(values[name]) in _SCALARS:
@@ -106,7 +107,9 @@ def dump_fields(
         with suppress(Exception):  # The caller stores the value with tags, or says why it cannot.
             # Prefer tagged JSON, because pydantic's JSON would lose the computed values. If the
             # field also holds a value without a tag, such as a URL, only pydantic can store it.
-            if has_computed_state(values[name]) and has_tags(_without_models(values[name])):
+            # Tags also say which fields are private.
+            prefers_tags = has_computed_state(values[name]) or has_private_parts(values[name])
+            if prefers_tags and has_tags(_without_models(values[name])):
                 continue
             adapter = _adapter(cls, name)
             value = [values[name]]
@@ -114,10 +117,12 @@ def dump_fields(
             if _is_same(value, Context().run(adapter.validate_json, text)):
                 values[name] = text.decode()[1:-1]
                 as_json.append(name)
+                if has_private_parts(value):
+                    unshown.append(name)
     aliases = {n: f.serialization_alias for n, f in fields.items() if f.serialization_alias}
     notes = {"json": as_json, "extra": extra, "unset": _unset_in(model), "aliases": aliases}
-    if excluded := [name for name, field in fields.items() if field.exclude]:
-        notes["excluded"] = excluded
+    if unshown:
+        notes["excluded"] = unshown
     return notes, values
 
 

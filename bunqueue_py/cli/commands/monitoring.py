@@ -6,13 +6,12 @@ import json
 import threading
 from argparse import Namespace
 from contextlib import suppress
-from datetime import datetime, timedelta
+from datetime import datetime
 from typing import Any
 
 from bunqueue_py._util.concurrency.threads import wait_for_event
 from bunqueue_py._util.display import as_json_value, counted, time_span
 from bunqueue_py._util.serialization.json_tags import for_display
-from bunqueue_py.cli.commands.schedules import blocked_schedules
 from bunqueue_py.cli.inputs import require_queues
 from bunqueue_py.cli.location import NOT_OPEN, DatabaseLocation, Location, find_location
 from bunqueue_py.cli.output import (
@@ -30,9 +29,9 @@ from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.errors import BunqueueError, SerializationError, StorageError
 from bunqueue_py.model.events import FIELDS, JobEvent
 from bunqueue_py.model.figures import QueueOverview, WorkerInfo
-from bunqueue_py.reports.delayed_jobs import find_later
+from bunqueue_py.model.schedule import Scheduler
 from bunqueue_py.reports.hung_jobs import hung_jobs, other_problems
-from bunqueue_py.tasks.registry import PERIODIC_PREFIX
+from bunqueue_py.reports.late_schedules import LateSchedule, blocked_schedules, overdue_schedules
 
 WATCH_SECONDS = 2
 
@@ -53,54 +52,27 @@ def _show_once(args: Namespace, location: Location) -> tuple[int, bool]:
     """Returns the exit code, and whether stdout still has a reader."""
     with location.open_for_reading() as manager:
         queues = manager.overview()
-        overdue = _overdue_schedules(args, manager)
-        delayed = {queue.name for queue in queues if queue.counts.delayed}
-        chosen = delayed.intersection(args.queues) if args.queues else delayed
-        blocked = _blocked_schedules(manager, chosen) if chosen and not args.json else []
+        schedulers = [] if args.max_wait is None else manager.schedulers.list(with_data=False)
+        late = _late_schedules(manager, schedulers, queues)
     if args.queues:
-        require_queues(args.queues, sorted({queue.name for queue in queues} | overdue.keys()))
+        known = {queue.name for queue in queues} | {each.queue for each in schedulers}
+        require_queues(args.queues, sorted(known))
         queues = [queue for queue in queues if queue.name in args.queues]
+        late = [each for each in late if each.queue in args.queues]
     has_reader = _print_queues(args, location, queues)
     exceeded = _exceeded_thresholds(args, queues)
-    exceeded += [text for name in args.queues or overdue for text in overdue.get(name, ())]
-    for text in blocked + exceeded:
+    exceeded += [f"{e.text}, more than --max-wait" for e in late if e.seconds > args.max_wait]
+    for text in exceeded:
         say(text)
     return EXIT_NEGATIVE if exceeded else EXIT_OK, has_reader
 
 
-def _blocked_schedules(manager: BaseManager, queues: set[str]) -> list[str]:
-    """Names the blocked schedules of these queues. Reading thousands of schedulers takes seconds,
-    so this reads them only if a scheduled job may be waiting for a retry over a minute away."""
-    soon = manager.now + timedelta(minutes=1)
-    # Several queues share one search, since each search of a closed file reads all jobs.
-    only_queue = next(iter(queues)) if len(queues) == 1 else None
-    found = find_later(manager, only_queue, retrying=True, limit=1_000, look_at=1_000)
-    retries = [job for job in found.jobs if job.queue in queues]
-    has_distant = any(job.planned_at and job.run_at > soon for job in retries)
-    is_needed = has_distant or found.looked_at < found.total
-    stored = manager.schedulers.list(only_queue, with_data=False) if is_needed else []
-    chosen = [each for each in stored if each.queue in queues]
-    return blocked_schedules(manager, chosen)
-
-
-def _overdue_schedules(args: Namespace, manager: BaseManager) -> dict[str, list[str]]:
-    """Returns messages about the schedules that are overdue by more than `--max-wait`, by queue.
-    With that option, every queue that has schedules is a key.
-
-    A running manager advances a schedule even when it skips a run, so a next run in the past means
-    that no process fires the schedule."""
-    overdue: dict[str, list[str]] = {}
-    now = manager.now
-    for each in [] if args.max_wait is None else manager.schedulers.list(with_data=False):
-        late = 0 if each.next_run_at is None else (now - each.next_run_at).total_seconds()
-        texts = overdue.setdefault(each.queue, [])
-        if late > args.max_wait:
-            name = each.id.removeprefix(PERIODIC_PREFIX)
-            texts.append(
-                f"{each.queue}: schedule {name!r} is overdue by {time_span(late)}, more than "
-                "--max-wait"
-            )
-    return overdue
+def _late_schedules(
+    manager: BaseManager, schedulers: list[Scheduler], queues: list[QueueOverview]
+) -> list[LateSchedule]:
+    paused = {queue.name for queue in queues if queue.paused}
+    unpaused = [each for each in schedulers if each.queue not in paused]
+    return [*overdue_schedules(manager, schedulers), *blocked_schedules(manager, unpaused)]
 
 
 def _print_queues(args: Namespace, location: Location, queues: list[QueueOverview]) -> bool:

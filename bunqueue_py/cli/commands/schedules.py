@@ -23,15 +23,12 @@ from bunqueue_py.cli.output import (
     say,
 )
 from bunqueue_py.client.base_manager import BaseManager
-from bunqueue_py.client.listing import load_in_pages
 from bunqueue_py.errors import BunqueueError, ValidationError
 from bunqueue_py.model.failure import one_line
-from bunqueue_py.model.rows import record_without_data
 from bunqueue_py.model.schedule import Scheduler
-from bunqueue_py.model.search import is_retrying
+from bunqueue_py.reports.late_schedules import blocked_schedules
 from bunqueue_py.reports.schedule_search import search_schedules
 from bunqueue_py.tasks.registry import PERIODIC_PREFIX, declares_schedule
-from bunqueue_py.types import JobState
 
 _MOST_BLOCKED = 5
 """At most this many blocked schedules are named, because an outage can block thousands."""
@@ -127,7 +124,7 @@ def _list(args: Namespace) -> int:
         now = manager.now
         named = [_find(name, stored) for name in args.schedules] or stored
         found = search_schedules(manager, named, args.find or "", are_all=not args.schedules)
-        blocked = [] if args.json else blocked_schedules(manager, [each for each, _ in found])
+        blocked = [] if args.json else _blocked_lines(manager, [each for each, _ in found])
     if args.json:
         print_json(
             [_fields(each) | {"name": each.job.name, "data_text": data} for each, data in found]
@@ -143,24 +140,8 @@ def _list(args: Namespace) -> int:
     return EXIT_OK if found else EXIT_NEGATIVE
 
 
-def blocked_schedules(manager: BaseManager, schedulers: list[Scheduler]) -> list[str]:
-    """Names the schedules that skip runs because their last job is retried after their next run."""
-    by_job = {
-        each.last_job_id: each
-        for each in schedulers
-        if each.prevent_overlap and each.skipped and each.last_job_id
-    }
-    texts = []
-    now = manager.now
-    for job in load_in_pages(manager._engine, list(by_job), [JobState.DELAYED]):  # noqa: SLF001
-        each = by_job[job.id]
-        is_distant = each.next_run_at is not None and job.run_at > max(each.next_run_at, now)
-        if is_distant and is_retrying(record_without_data(job)):
-            left = time_span((job.run_at - now).total_seconds())
-            texts.append(
-                f"{each.queue}: schedule {each.id.removeprefix(PERIODIC_PREFIX)!r} skips its runs "
-                f"while job {job.id} waits for its retry in {left}"
-            )
+def _blocked_lines(manager: BaseManager, schedulers: list[Scheduler]) -> list[str]:
+    texts = [each.text for each in blocked_schedules(manager, schedulers)]
     if len(texts) > _MOST_BLOCKED:
         texts[_MOST_BLOCKED:] = [f"{len(texts):,} schedules are blocked in all"]
     return texts

@@ -6,6 +6,8 @@ and `health()` names it until the loop succeeds again.
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from bunqueue_py._util.concurrency.locks import LEAF, make_lock
 from bunqueue_py._util.loggers import get_logger
 
@@ -19,6 +21,7 @@ class Faults:
     def __init__(self) -> None:
         self._lock = make_lock("faults", LEAF)
         self._texts: dict[str, str] = {}
+        self.on_begin: Callable[[], None] = lambda: None
 
     def begin(self, key: str, text: str, error: BaseException | None = None) -> None:
         """Records that the operation named `key` has failed, so that `health()` shows `text` until
@@ -29,6 +32,7 @@ class Faults:
             self._texts[key] = text
         if is_new:
             _log.error("%s", text, exc_info=error)
+            self.on_begin()
 
     def end(self, key: str) -> None:
         """Records that the operation named `key` has succeeded, which removes its error from
@@ -40,7 +44,7 @@ class Faults:
         if text is not None:
             _log.info("recovered from: %s", text)
 
-    def problems(self) -> list[str]:
+    def by_key(self) -> dict[str, str]:
         """The texts of the current faults, oldest first."""
         with self._lock:
-            return list(self._texts.values())
+            return dict(self._texts)

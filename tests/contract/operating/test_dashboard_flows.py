@@ -73,13 +73,13 @@ def test_a_cancelled_flow_is_retried_only_after_saying_so(manager):
     assert "Retried 3 jobs." in press(web, "?page=flows", *labels)
 
 
-def test_a_retry_names_the_deleted_job_that_prevents_it(manager):
+def test_a_retry_says_that_a_deleted_job_prevents_it(manager):
     broken, last = broken_pipeline(manager)
     manager.remove(broken.id)
     web = client(manager)
     assert "3 failed" in web.get("?page=flows").text
     refusal = web.post(f"?do=retry-flow&id={last.id}", headers=OWN)
-    assert f"Nothing was retried: the flow needs job {broken.id}, which was deleted" in refusal.text
+    assert "Nothing was retried. A job that this flow needs was removed" in refusal.text
 
 
 def test_a_retry_names_the_job_that_may_run_at_most_once(h):

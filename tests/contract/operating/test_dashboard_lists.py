@@ -143,7 +143,7 @@ def test_hidden_values_are_no_links_and_match_no_action(h, tab, term):
     web = client(h.manager, hide={"iban"})
     assert "SECRET" not in web.get(f"?page=jobs&state={tab}").text
     query = f"do=cancel-matching&state={tab}&{term}=SECRET"
-    assert "Cancel 0 jobs?" in web.get(f"?page=confirm&{query}").text
+    assert "No job to cancel" in web.get(f"?page=confirm&{query}").text
     assert (
         web.post(f"?{query}&until={1 << 43}&last=z&seen=unfinished", headers=OWN).status_code == 303
     )

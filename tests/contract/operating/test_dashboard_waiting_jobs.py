@@ -7,7 +7,7 @@ from unittest.mock import patch
 import pytest
 
 from bunqueue_py import JobSpec, KeepJobs, Worker
-from bunqueue_py.web.redaction import Hider
+from bunqueue_py.web.hiding import Hider
 from tests.support.dashboard import NASTY, client
 from tests.support.fake_workers import FakeStatus, join
 from tests.support.waiting import TIMEOUT, Gate, until

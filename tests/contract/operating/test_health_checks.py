@@ -158,10 +158,11 @@ def test_a_worker_that_is_fully_busy_for_a_minute_is_saturated(
     queue.add("n")
     queue.add("n")
     manager.pull(queue, lock_duration=86_400)
-    pass_time(manager, clock, 60)
+    pass_time(manager, clock, 59)
     assert received == []
     pass_time(manager, clock, 30)
     assert reasons(received) == [("worker_saturated", worker_id)]
+    assert manager.health().ok
     pass_time(manager, clock, 600)
     assert len(received) == 1
     status.busy = 1
@@ -175,11 +176,15 @@ def test_a_check_sees_an_event_that_is_being_sent_when_it_begins(
 ) -> None:
     manager.events.subscribe(lambda event: None)
     manager.push("q")
+    received: list[JobEvent] = []
+    manager.events.subscribe(received.append, types="health")
+    clock.advance(seconds=300)
     queue, events, checks = (
         memory_engine(manager).state.queues["q"],
         memory_engine(manager).state.events,
         memory_engine(manager).checks,
     )
+    queue.started_ms = clock.timeline_ms()
     tell, touch = events.pushed, events.touch_at_next_event
     assert tell is not None
     held, touched = threading.Event(), threading.Event()
@@ -188,6 +193,7 @@ def test_a_check_sees_an_event_that_is_being_sent_when_it_begins(
         with queue.shard.lock:
             held.set()
             touched.wait(10)
+            queue.started_ms = 0  # This change makes the queue idle.
             tell(queue, "id", clock.timeline_ms(), None)
 
     def touch_and_go_on() -> None:
@@ -200,7 +206,8 @@ def test_a_check_sees_an_event_that_is_being_sent_when_it_begins(
     assert held.wait(10)
     checks.tick()
     thread.join(10)
-    assert checks._seen["q"] == queue.event_seq
+    manager.events.drain()
+    assert reasons(received) == [("queue_idle", "q")]
 
 
 @pytest.mark.not_on("shared", reason="it fakes the status of a worker in the owner")
@@ -215,10 +222,9 @@ def test_a_worker_that_leaves_before_it_was_reported_is_never_reported(
     queue.add("n")
     manager.pull(queue, lock_duration=86_400)
     pass_time(manager, clock, 30)
-    assert ("worker_saturated", worker_id) in manager._engine.checks._since
     manager.backend.detach(status)  # type: ignore[arg-type]
-    pass_time(manager, clock, 30)
-    assert ("worker_saturated", worker_id) not in manager._engine.checks._since
+    pass_time(manager, clock, 120)
+    assert ("worker_saturated", worker_id) not in reasons(received)
 
 
 @pytest.mark.differs_on("shared", "Metrics", reason="only the owner publishes health events")
@@ -273,7 +279,7 @@ def test_a_late_background_thread_is_reported_by_its_next_passes(clock: VirtualC
         late_pass(manager)
         manager.events.drain()
         assert [e.reason for e in received] == ["scheduler_late"]
-        assert received[0].message == "the scheduler thread was 190 s late"
+        assert received[0].message == "the scheduler thread is 190 s late"
         for _ in range(3):
             clock.advance(milliseconds=max(0, (next_wake(manager) or 0) - clock.timeline_ms()))
             late_pass(manager)
@@ -316,7 +322,7 @@ def test_checks_stop_with_the_last_listener_and_restart_with_the_next(
     third: list[JobEvent] = []
     manager.events.subscribe(third.append, types=["health"])
     pass_time(manager, clock, 20)
-    assert reasons(third) == [("queue_large", "q")]
+    assert reasons(third) == [("queue_idle", "q"), ("queue_large", "q")]
 
 
 @pytest.mark.differs_on("postgres", "Maintenance tasks", reason="they run every second")

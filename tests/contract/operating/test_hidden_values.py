@@ -8,7 +8,7 @@ from dataclasses import dataclass
 import pytest
 
 from bunqueue_py import JobFailedError, JobSpec, Tasks, as_completed, steps
-from tests.support.dashboard import client, crawl
+from tests.support.dashboard import OWN, addresses, client, crawl, fail
 from tests.support.waiting import TIMEOUT, until
 
 MARK = "marked-value"
@@ -25,7 +25,8 @@ def account_with_aliases(manager):
 
 
 @pytest.mark.threads
-def test_no_page_shows_a_hidden_value(manager):
+@pytest.mark.parametrize("hide", [(), {"api_key"}], ids=["default", "named"])
+def test_no_page_shows_a_hidden_value(manager, hide):
     tasks = Tasks(manager, attempts=1, stack_trace_limit=100)
 
     @tasks.task
@@ -59,15 +60,15 @@ def test_no_page_shows_a_hidden_value(manager):
     with tasks.workers():
         list(as_completed(jobs, TIMEOUT))
         until(lambda: manager.counts("bank").delayed, "the first attempt's end")
-        unhidden = crawl(client(manager))
-        web = client(manager, hide={"api_key"})
+        unhidden = crawl(client(manager, hide=False))
+        web = client(manager, hide=hide)
         assert MARK not in crawl(web)
     for place in "data model result step schedule awaited child dependency retrying".split():
         assert f"{MARK}-{place}" in unhidden
     assert "No schedule matches" in web.get(f"?page=schedules&text={MARK}").text
     for term in ("text", "error"):
         search = f"?page=jobs&{term}={MARK}"
-        assert "page=job&" in client(manager).get(search).text
+        assert "page=job&" in client(manager, hide=False).get(search).text
         assert "page=job&" not in web.get(search).text
 
 
@@ -120,3 +121,59 @@ def test_only_a_search_redacts_the_large_data_of_a_schedule(manager):
     web = client(manager, hide={"api_key"})
     assert "(too large for this list)" in web.get("?page=schedules").text
     assert "sales of (hidden)" in web.get("?page=schedules&text=sales").text
+
+
+SECRET_KEYS = "password newPassword2 reset_token accessToken X-Api-Key client_secret Authorization"
+ORDINARY_KEYS = "max_tokens token_count author passengers keywords key s3_key secretary bypass"
+
+
+def hidden_keys(manager, **options):
+    keys = f"{SECRET_KEYS} {ORDINARY_KEYS}".split()
+    job = manager.push("q", {key: f"value-{n:02}" for n, key in enumerate(keys)})
+    page = client(manager, **options).get(f"?page=job&id={job.id}").text
+    return {key for n, key in enumerate(keys) if f"value-{n:02}" not in page}
+
+
+def test_the_usual_secrets_are_hidden_and_hide_adds_to_them_or_turns_them_off(manager):
+    usual = set(SECRET_KEYS.split())
+    assert hidden_keys(manager) == usual
+    assert hidden_keys(manager, hide={"author"}) == usual | {"author"}
+    assert hidden_keys(manager, hide={"!reset_token"}) == usual - {"reset_token"}
+    assert hidden_keys(manager, hide={"!*", "author"}) == {"author"}
+    assert hidden_keys(manager, hide=False) == set()
+
+
+@pytest.mark.parametrize("hide", [(), {"iban"}], ids=["default", "named"])
+@pytest.mark.parametrize("secrets", [{}, {"password": MARK}], ids=["plain", "with a secret"])
+def test_a_large_job_is_found_and_shows_its_error(manager, hide, secrets):
+    data = {"customer": "zoe", "rows": "x" * 1_100_000, **secrets}
+    job = fail(manager, ValueError(f"row 17 has no date {secrets}"), data)
+    web = client(manager, hide=hide)
+    for query in ("jobs", "dead-letters", f"job&id={job.id}", "jobs&text=zoe", "jobs&error=row"):
+        page = web.get(f"?page={query}").text
+        assert ("row 17 has no date" in page, MARK in page) == (True, False), query
+
+
+def test_a_search_counts_only_visible_matches_and_says_what_it_leaves_out(manager):
+    manager.push("q", {"password": "tulip"})
+    manager.push("q", {"flower": "tulip"})
+    page = client(manager).get("?page=jobs&text=tulip").text
+    assert ("1 job found" in page, "Hidden values are not searched" in page) == (True, True)
+
+
+def test_by_default_the_retries_of_a_tag_can_be_spread(manager):
+    for _ in range(3):
+        fail(manager, "no", tags=["acme"])
+    web = client(manager)
+    page = web.get("?page=confirm&do=retry-all&queue=q&tag=acme").text
+    web.post(addresses(page, "formaction", "Spread over an hour")[0], headers=OWN)
+    assert (manager.counts("q").failed, manager.counts("q").delayed > 0) == (0, True)
+
+
+def test_by_default_a_dependent_quotes_an_error_without_its_secrets(manager):
+    first = manager.push("a", {"password": MARK}, attempts=1)
+    second = manager.push("b", depends_on=[first])
+    manager.fail(manager.pull("a"), ValueError(f"{MARK} was refused"))
+    web = client(manager)
+    assert second.id in web.get("?page=jobs&error=was+refused").text
+    assert MARK not in crawl(web)

@@ -180,11 +180,12 @@ def test_queue_events_of_all_queues_get_health_events(begin: Begin) -> None:
             manager.push("q", n)
         clock.advance(minutes=1)
         manager.run_pending()
-        assert any("9 pending" in text for text in manager.health().problems)
+        (finding,) = manager.health().findings
+        assert finding.reason == "queue_large"
         end()
         assert [(event.reason, event.subject) for event in got] == [("queue_large", "q")]
         assert not memory_engine(manager).state.events.has_health_listener
-        assert not any("pending" in text for text in manager.health().problems)
+        assert manager.health().findings == (finding,)
         # later listeners get a new event
         again: list[JobEvent] = []
         manager.events.subscribe(again.append, types="health")

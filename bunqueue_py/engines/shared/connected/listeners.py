@@ -112,7 +112,8 @@ class Listeners:
         return sum(listener.inbox.drain() for listener in list(self._listeners.values()))
 
     def problems(self, backlog_alarm: int) -> list[str]:
-        return list(late_listeners(self._subscriptions.buffers(), backlog_alarm))
+        conditions = late_listeners(self._subscriptions.buffers(), backlog_alarm)
+        return [each.message for each in conditions if each.from_ms is not None]
 
     def added_to(self, stats: ManagerStats) -> ManagerStats:
         return replace(stats, listeners=listener_stats(self._subscriptions, stats.listeners))

@@ -1,0 +1,188 @@
+"""What the PostgreSQL engine contributes to `health()`. Queues, schedules and workers cover all
+processes. Overdue handlers, listeners and maintenance tasks cover only this process."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from bunqueue_py._util.durations import ms_to_datetime
+from bunqueue_py.engines.postgres.database import Outage, call_timeout
+from bunqueue_py.engines.postgres.metrics import infos_from
+from bunqueue_py.engines.postgres.ops.schedules import read_schedules, schedule_histories
+from bunqueue_py.engines.rules.blocked_schedules import SEVERAL_RUNS, Blockage, blockage_of
+from bunqueue_py.engines.rules.health import (
+    Condition,
+    QueueLoad,
+    Reading,
+    WorkerSlots,
+    many_dead_letters,
+    overdue_runs,
+)
+from bunqueue_py.engines.rules.health_events import Checks
+from bunqueue_py.engines.values import LimitsView
+from bunqueue_py.errors import StorageError
+from bunqueue_py.model.figures import StorageStatus
+from bunqueue_py.model.settings import MANY_DEAD_LETTERS
+
+if TYPE_CHECKING:
+    from bunqueue_py.engines.postgres.engine import PostgresEngine
+
+HEALTH_S = 2.0
+
+_IS_OPEN = "not l.paused and $.get_limits(l.queue, l.name)->>7 is null"
+"""Whether neither a pause nor a timed limit holds back the jobs of the group `l`."""
+
+_READY_SINCE = f"""case when exists (
+    select from $.lane where queue = q.name and name <> '' and (paused or opens_ms is not null))
+  then least(
+    (select min(entered_ms) from (
+      (select entered_ms from $.job where queue = q.name and in_line order by seq limit 100)
+      union all
+      (select entered_ms from $.job where queue = q.name and state <= 'prioritized'
+        and grp is null and not in_line order by rank, place, seq limit 100)) ungrouped),
+    (select min(entered_ms) from (
+      select j.entered_ms from $.lane l, lateral (
+        select entered_ms from $.job where queue = l.queue and grp = l.name
+          and state <= 'prioritized' order by rank, place, seq limit 1) j
+      where l.queue = q.name and l.name <> '' and {_IS_OPEN} limit 100) grouped),
+    (select min(run_at_ms) from (
+      select run_at_ms, grp from $.job where queue = q.name and state = 'delayed'
+        and run_at_ms <= $._now() order by run_at_ms limit 100) due
+      where not exists (
+        select from $.lane l where l.queue = q.name and l.name = due.grp and not ({_IS_OPEN}))))
+  else $.ready_since(q.name) end"""
+"""Since when a job of the queue `q` has been ready, apart from those that their groups hold back.
+If any group is held, this looks at only the first jobs, since no index has the others by age."""
+
+_LAST_RUN = """greatest(
+  (select max(at_ms) from $.tally
+    where queue = q.name and (completed > 0 or failed > 0 and served)),
+  (select max(at_ms) from $.minute_count
+    where queue = q.name and (completed > 0 or failed > 0 and served)),
+  (select max(started_ms) from unnest(enum_range(null::$.job_state)) wanted, lateral (
+    select started_ms from $.listed where queue = q.name and state = wanted
+    order by entered_ms desc, arrival desc limit 1) newest))"""
+"""Estimates when the queue `q` last ran a job, since no table records all starts. A job can fail
+without a run, so failures count only in a queue that has a worker."""
+
+_QUEUES = f"""
+  select name, paused_ms is not null paused, $.get_limits(name, '') limits, ready, delayed,
+    exists (select from $.listed where queue = q.name and state = 'active') running,
+    exists (select from $.listed where queue = q.name and state = 'failed'
+      offset {MANY_DEAD_LETTERS}) crowded,
+    case when ready > 0 then {_READY_SINCE} end ready_ms,
+    case when ready > 0 then {_LAST_RUN} end worked_ms
+  from $.queue q, lateral (
+    select exists (select from $.worker where queue = q.name and not stale) served,
+      (select count(*) from (
+        (select from $.listed where queue = q.name and state <= 'prioritized' limit $1)
+        union all
+        (select from $.job where queue = q.name and state = 'delayed' and run_at_ms <= $._now()
+          limit $1)) jobs) ready,
+      (select count(*) from (
+        select from $.job where queue = q.name and state = 'delayed' and run_at_ms > $._now()
+        limit $1) jobs) delayed
+    offset 0) counted
+  order by number"""
+"""Counts up to `$1` jobs of each kind, so that a large backlog cannot make the query time out."""
+
+_MAY_BE_BLOCKED = f"""s where planned_ms is not null
+  and (progress->>'skipped')::bigint >= {SEVERAL_RUNS}
+  and exists (select from $.queue where name = s.queue and paused_ms is null)
+  and exists (select from $.scheduled_job h where h.queue = s.queue and h.schedule = s.id
+    and (select state from $.job where id = h.job) <= 'active')
+  order by queue, id"""
+
+
+def read_health(engine: PostgresEngine, behind_ms: int) -> Reading:
+    """Reads what `health()` needs. With threads, it sends no query during a known outage."""
+    context = engine.context
+    outage = engine.db.outage
+    workers = []
+    queues = []
+    blockages = []
+    failing = []
+    if outage is None or not engine.runs_threads:
+        try:
+            with call_timeout(HEALTH_S):
+                workers = engine.session.workers()
+                limit = context.config.queue_size_alarm + 1
+                queues = engine.db.table(_QUEUES, limit, by_index=True)
+                blockages = _blockages(engine)
+                failing = _failing_schedules(engine)
+            outage = None
+        except StorageError as error:
+            outage = engine.db.outage or Outage(context.now(), str(error))
+    storage = StorageStatus(True)
+    if outage is not None:
+        storage = StorageStatus(True, ms_to_datetime(outage.since_ms), outage.error)
+    engine.db.forget_old_failures()
+    return Reading(
+        storage=storage,
+        workers=infos_from(workers),
+        overdue=overdue_runs(context, context.now(), lambda run: run.token in engine.runs),
+        behind_ms=behind_ms,
+        queues=[_load_of(row) for row in queues if row["ready"] or row["delayed"]],
+        slots=[
+            WorkerSlots(w["id"], w["name"], w["queue"], w["concurrency"], w["busy"], w["opens_ms"])
+            for w in workers
+            if not w["stale"]
+        ],
+        blockages=blockages,
+        others=[
+            *failing,
+            *(Condition("worker_blocked", w["id"], w["problem"]) for w in workers if w["problem"]),
+            *(many_dead_letters(row["name"]) for row in queues if row["crowded"]),
+        ],
+        is_complete=outage is None,
+    )
+
+
+def _load_of(row: dict[str, Any]) -> QueueLoad:
+    limits = LimitsView(*row["limits"])
+    is_full = limits.concurrency is not None and limits.active >= limits.concurrency
+    return QueueLoad(
+        name=row["name"],
+        pending=row["ready"] + row["delayed"],
+        ready=row["ready"],
+        is_running=row["running"],
+        allowed_ms=None if row["paused"] or is_full else limits.opens_ms or row["ready_ms"],
+        worked_ms=row["worked_ms"] or 0,
+    )
+
+
+def _blockages(engine: PostgresEngine) -> list[Blockage]:
+    views = [stored.view(engine, False) for stored in read_schedules(engine, _MAY_BE_BLOCKED)]
+    if not views:
+        return []
+    histories = schedule_histories(engine, [(view.queue, view.id) for view in views])
+    found = (blockage_of(view, jobs or ()) for view, jobs in zip(views, histories, strict=True))
+    return [blockage for blockage in found if blockage is not None]
+
+
+def _failing_schedules(engine: PostgresEngine) -> list[Condition]:
+    texts = engine.maintenance.schedule_problems
+    if not texts:
+        return []
+    query = "select queue, id, version from $.schedule where $1::jsonb @> to_jsonb(version)"
+    return [
+        Condition("schedule_failing", f"{row['queue']}/{row['id']}", texts[row["version"]])
+        for row in engine.db.table(query, list(texts))
+    ]
+
+
+class DatabaseChecks(Checks):
+    """Polls, because this process is not notified of what others do."""
+
+    def __init__(self, engine: PostgresEngine) -> None:
+        super().__init__(engine.context)
+        self._engine = engine
+
+    def tick(self) -> tuple[int, int | None]:
+        looked, _ = super().tick()
+        context = self._context
+        soon = context.now() + context.periods.check_interval
+        return looked, soon if context.events.has_health_listener else None
+
+    def _read(self, behind_ms: int) -> Reading:
+        return read_health(self._engine, behind_ms)
