@@ -12,12 +12,14 @@ import json
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from copy import copy
+from functools import partial
 from typing import Any
 
 from bunqueue_py.engines.interface import Engine, Transaction
 from bunqueue_py.engines.values import FlowParent
 from bunqueue_py.errors import DelayJob, RateLimited, RunEnded, WaitForChildren
 from bunqueue_py.job import Job
+from bunqueue_py.model.cancel import TIMEOUT
 from bunqueue_py.model.checks import is_function
 from bunqueue_py.model.failure import members_of
 from bunqueue_py.model.flow_node import FlowNode, FlowPlan
@@ -25,6 +27,7 @@ from bunqueue_py.model.import_path import Tracing
 from bunqueue_py.model.options import MAX_TRACE, TRACE, JobSpec
 from bunqueue_py.model.row_spec import RowSpec
 from bunqueue_py.model.rows import current_snapshot
+from bunqueue_py.model.run import ON_TIMEOUT
 from bunqueue_py.model.steps import Suspension
 
 try:
@@ -39,6 +42,8 @@ except ImportError as error:
     ) from error
 
 SYSTEM = "bunqueue_py"
+_SPAN = "span"
+"""The key of an open span in a dict. Whichever thread pops the span ends it."""
 
 
 def tracers_for(provider: Any) -> tuple[AddTracer, Tracing]:
@@ -188,29 +193,32 @@ class _HandlerTracer:
 
     def _run(self, handler: Callable[[Any], Any], job: Job | Sequence[Job]) -> Any:
         span = self._begin(job)
+        notes = {_SPAN: span}
+        run = (job[0] if isinstance(job, Sequence) else job)._run
+        run.call_notes()[ON_TIMEOUT] = partial(_end_timed_out, notes)
         token = otel_context.attach(trace.set_span_in_context(span))
         try:
             result = handler(job)
         except BaseException as error:
-            _end(span, error)
+            _end(notes, error)
             raise
         finally:
             otel_context.detach(token)
         if inspect.isawaitable(result):
-            return self._awaited(result, span)
-        _end(span, None)
+            return self._awaited(result, span, notes)
+        _end(notes, None)
         return result
 
-    async def _awaited(self, result: Awaitable[Any], span: Span) -> Any:
+    async def _awaited(self, result: Awaitable[Any], span: Span, notes: dict[str, Any]) -> Any:
         token = otel_context.attach(trace.set_span_in_context(span))
         try:
             value = await result
         except BaseException as error:
-            _end(span, error)
+            _end(notes, error)
             raise
         finally:
             otel_context.detach(token)
-        _end(span, None)
+        _end(notes, None)
         return value
 
     def _begin(self, job_or_batch: Job | Sequence[Job]) -> Span:
@@ -270,8 +278,22 @@ async def _run_in_context(result: Awaitable[Any], context: Context) -> Any:
         otel_context.detach(token)
 
 
-def _end(span: Span, error: BaseException | None) -> None:
-    note = None if (job := current_snapshot()) is None else job._run.steps
+def _end_timed_out(notes: dict[str, Any]) -> None:
+    """Ends the span when its run times out, since the handler may return much later, or never."""
+    if (span := notes.pop(_SPAN, None)) is not None:
+        _fail(span, TimeoutError("the run has timed out"))
+        span.end()
+
+
+def _end(notes: dict[str, Any], error: BaseException | None) -> None:
+    job = current_snapshot()
+    cancellation = None if job is None else job._run.cancellation
+    if cancellation is not None and cancellation.reason == TIMEOUT:
+        _end_timed_out(notes)  # The handler has learnt of the timeout before its worker.
+    span = notes.pop(_SPAN, None)
+    if span is None:
+        return
+    note = None if job is None else job._run.steps
     if note is not None and note.has_cancelled_handler:
         error = note.ending
     parts = [] if error is None else members_of(error) or [error]
@@ -279,9 +301,13 @@ def _end(span: Span, error: BaseException | None) -> None:
     if parts and all(issubclass(type(part), postponing) for part in parts):
         span.set_attribute("bunqueue.job.given_back", type(parts[0]).__name__)  # no failure
     elif error is not None:
-        span.set_attribute("error.type", _error_type(error))
-        # Recording calls `str()` on the application's exception, which may raise anything.
-        with suppress(Exception):
-            span.record_exception(error)
-        span.set_status(Status(StatusCode.ERROR, type(error).__name__))
+        _fail(span, error)
     span.end()
+
+
+def _fail(span: Span, error: BaseException) -> None:
+    span.set_attribute("error.type", _error_type(error))
+    # Recording calls `str()` on the application's exception, which may raise anything.
+    with suppress(Exception):
+        span.record_exception(error)
+    span.set_status(Status(StatusCode.ERROR, type(error).__name__))

@@ -13,7 +13,7 @@ from bunqueue_py.clock import Clock
 from bunqueue_py.job import Job
 from bunqueue_py.model.failure import Failure
 from bunqueue_py.model.rows import CURRENT_JOB
-from bunqueue_py.model.run import Run
+from bunqueue_py.model.run import ON_TIMEOUT, Run
 
 
 class RunEnd(NamedTuple):
@@ -92,10 +92,7 @@ the batch has failed."""
 def call_notes(job: Job) -> dict[str, Any]:
     """Returns the dict in which observers keep their state for this call of the handler. The dict
     is freed with the job, even if the run's end is never reported."""
-    run = job._run
-    if run.notes is None:
-        run.notes = {}
-    return run.notes
+    return job._run.call_notes()
 
 
 class RunReporter:
@@ -172,6 +169,11 @@ class RunReporter:
             return
         if end.outcome == "abandoned":
             self._abandoned.add(job.token)
+        if end.outcome == "timeout" and (on_timeout := run.call_notes().get(ON_TIMEOUT)):
+            try:
+                on_timeout()
+            except Exception as error:
+                self._report_error(error)
         self.end([job], end)
 
     def beat(self) -> int | None:

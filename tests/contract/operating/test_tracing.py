@@ -3,6 +3,7 @@
 import asyncio
 import sqlite3
 import sys
+import threading
 from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
@@ -35,6 +36,7 @@ from bunqueue_py import (
 )
 from bunqueue_py.testing import VirtualClock
 from tests.support import process_handlers
+from tests.support.waiting import until
 
 
 @pytest.fixture
@@ -530,3 +532,26 @@ def test_all_jobs_of_a_pipeline_are_in_one_trace(
         "add flow default [PRODUCER]",
         *["  process default [CONSUMER]"] * 3,
     ]
+
+
+@pytest.mark.parametrize("kind", ["hangs", "returns", "coroutine"])
+def test_the_span_of_a_run_ends_with_an_error_when_the_run_times_out(
+    provider: TracerProvider, exporter: InMemorySpanExporter, kind: str
+) -> None:
+    release = threading.Event()
+
+    async def sleep(job: Job) -> None:
+        await asyncio.sleep(60)
+
+    handlers: dict[str, Any] = {
+        "hangs": lambda job: release.wait(60),
+        "returns": lambda job: job.cancelled.wait(60),
+        "coroutine": sleep,
+    }
+    with traced(provider) as manager, Worker(Queue("q", manager), handlers[kind]):
+        manager.push("q", timeout=0.2, attempts=1)
+        try:
+            until(lambda: named(exporter, "process q"), "the span's end")
+        finally:
+            release.set()
+    assert failures(exporter, "process q") == ["TimeoutError"]
