@@ -9,6 +9,7 @@ from django.apps import AppConfig
 from django.conf import settings
 from django.core import checks
 
+from bunqueue_py._util.locations import is_postgres_address
 from bunqueue_py._util.loggers import enable_loggers
 
 
@@ -23,11 +24,30 @@ class BunqueueConfig(AppConfig):
         # Django checks task backends only after their package is imported. Without this import,
         # `manage.py check` would skip them unless a URL or a model happens to import a task.
         entries = getattr(settings, "TASKS", {})
+        for entry in entries.values() if isinstance(entries, dict) else ():
+            mask_address(entry)
         if isinstance(entries, dict) and any(
             isinstance(entry, dict) and entry.get("BACKEND") == "bunqueue_py.django.Backend"
             for entry in entries.values()
         ):
             import bunqueue_py.django.packages  # noqa: F401
+
+
+class _MaskedAddress(str):
+    """An address whose `repr` has no password. Django's error report prints all settings, and
+    recognizes a secret only by its key."""
+
+    __slots__ = ()
+
+    def __repr__(self) -> str:
+        return "'postgresql://...'"
+
+
+def mask_address(entry: object) -> None:
+    """Keeps the address in an entry of the setting `TASKS` out of Django's error reports."""
+    options = entry.get("OPTIONS") if isinstance(entry, dict) else None
+    if isinstance(options, dict) and is_postgres_address(options.get("path")):
+        options["path"] = _MaskedAddress(options["path"])
 
 
 def check_sqlite_transactions(**kwargs: Any) -> list[checks.Warning]:

@@ -16,6 +16,7 @@ from django.utils.module_loading import import_string
 
 from bunqueue_py._util.display import with_error_type
 from bunqueue_py._util.serialization.numpy_scalars import from_numpy
+from bunqueue_py.django.arguments import args_in, is_call
 from bunqueue_py.django.packages import MAIN, InvalidTask, package_of
 from bunqueue_py.job import Job
 from bunqueue_py.model.failure import type_of_error
@@ -69,8 +70,8 @@ def result_of(job: Job, alias: str, worker: str = "") -> TaskResult:
     """Returns the job as a result of that backend. `worker` names the worker of the current run,
     since a job stores only the workers of failed runs. Raises `InvalidTask` if the job is not a
     call of a task."""
-    data = {} if job.data is None else job.data
-    if not isinstance(data, dict) or not data.keys() <= {"args", "kwargs", "run_after"}:
+    data: Any = {} if job.data is None else job.data
+    if not is_call(data):
         raise InvalidTask(f'the data of job {job.id} must be {{"args": [...], "kwargs": {{...}}}}')
     run_after = datetime.fromisoformat(data["run_after"]) if "run_after" in data else None
     task = import_task(job.name)
@@ -94,7 +95,7 @@ def result_of(job: Job, alias: str, worker: str = "") -> TaskResult:
         started_at=_in_project_time(runs[0][0] if runs else None),
         last_attempted_at=_in_project_time(runs[-1][0] if runs else None),
         finished_at=_in_project_time(job.finished_at),
-        args=data.get("args", []),
+        args=args_in(data),
         kwargs=data.get("kwargs", {}),
         backend=alias,
         errors=_errors_of(types, job),
@@ -111,7 +112,7 @@ def held_result(task: Task, job_id: str, data: dict[str, Any], alias: str) -> Ta
         task=task,
         id=job_id,
         status=types.TaskResultStatus.READY,
-        args=data["args"],
+        args=args_in(data),
         kwargs=data["kwargs"],
         backend=alias,
         errors=[],
@@ -145,10 +146,12 @@ def _errors_of(types: Any, job: Job) -> list[Any]:
     runs = job.failed_attempts
     if not runs and job.error:  # it has failed without a run
         return [_task_error(types, None, f"{job.error}\n")]
+    # A completed job has no `stacktrace`, but Django lists the errors of its earlier attempts.
+    extras = job._extras  # noqa: SLF001
+    failure = None if extras is None else extras.failure
+    stack = [] if failure is None else list(failure.stack)
     return [
-        _task_error(
-            types, run.error_type, _traceback_of(run, job.stacktrace if run is runs[-1] else [])
-        )
+        _task_error(types, run.error_type, _traceback_of(run, stack if run is runs[-1] else []))
         for run in runs
     ]
 

@@ -3,6 +3,7 @@ For the backport, the imports are rewritten to `django_tasks`."""
 
 import asyncio
 import sys
+import tempfile
 import threading
 import warnings
 from concurrent.futures import ThreadPoolExecutor
@@ -23,6 +24,7 @@ from django.tasks.exceptions import InvalidTask, TaskResultDoesNotExist
 from django.tasks.signals import task_enqueued, task_finished, task_started
 from django.test import TestCase, TransactionTestCase, override_settings
 from django.utils import timezone
+from django.views.debug import ExceptionReporter
 
 from bunqueue_py import (
     Backoff,
@@ -30,11 +32,14 @@ from bunqueue_py import (
     JobFailedError,
     QueueManager,
     SerializationError,
+    StorageError,
     ValidationError,
     current_job,
 )
 from bunqueue_py.django import Backend
+from bunqueue_py.django.arguments import args_in
 from bunqueue_py.testing import Harness
+from tests.support.dashboard import client, crawl
 from tests.support.waiting import until
 
 seen = []
@@ -51,6 +56,11 @@ def flaky(context, failures):
     if context.attempt <= failures:
         raise ConnectionError(f"run {context.attempt}")
     return context.attempt
+
+
+@task(takes_context=True)
+def send_link(context, user, token, *passwords):
+    return len([user, token, *passwords])
 
 
 @task
@@ -384,13 +394,38 @@ class OnTheHarness(TestCase):
         left = h.manager.schedulers.get("emails", "django:default:b")
         assert (left.suspended, left.catch_up) == (True, True)
 
+    def test_the_dashboard_hides_positional_arguments(self):
+        h = self.enterContext(Harness())
+        args = ["visible", "made-up-1", "made-up-2", "made-up-3"]
+        schedules = {send_link.module_path: {"every": 3600, "args": args}}
+        with configured(manager=h.manager, schedules=schedules), backend.workers():
+            result = send_link.enqueue(*args)
+            listed = h.manager.push("default", {"args": [1, 2]}, name=send_link.module_path)
+            h.run_until_idle()
+            result.refresh()
+            assert (result.args, result.kwargs, result.return_value) == (args, {}, 4)
+            assert listed.result() == 2
+            pages = crawl(client(h.manager))
+        assert ("visible" in pages, "made-up" in pages) == (True, False)
+
+    def test_an_error_report_has_no_password_of_the_database(self):
+        folder = self.enterContext(tempfile.TemporaryDirectory())  # No server listens there.
+        for debug, query in ((True, ""), (False, "&unknown=1"), (False, "&schema=A-B")):
+            path = f"postgresql://shop:{'made-up'}-password@/shop?host={folder}{query}"
+            with self.subTest(query), configured(path=path), self.settings(DEBUG=debug):
+                with pytest.raises((StorageError, ValidationError, ImportError)) as caught:
+                    echo.enqueue()
+                report = ExceptionReporter(None, caught.type, caught.value, caught.tb.tb_next)
+                texts = report.get_traceback_text() + report.get_traceback_html()
+                assert "made-up" + "-password" not in texts
+
     def test_the_schedules_of_the_release_that_remains_are_stored(self):
         def start(**schedules):
             with configured(manager=h.manager, schedules=schedules):
                 return backend.workers().start()
 
         def stored():
-            return {each.id: each.job.data["args"] for each in h.manager.schedulers.list()}
+            return {each.id: args_in(each.job.data) for each in h.manager.schedulers.list()}
 
         h = self.enterContext(Harness())
         entry = {"task": echo.module_path, "every": 3600, "args": ["old"]}
