@@ -4,10 +4,12 @@ import builtins
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
+from unittest.mock import patch
 
 import pytest
 
 from bunqueue_py import JobFailedError, JobSpec, Tasks, as_completed, steps
+from bunqueue_py.web.hiding import Hider
 from tests.support.dashboard import OWN, addresses, client, crawl, fail
 from tests.support.waiting import TIMEOUT, until
 
@@ -177,3 +179,15 @@ def test_by_default_a_dependent_quotes_an_error_without_its_secrets(manager):
     web = client(manager)
     assert second.id in web.get("?page=jobs&error=was+refused").text
     assert MARK not in crawl(web)
+
+
+def test_a_list_searches_large_data_for_secrets_once_until_it_changes(manager):
+    data = {"password": "first-secret", "rows": "x" * 100_000}
+    job = manager.push("q", data, backoff=600)
+    manager.fail(manager.pull("q"), ValueError("first-secret other-secret"))
+    assert "(hidden) other-secret" in client(manager).get("?page=jobs").text
+    with patch.object(Hider, "secrets_in", return_value=[]) as search:
+        assert "(hidden) other-secret" in client(manager).get("?page=jobs").text
+    assert "rows" not in str(search.call_args_list)
+    job.update_data({**data, "password": "other-secret"})
+    assert "first-secret (hidden)" in client(manager).get("?page=jobs").text
