@@ -1,247 +1,159 @@
-"""The rows of a map with a checkpoint, and the workers of a program's other runs."""
+"""The rows of a map, and the workers of other processes."""
 
-import os
-import signal
 import subprocess
 import sys
-import uuid
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing
+from contextlib import ExitStack
 
 import pytest
 
-from bunqueue_py import JobNotFoundError, Queue, QueueManager, Tasks, Worker, steps
-from tests.support.waiting import TIMEOUT, Gate, until
+from bunqueue_py import QueueManager
+from bunqueue_py.tasks.maps.leftovers import is_parked
+from tests.support.waiting import TIMEOUT, until
 
-pytestmark = pytest.mark.threads
+pytestmark = [pytest.mark.threads, pytest.mark.slow]
 
+SCRIPT = """
+import asyncio, os, sys, threading
+from bunqueue_py import ManagerConfig, Tasks, steps
 
-@pytest.fixture
-def file(tmp_path):
-    return tmp_path / "answers.db"
+tasks = Tasks(sys.argv[1], queue="q", backoff=0, config=ManagerConfig(worker_stale_after=3))
+settings = {"model": sys.argv[2], "hangs": ()}
 
-
-def batch_on(manager):
-    tasks = Tasks(manager, queue="q", backoff=0)
-
-    @tasks.task
-    def ask(row):
-        if row == "sleeps":
-            steps.sleep("nap", 3600)
-        return row
-
-    return tasks, ask
-
-
-@pytest.fixture
-def suspend(file):
-    """Returns an open map that has enqueued the rows."""
-
-    def suspend(manager, rows, **options):
-        tasks, ask = batch_on(manager)
-        with tasks.workers():
-            list(ask.map(["stored"], checkpoint=file))
-        results = ask.using(**options).map(["stored", *rows], checkpoint=file, timeout=TIMEOUT)
-        next(stack.enter_context(closing(results)))
-        return results
-
-    with ExitStack() as stack:
-        yield suspend
-
-
-def rows_after_a_start(manager):
-    Queue("q", manager).pause()
-    with batch_on(manager)[0].workers():
-        rows = sorted(job.data["row"] for job in manager.iter_jobs("q"))
-    Queue("q", manager).resume()
-    return rows
-
-
-@pytest.mark.parametrize("options", [{}, {"delay": 3600}, {"priority": 5}])
-def test_waiting_and_delayed_rows_are_removed(manager, suspend, options):
-    suspend(manager, ["a"] * 12, **options)
-    assert rows_after_a_start(manager) == []
-
-
-def test_jobs_with_similar_custom_ids_stay(manager):
-    _, ask = batch_on(manager)
-    exact = f"map-{'0' * 16}-{uuid.UUID(int=1).hex}"
-    ids = sorted(["map-berlin", f"my-{exact}", f"{exact}-x", f"{exact}ff", f"{exact}\u0663"])
-    for each in ids:
-        ask.using(custom_id=each).delay(each)
-    assert rows_after_a_start(manager) == ids
-
-
-def test_finished_jobs_and_jobs_with_steps_stay(manager, suspend):
-    suspend(manager, ["completes", "sleeps"])
-    _, ask = batch_on(manager)
-    with Worker(Queue("q", manager), lambda job: ask(**job.data)):
-        until(lambda: manager.counts().delayed, "the sleep")
-    assert rows_after_a_start(manager) == ["completes", "sleeps"]
-
-
-@pytest.mark.parametrize("is_automatic", [False, True])
-def test_a_retried_row_stays_until_it_has_completed(manager, suspend, is_automatic):
-    queue = Queue("q", manager)
-    queue.dlq.configure(auto_retry=is_automatic, retry_interval=0.001)
-    suspend(manager, ["retried", "waits"], attempts=1)
-    manager.fail(manager.pull(queue), "the server is down")
-    if not is_automatic:
-        queue.dlq.retry_all()
-    until(lambda: len(queue) == 2, "the retry")
-    assert rows_after_a_start(manager) == ["retried"]
-    manager.ack(manager.pull(queue), "the answer of any run")
-    assert rows_after_a_start(manager) == []
-
-
-def test_rows_stay_while_a_worker_serves_their_queue(manager, suspend):
-    suspend(manager, ["a"], delay=3600)
-    with Worker(Queue("q", manager), print):
-        assert rows_after_a_start(manager) == ["a"]
-    with Worker(Queue("other", manager), print):
-        assert rows_after_a_start(manager) == []
-
-
-def test_a_closed_worker_whose_handler_hangs_serves_no_queue(path, suspend):
-    gate = Gate()
-    with QueueManager(path, share=True) as first, QueueManager(path, share=True) as second:
-        suspend(second, ["hangs", "waits"])
-        worker = Worker(Queue("q", second), gate, prefetch=1).start()
-        gate.await_begun()
-        worker.close(force=True)
-        rows = rows_after_a_start(first)
-        gate.open.set()
-    assert rows == []
-
-
-def test_removed_rows_do_not_wait_behind_a_slow_row(manager, suspend):
-    results = suspend(manager, ["slow", "removed"])
-    slow = manager.pull("q", lock_duration=None)
-    assert rows_after_a_start(manager) == ["slow"]
-    with ThreadPoolExecutor() as pool:
-        reading = pool.submit(list, results)
-        manager.ack(manager.pull("q", timeout=TIMEOUT), 2)
-        manager.ack(slow, 1)
-        assert reading.result() == [1, 2]
-
-
-def test_a_drain_still_ends_a_map(manager, suspend):
-    results = suspend(manager, ["a"])
-    Queue("q", manager).drain()
-    with batch_on(manager)[0].workers(), pytest.raises(JobNotFoundError):
-        next(results)
-
-
-# -- several processes -----------------------------------------------------------------------------
-
-PRELUDE = """
-import os, sys
-from bunqueue_py import Queue, QueueManager, Tasks, Worker
-manager = QueueManager("jobs.db", share=True)
-"""
-KILLED_BATCH = """
-tasks = Tasks(manager, queue="q", backoff=0)
+def pay(what):
+    with open("paid", "a") as file:
+        print(settings["model"], what, file=file)
+    return settings["model"]
 
 @tasks.task
 def ask(row):
-    manager.flush()
-    os._exit(0)
+    if row == "steps":
+        steps.run("first", lambda: pay("step"))
+    if row in settings["hangs"]:
+        tasks.manager.flush()
+        print(flush=True)
+        threading.Event().wait()
+    return pay(row)
 
-with tasks.workers(prefetch=1):
-    list(ask.map(["running", "waiting"], checkpoint="answers.db"))
+@tasks.task(queue="async")
+async def ask_async(row):
+    return settings["model"]
+
+@tasks.task(queue="batches")
+def batch():
+    return list(ask.map(range(3), timeout=60))
+
+def show(answers):
+    print(*answers, flush=True)
+
+if __name__ == "__main__":
+    exec(sys.argv[3])
 """
+SERVE = "with tasks.workers('q', 'async', concurrency=3): print(flush=True); sys.stdin.read()"
+
+
+@pytest.fixture(params=["file", "postgres"])
+def place(request, tmp_path):
+    if request.param == "file":
+        return str(tmp_path / "jobs.db")
+    address, schema = map(request.getfixturevalue, ("address", "schema"))
+    return f"{address}{'&' if '?' in address else '?'}schema={schema}"
 
 
 @pytest.fixture
-def start(tmp_path):
-    """Starts a process that opens the file, runs the code, and stays until its stdin is closed."""
+def start(tmp_path, place):
+    """Runs the code in a process with that model. Returns the process and its first line."""
+    (tmp_path / "batch.py").write_text(SCRIPT)
+    (tmp_path / "paid").touch()
 
-    def start(code=""):
-        command = [sys.executable, "-c", f"{PRELUDE}{code}\nprint(flush=True); sys.stdin.read()"]
-        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+    def start(model, code):
+        command = [sys.executable, "batch.py", place, model, code]
+        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}
         process = stack.enter_context(subprocess.Popen(command, cwd=tmp_path, **pipes))
         stack.callback(process.kill)
-        process.stdout.readline()
-        return process
+        return process, process.stdout.readline().split()
 
     with ExitStack() as stack:
         yield start
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("before", ["", "second = QueueManager('jobs.db', share=True)"])
-def test_a_lost_job_stays_until_it_has_completed(start, path, before):
-    start(before + KILLED_BATCH).wait(TIMEOUT)
-    with QueueManager(path, share=True) as manager:
-        assert rows_after_a_start(manager) == ["running"]
-        manager.ack(manager.pull("q", timeout=TIMEOUT), "the answer of another run")
-    with QueueManager(path, share=True) as manager:
-        assert rows_after_a_start(manager) == []
+@pytest.fixture
+def paid(tmp_path):
+    return lambda: (tmp_path / "paid").read_text().splitlines()
 
 
-@pytest.mark.slow
-def test_rows_stay_while_another_process_is_connected(start, path, suspend):
-    with QueueManager(path, share=True) as manager:
-        suspend(manager, ["a"])
-        other = start()
-        assert rows_after_a_start(manager) == ["a"]
-        other.kill()
-        until(lambda: not rows_after_a_start(manager), "the removal")
+@pytest.fixture
+def parked(place):
+    """Counts the rows that are left to a resumed map. Opens the storage only at its first call."""
+    managers = []
+
+    def parked():
+        if not managers:
+            managers.append(stack.enter_context(QueueManager(place, share=True)))
+        return sum(map(is_parked, managers[0].get_jobs("q", "delayed")))
+
+    with ExitStack() as stack:
+        yield parked
 
 
-@pytest.mark.slow
-def test_rows_stay_while_another_process_owns_the_file(start, path, suspend):
-    start()
-    with QueueManager(path, share=True) as manager:
-        suspend(manager, ["a"])
-        assert rows_after_a_start(manager) == ["a"]
+def kill_a_map(start, rows, hangs, options=""):
+    code = f"""
+settings["hangs"] = [{hangs!r}]
+with tasks.workers("q", prefetch=1, lock_duration=3): list(ask.map({rows!r}{options}))"""
+    process, _ = start("killed", code)
+    process.kill()
+    process.wait(TIMEOUT)
 
 
-@pytest.mark.slow
-@pytest.mark.posix
-def test_rows_stay_while_a_frozen_process_is_expected(start, path, suspend):
-
-    with QueueManager(path, share=True) as manager:
-        suspend(manager, ["a"])
-        frozen = start()
-        frozen.send_signal(signal.SIGSTOP)
-        os.waitpid(frozen.pid, os.WUNTRACED)
-    with QueueManager(path, share=True) as manager:
-        assert rows_after_a_start(manager) == ["a"]
-
-
-OTHER_WORKER = "worker = Worker(Queue('q', manager), lambda job: job.data['row']).start()"
-WARNING = "give each run a queue file of its own"
-
-
-@pytest.mark.slow
-def test_a_map_warns_once_of_another_runs_workers(start, path, file, standing_clock, caplog):
-    with QueueManager(path, share=True, clock=standing_clock) as manager:
-        tasks, ask = batch_on(manager)
-        with tasks.workers(prefetch=1):
-            for row in ask.map(range(8), checkpoint=file, window=1):
-                assert caplog.text.count(WARNING) == (row > 2)
-                if row == 2:
-                    start(OTHER_WORKER)
-                    until(lambda: len(manager.workers.list()) == 2, "the other worker")
-                standing_clock.advance(2)
+@pytest.mark.parametrize(
+    ("workers", "call"),
+    [
+        ("", "ask.map(range(30), timeout=60)"),
+        ("", "ask.map(range(30), timeout=60, checkpoint='answers.db')"),
+        ("", "ask_async.map(range(30), timeout=60)"),
+        ("'q', executor='process'", "ask.map(range(30), timeout=60)"),
+    ],
+    ids=["plain", "checkpoint", "coroutine", "process"],
+)
+def test_only_the_workers_of_the_maps_process_answer(start, workers, call):
+    start("other", SERVE)
+    _, answers = start("own", f"with tasks.workers({workers}): show({call})")
+    assert answers == ["own"] * 30
 
 
-@pytest.mark.slow
-def test_maps_that_are_meant_to_share_their_rows_do_not_warn(start, path, file, caplog):
-    start(OTHER_WORKER)
-    with QueueManager(path, share=True) as manager:
-        tasks, ask = batch_on(manager)
+def test_any_worker_answers_a_map_without_workers_or_inside_a_job(start):
+    start("other", SERVE)
+    calls = "[*ask.map([1], timeout=60), *ask.map([1], timeout=60, checkpoint='answers.db')]"
+    assert start("own", f"with tasks.workers('batches'): show({calls})")[1] == ["other"] * 2
+    code = """
+with tasks.workers("batches"), tasks.workers("q") as paused:
+    for worker in paused: worker.pause()
+    show(batch.delay().result(60))"""
+    assert start("own", code)[1] == ["other"] * 3
 
-        @tasks.task(queue="batches")
-        def batch():
-            return list(ask.map([1], checkpoint=file))
 
-        with tasks.workers("batches"):
-            assert list(ask.map([0], checkpoint=file)) == [0]
-        with tasks.workers():
-            assert batch.delay().result(TIMEOUT) == [1]
-            assert list(ask.map([2])) == [2]
-            assert WARNING not in caplog.text
-            list(ask.map([3], checkpoint=file))
-    assert WARNING in caplog.text
+def test_any_worker_runs_the_rows_that_a_killed_map_without_a_checkpoint_has_left(start, paid):
+    start("other", SERVE)
+    kill_a_map(start, [1, 2, 3], hangs=1)
+    until(lambda: {"other 1"} <= set(paid()) and len(paid()) >= 3, "the remaining rows")
+
+
+@pytest.mark.parametrize("has_workers", [True, False])
+def test_the_rows_of_a_checkpoint_are_left_to_the_resumed_map(start, paid, parked, has_workers):
+    rows, options = ["steps", 1, 2], ", checkpoint='answers.db'"
+    kill_a_map(start, rows, "steps", options)
+    start("other", SERVE)
+
+    until(lambda: parked() == 3, "the end of the other worker's tries")
+    assert paid() == ["killed step"]
+    queue = "q" if has_workers else "batches"
+    code = f"with tasks.workers({queue!r}): show(ask.map({rows!r}{options}, timeout=60))"
+    assert start("own", code)[1] == ["own" if has_workers else "other"] * 3
+    assert ("own step" in paid(), len(paid())) == (False, 4 if has_workers else 5)
+
+
+def test_the_rows_of_a_deleted_checkpoint_do_not_stay(start, paid, parked):
+    kill_a_map(start, [1, 2, 3], 1, ", checkpoint='answers.db'")
+    start("other", SERVE)
+    until(lambda: parked() == 3, "the end of the other worker's tries")
+    start("own", "with tasks.workers(): show(ask.map([9], checkpoint='new.db', timeout=60))")
+    assert (paid(), parked()) == (["own 9"], 1), "only the lost row stays"

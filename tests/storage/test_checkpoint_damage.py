@@ -9,8 +9,9 @@ from hashlib import sha256
 import pytest
 
 from bunqueue_py import StorageError, Tasks
-from bunqueue_py.storage.checkpoint import Checkpoint
+from bunqueue_py.storage.checkpoint import Checkpoint, Code
 
+CODE = Code({"PROMPT": "ab"}, {}, ["1"])
 KEYS = [sha256(bytes([number % 40])).digest()[:16] for number in range(50)]
 
 
@@ -18,8 +19,11 @@ def run_map(path, count=None):
     """Makes the calls of a map, and returns how many results the file had."""
     loaded = 0
     with closing(Checkpoint(str(path), "json")) as file:
-        int(file.choose_task("task", b"source", b"defaults").job_prefix, 16)
         with file.transaction():
+            history = file.choose_task("task")
+            int(history.job_prefix or "0", 16)
+            assert history.code in (None, CODE)
+            file.store_code(CODE, b"source", b"defaults", "0" * 16)
             for digest in KEYS[:count]:
                 number, key, is_known = file.enter(digest)
                 if is_known and file.load(number, key) is not None:

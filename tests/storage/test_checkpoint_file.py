@@ -43,7 +43,7 @@ def with_default(default):
     return ask
 
 
-def run(path, fn, rows, classes=(), **config):
+def run(path, fn, rows, classes=(), version=None, **config):
     """Returns the results, and the number of calls that ran."""
     config = ManagerConfig(**config)
     for cls in classes:
@@ -59,7 +59,7 @@ def run(path, fn, rows, classes=(), **config):
             yield
 
         with tasks.workers():
-            return list(task.map(rows, checkpoint=path)), len(calls)
+            return list(task.map(rows, checkpoint=path, version=version)), len(calls)
 
 
 def sql(path, statement):
@@ -75,8 +75,9 @@ def test_the_digests_and_checksums_never_change(path):
     letters = set("abcdefgh")
     rows = ["é", "é", "é", letters, {frozenset(letters), (1, date(2030, 1, 2))}, Labels(letters)]
     run(path, echo, rows, [Labels])
-    run(path, with_default(letters), ["é"])
-    assert keys(path) == [
+    other = path.with_name("other.db")
+    run(other, with_default(letters), ["é"])
+    assert keys(path) + keys(other) == [
         "7964b643b712e16e5e47c8c4ecd2c2c9",
         "7964b643b712e16e5e47c8c4ecd2c2c931",
         "7964b643b712e16e5e47c8c4ecd2c2c932",
@@ -102,24 +103,6 @@ def test_the_digests_of_models_never_change(path):
         "0d515ab261b16d2d77ca8a86f9856146",
         "d632f6be3819917d882c1546198daf6d",
     ]
-
-
-def test_a_changed_default_runs_the_row_again(path):
-    assert run(path, with_default("small"), [1]) == (["small"], 1)
-    assert run(path, with_default("large"), [1]) == (["large"], 1)
-    assert run(path, with_default("small"), [1]) == (["small"], 0)
-
-
-def test_changed_source_causes_a_warning(path, caplog):
-    def changed(row):
-        return -row
-
-    run(path, echo, [1])
-    run(path, echo, [1])
-    assert caplog.messages == []
-    assert run(path, changed, [1, 2]) == ([1, -2], 1)
-    assert caplog.text.count("source has changed") == 1
-    assert "a new default makes rows run again" in caplog.text
 
 
 @pytest.mark.parametrize(
@@ -150,7 +133,7 @@ def test_results_that_no_longer_decode_count_as_missing(path, caplog):
         return Labels({row})
 
     run(path, label, [1, 2], [Labels])
-    assert run(path, echo, [1, 2]) == ([1, 2], 2)
+    assert run(path, echo, [1, 2], version="2") == ([1, 2], 2)
     assert caplog.text.count("unreadable results") == 1
 
 

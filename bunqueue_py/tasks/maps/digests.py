@@ -41,22 +41,23 @@ class Digests:
         self._serializer = serializer
         self._dumps_row = bounded_dumps(serializer, sys.maxsize, "result")
         self._is_custom = not has_json_dumps(serializer)
-        #: the digest of each parameter's default value, if the serializer can store that value
-        self._defaults: dict[str, bytes] = {}
+        #: the digest of each parameter's default value, if the serializer can store that value.
+        #: A checkpoint that has results replaces these with the digests that it began with.
+        self.defaults: dict[str, bytes] = {}
         for name, parameter in sorted(signature_of(fn).parameters.items()):
             if parameter.default is not parameter.empty:
                 default = {name: parameter.default}
                 with suppress(Exception):  # The application's serializer may raise anything.
-                    self._defaults[name] = _digest(self._stable(default, serializer.dumps(default)))
+                    self.defaults[name] = _digest(self._stable(default, serializer.dumps(default)))
 
     def of_defaults(self) -> bytes:
-        return _digest(b"".join(self._defaults.values()))
+        return _digest(b"".join(self.defaults.values()))
 
     def of_call(self, spec: JobSpec, encoded: bytes) -> bytes:
         """Returns the digest that identifies a call. It covers the task's queue and name, the job's
         data, and the defaults that this call uses."""
         given = spec.data if isinstance(spec.data, dict) else ()
-        defaults = [digest for name, digest in self._defaults.items() if name not in given]
+        defaults = [digest for name, digest in self.defaults.items() if name not in given]
         head = f"{self._queue}\0{spec.name}\0{len(defaults)}\0".encode()
         return _digest(b"".join([head, *defaults, self._stable(spec.data, encoded)]))
 
@@ -109,8 +110,8 @@ class Digests:
 
 
 def source_digest(fn: Callable[..., Any]) -> bytes:
-    """Returns a digest of the function's source code. Leaves out the decorators, because job
-    options do not change a result."""
+    """Returns a digest of the function's source code. A checkpoint of 0.19 or earlier has only this
+    digest, and no fingerprint."""
     try:
         source = inspect.getsource(fn)
     except Exception:  # The function has no file, or an edit has left the file unreadable.

@@ -21,10 +21,12 @@ Inputs = Iterable[A] | AsyncIterable[A]
 
 
 class MapOptions(TypedDict, total=False):
-    window: int
+    window: int | None
     timeout: Duration | None
     checkpoint: PathInput | None
     rerun: Callable[[Any], object] | None
+    version: str | int | None
+    ignore_changes: Iterable[str]
 
 
 class Takes1(Protocol[A, T]):

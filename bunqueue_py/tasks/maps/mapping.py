@@ -2,18 +2,13 @@
 
 from __future__ import annotations
 
-import os
-import weakref
 from collections import deque
-from collections.abc import AsyncGenerator, AsyncIterable, Callable, Generator, Iterable
-from itertools import count, cycle, islice, repeat
+from collections.abc import AsyncGenerator, AsyncIterable, Callable, Generator, Iterable, Iterator
+from itertools import islice
 from typing import TYPE_CHECKING, Any, Protocol
 
 from bunqueue_py._util.concurrency import forks
 from bunqueue_py._util.durations import timeout_to_ms
-from bunqueue_py._util.loggers import get_logger
-from bunqueue_py._util.reprs import shown
-from bunqueue_py._util.setting_warnings import warn_once
 from bunqueue_py.client.job_traceback import chain_job_traceback
 from bunqueue_py.client.waiting.awaited_jobs import awaiting
 from bunqueue_py.errors import (
@@ -27,9 +22,9 @@ from bunqueue_py.errors import (
 from bunqueue_py.job import Job
 from bunqueue_py.model.checks import checked_bool, checked_int
 from bunqueue_py.model.options import MAX_BATCH
+from bunqueue_py.tasks.maps.arguments import Resuming, check_no_custom_id
 from bunqueue_py.tasks.maps.jobs import MapJobs
-from bunqueue_py.tasks.on_failure import is_async_function
-from bunqueue_py.types import Duration, PathInput
+from bunqueue_py.types import Duration
 
 if TYPE_CHECKING:
     import asyncio
@@ -37,7 +32,8 @@ if TYPE_CHECKING:
     from bunqueue_py.client.manager import QueueManager
     from bunqueue_py.tasks.task import Task
 
-_log = get_logger("bunqueue_py")
+_BYTES_PER_SLICE = 1 << 20
+"""`amap` lets other coroutines run whenever it has encoded this much."""
 
 _Input = tuple[Any, ...] | Exception | None
 """An input as `Calls.capture` returns it, the exception that reading an input has raised, or `None`
@@ -45,12 +41,15 @@ after the last input."""
 
 
 class Calls(Protocol):
-    """The calls of one map, from their inputs to their results. Only `work` and `close` may block,
-    so that `map` and `amap` can share all other steps."""
+    """The calls of one map, from their inputs to their results. Only `open`, `work` and `close` may
+    block, so that `map` and `amap` can share all other steps."""
 
     #: the next results to yield
     ready: deque[Any]
     jobs: MapJobs
+
+    def open(self) -> None:
+        """Called before the first input is read."""
 
     def unread(self) -> int:
         """How many inputs were taken whose results have not been yielded."""
@@ -83,12 +82,15 @@ class PlainCalls:
     """`Calls` without a checkpoint. A job stays in the window until its result is yielded."""
 
     def __init__(
-        self, task: Task[..., Any], manager: QueueManager, size: int, return_exceptions: bool
+        self, task: Task[..., Any], manager: QueueManager, size: int | None, return_exceptions: bool
     ) -> None:
         self._manager = manager
         self._return_exceptions = return_exceptions
         self.ready: deque[Any] = deque()
         self.jobs = MapJobs(task, manager, size)
+
+    def open(self) -> None:
+        pass
 
     def unread(self) -> int:
         return len(self.jobs.added)
@@ -97,12 +99,12 @@ class PlainCalls:
         return self.jobs.room()
 
     def capture(self, arguments: tuple[Any, ...]) -> tuple[Any, ...]:
-        return arguments
+        row, encoded = self.jobs.next_row(arguments)
+        self.jobs.fix_data(row, encoded)
+        return row.position, row
 
-    def take(self, inputs: Iterable[tuple[Any, ...]]) -> bool:
-        for arguments in inputs:
-            row = self.jobs.next_row(arguments)
-            self.jobs.unadded.append((row.position, row))
+    def take(self, inputs: Iterable[Any]) -> bool:
+        self.jobs.unadded += inputs
         return self.jobs.should_add()
 
     def work(self) -> None:
@@ -137,58 +139,27 @@ class Window:
     def __init__(
         self,
         task: Task[..., Any],
-        size: int,
+        size: int | None,
         timeout: Duration | None,
         return_exceptions: bool,
-        checkpoint: PathInput | None,
-        rerun: Callable[[Any], object] | None,
+        resuming: Resuming | None,
     ) -> None:
+        check_no_custom_id(task, task._options)
         self._task = task
-        self._size = checked_int(size, "window", 1, MAX_BATCH)
+        self._size = None if size is None else checked_int(size, "window", 1, MAX_BATCH)
         self._timeout_ms = timeout_to_ms(timeout)
         self._deadline = 0
         self._return_exceptions = checked_bool(return_exceptions, "return_exceptions")
-        if checkpoint == "" or not isinstance(checkpoint, str | bytes | os.PathLike | None):
-            raise ValidationError(f"checkpoint must be a file's path, not {shown(checkpoint)}")
-        self._checkpoint = None if checkpoint is None else os.path.abspath(os.fsdecode(checkpoint))
-        if rerun is not None and (not callable(rerun) or is_async_function(rerun)):
-            raise ValidationError(f"rerun must be a plain function, not {shown(rerun)}")
-        if rerun is not None and checkpoint is None:
-            raise ValidationError(
-                "rerun chooses among the results of a checkpoint: pass checkpoint=..."
-            )
-        if isinstance(rerun, type) and issubclass(rerun, BaseException):
-            warn_once(
-                f"rerun takes a function of a result, so {rerun.__name__} makes every finished row "
-                "run again. Leave it out: failed rows run again anyway"
-            )
-        self._rerun = rerun
+        self._resuming = resuming
 
     def results(self, inputs: Iterable[tuple[Any, ...]]) -> Generator[Any, None, None]:
-        self._warn_if_dropped("map")
-        return self._results(inputs)
-
-    def results_async(self, iterables: Iterable[Any]) -> AsyncGenerator[Any, None]:
-        self._warn_if_dropped("amap")
-        return self._results_async(iterables)
-
-    def _warn_if_dropped(self, method: str) -> None:
-        """Arranges a warning in case the caller never iterates over the map. This needs a
-        finalizer: a generator that never starts runs no `finally`, but it does release this
-        object."""
-        text = (
-            "%s.%s(...) was never read, so it enqueued nothing: iterate over its results, or "
-            "call delay() for each input"
-        )
-        self._unread_warning = weakref.finalize(self, _log.warning, text, self._task.name, method)
-
-    def _results(self, inputs: Iterable[tuple[Any, ...]]) -> Generator[Any, None, None]:
-        self._unread_warning.detach()
         calls = self._begin(self._task._tasks.manager)
         rest = iter(inputs)
         try:
+            calls.open()
             while True:
-                if calls.take(calls.capture(arguments) for arguments in islice(rest, calls.room())):
+                room = calls.room()
+                if calls.take(_captured(rest, room, calls) if room else ()):
                     calls.work()
                 if not calls.unread():
                     return
@@ -206,22 +177,26 @@ class Window:
         finally:
             self._manager._outside_locks(calls.close)
 
-    async def _results_async(self, iterables: Iterable[Any]) -> AsyncGenerator[Any, None]:
+    async def results_async(self, iterables: Iterable[Any]) -> AsyncGenerator[Any, None]:
         import asyncio
 
-        self._unread_warning.detach()
         manager = await self._task._tasks._manager_off_loop()
         await manager._connect_async()
         calls = self._begin(manager)
         run_work, run_close = manager._add_async, manager._call_async
-        if self._checkpoint is not None and manager.backend.runs_threads:
+        if self._resuming is not None and manager.backend.runs_threads:
             run_work = run_close = self._off_loop
         # A separate asyncio task reads the inputs, so that a slow source delays no result.
         inputs: asyncio.Queue[_Input] = asyncio.Queue(max(1, calls.jobs.size // 2))
-        reading = asyncio.ensure_future(_read_inputs(iterables, calls, inputs))
+        may_read = asyncio.Event()
+        reading = asyncio.ensure_future(_read_inputs(iterables, calls, inputs, may_read))
         working: asyncio.Future[None] | None = None
         try:
+            if self._resuming is not None:
+                working = asyncio.ensure_future(run_work(calls.open))
+                await asyncio.shield(working)
             while True:
+                may_read.set()
                 if calls.take(await _arrived(inputs, calls)):
                     # A cancelled add still takes effect, and its jobs must be removed too.
                     working = asyncio.ensure_future(run_work(calls.work))
@@ -262,12 +237,12 @@ class Window:
         self._manager = manager
         self._deadline = manager.backend.clock.timeline_ms() + (self._timeout_ms or 0)
         settings = self._task, manager, self._size, self._return_exceptions
-        if self._checkpoint is None:
+        if self._resuming is None:
             return PlainCalls(*settings)
         with forks.barrier:  # A child that is forked during this import could never finish it.
             from bunqueue_py.tasks.maps.resumable_calls import ResumableCalls
 
-        return ResumableCalls(*settings, self._checkpoint, self._rerun)
+        return ResumableCalls(*settings, self._resuming)
 
     def _time_left(self) -> float | None:
         if self._timeout_ms is None:
@@ -275,32 +250,13 @@ class Window:
         return max(0, self._deadline - self._manager.backend.clock.timeline_ms()) / 1000
 
 
-def checked_inputs(task_name: str, iterables: tuple[Any, ...]) -> list[Any]:
-    """Returns the inputs of a map, or raises `TypeError` if there are none. A `str` or `dict` may
-    have been meant as a single value. So it is wrapped to warn at its end, if another input is
-    known to have more items at that point."""
-    if not iterables:
-        raise TypeError("map() needs an iterable for each of the task's required arguments")
-    # Other classes are not asked for their length, since a Django `QuerySet` would run its query.
-    longest = max((len(each) for each in iterables if isinstance(each, list | tuple)), default=0)
-    inputs = list(iterables)
-    follows_finite_input = False
-    for position, each in enumerate(iterables):
-        is_short = isinstance(each, str | dict) and len(each) < longest
-        # `zip` reaches the end of an input only if all inputs before it have given another item.
-        if is_short or (isinstance(each, str) and follows_finite_input):
-            inputs[position] = _warning_at_end(task_name, each)
-        follows_finite_input |= not isinstance(each, count | cycle | repeat)
-    return inputs
-
-
-def _warning_at_end(task_name: str, value: str | dict[Any, Any]) -> Iterable[Any]:
-    yield from value
-    item = "letter of a str" if isinstance(value, str) else "key of a dict"
-    warn_once(
-        f"a map of {task_name!r} passes one {item} to each call, and ends with the last although "
-        "another input has more items. To pass the whole value, write itertools.repeat(value)"
-    )
+def _captured(
+    rest: Iterator[tuple[Any, ...]], room: int, calls: Calls
+) -> Iterator[tuple[Any, ...]]:
+    for arguments in islice(rest, room):
+        yield calls.capture(arguments)
+        if calls.jobs.is_full():
+            return
 
 
 async def _arrived(inputs: asyncio.Queue[_Input], calls: Calls) -> list[tuple[Any, ...]]:
@@ -318,10 +274,15 @@ async def _arrived(inputs: asyncio.Queue[_Input], calls: Calls) -> list[tuple[An
 
 
 async def _read_inputs(
-    iterables: Iterable[Any], calls: Calls, inputs: asyncio.Queue[_Input]
+    iterables: Iterable[Any], calls: Calls, inputs: asyncio.Queue[_Input], may_read: asyncio.Event
 ) -> None:
     """Zips plain and asynchronous iterables, and puts the arguments of each call into `inputs`. The
-    last item is `None`, or the exception that has stopped the reading."""
+    last item is `None`, or the exception that has stopped the reading. `may_read` is set when the
+    map has opened, and whenever rows may have left its window."""
+    import asyncio
+
+    await may_read.wait()
+    pause_at = _BYTES_PER_SLICE
     try:
         sources: list[Any] = [
             aiter(i) if isinstance(i, AsyncIterable) else iter(i) for i in iterables
@@ -331,6 +292,12 @@ async def _read_inputs(
             for source in sources:
                 values.append(await anext(source) if hasattr(source, "__anext__") else next(source))
             await inputs.put(calls.capture(tuple(values)))
+            if calls.jobs.read_bytes >= pause_at:
+                pause_at = calls.jobs.read_bytes + _BYTES_PER_SLICE
+                await asyncio.sleep(0)
+            while calls.jobs.is_full():
+                may_read.clear()
+                await may_read.wait()
     except (StopIteration, StopAsyncIteration):
         await inputs.put(None)
     except Exception as error:

@@ -10,7 +10,7 @@ from __future__ import annotations
 import os
 import threading
 from collections import deque
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from contextlib import closing, suppress
 from hashlib import sha256
 from shutil import rmtree
@@ -34,14 +34,19 @@ from bunqueue_py.errors import (
     WaitTimeoutError,
 )
 from bunqueue_py.job import Job
+from bunqueue_py.model.bulk import batches
+from bunqueue_py.model.options import MAP_CHECKPOINT
 from bunqueue_py.model.row_spec import RowSpec
 from bunqueue_py.model.selection import Scope
 from bunqueue_py.model.state_words import UNSUCCESSFUL_STATES
 from bunqueue_py.storage.checkpoint import Checkpoint
-from bunqueue_py.tasks.maps.digests import Digests, source_digest
-from bunqueue_py.tasks.maps.jobs import MapJobs, name_row
-from bunqueue_py.tasks.maps.run_isolation import OtherWorkers, custom_id_of, removed_ids
+from bunqueue_py.tasks.maps.accepted_code import AcceptedCode
+from bunqueue_py.tasks.maps.arguments import Resuming
+from bunqueue_py.tasks.maps.digests import Digests
+from bunqueue_py.tasks.maps.jobs import MapJobs, has_worker
+from bunqueue_py.tasks.maps.leftovers import Leftovers, custom_id_of, is_parked
 from bunqueue_py.types import JobState
+from bunqueue_py.workers.map_rows import open_checkpoints
 
 if TYPE_CHECKING:
     from bunqueue_py.client.manager import QueueManager
@@ -56,6 +61,7 @@ _READY_BYTES = 1 << 20
 _SYNC_EVERY_MS = 3_000
 _SYNC_PAUSE_FACTOR = 20
 """On a slow disk, the pause after a sync is this many times as long as the sync."""
+_RESCUE_EVERY_MS = 1_000
 _NO_RESULT = (JobFailedError, JobNotFoundError, ResultExpiredError, SerializationError)
 
 _test_folders: WeakKeyDictionary[object, str] = WeakKeyDictionary()
@@ -79,27 +85,27 @@ class ResumableCalls:
         self,
         task: Task[..., Any],
         manager: QueueManager,
-        size: int,
+        size: int | None,
         return_exceptions: bool,
-        path: str,
-        rerun: Callable[[Any], object] | None,
+        resuming: Resuming,
     ) -> None:
         self._task = task
+        self._check_options(task._options)
         self._manager = manager
         self._return_exceptions = return_exceptions
-        self._rerun = rerun
-        self._other_workers = OtherWorkers(manager, task.queue, path)
-        self._removed_ids = removed_ids.setdefault(self, set())
+        self._rerun = resuming.rerun
+        self._leftovers = Leftovers(manager, task.queue, task.name)
         self._now_ms = manager.backend.clock.timeline_ms
         self._sync_at_ms = self._now_ms() + _SYNC_EVERY_MS
         # The results of a test must not get into the application's file.
         on_harness = manager.backend.is_harness
         self._is_test = on_harness or bool(task._stubs)
+        path = resuming.path
         self._path = _test_path(manager if on_harness else self, path) if self._is_test else path
         self._file: Checkpoint | None = None
         self._job_prefix = ""
-        self._encode = manager.backend.encode
         self._digests = Digests(task.queue, task._fn, manager.backend.serializer)
+        self._code = AcceptedCode(task, resuming, self._digests)
         self.jobs = MapJobs(task, manager, size, reports_ends=True)
         self._inputs: list[_Input] = []
         self.ready: deque[Any] = deque()
@@ -111,6 +117,7 @@ class ResumableCalls:
         self._unfinished: dict[int, _Call] = {}
         self._failures: dict[int, JobFailedError] = {}
         self._idle_s = 0.0
+        self._rescue_at_ms = self._now_ms() + _RESCUE_EVERY_MS
         self._is_last_wait = False
         self._checks_setups = False
         self._has_warned = False
@@ -130,19 +137,18 @@ class ResumableCalls:
         return not self.ready and bool(self._order) and self._order[0][0] in self._unfinished
 
     def capture(self, arguments: tuple[Any, ...]) -> _Input:
-        spec = self.jobs.next_row(arguments)
-        options = spec.options
-        if self._task._at_most_once or options.get("custom_id") or options.get("deduplication"):
+        spec, data = self.jobs.next_row(arguments)
+        self._check_options(spec.options)  # A hook may have added some.
+        return _Input(spec, data, self._digests.of_call(spec, data))
+
+    def _check_options(self, options: dict[str, Any]) -> None:
+        task = self._task
+        computed = () if task._rules is None else task._rules.options - task._options.keys()
+        if task._at_most_once or options.get("deduplication") or "deduplication" in computed:
             raise ValidationError(
                 "a checkpoint gives each input its own job, and runs failed inputs again, so "
-                f"{self._task!r} cannot have unique_by, deduplication, custom_id or at_most_once"
+                f"{task!r} cannot have unique_by, deduplication or at_most_once"
             )
-        try:
-            data = self._encode(spec.data, "data")
-        except SerializationError as error:
-            name_row(error, spec.position)
-            raise
-        return _Input(spec, data, self._digests.of_call(spec, data))
 
     def take(self, inputs: Iterable[_Input]) -> bool:
         self._inputs = list(inputs)
@@ -152,9 +158,10 @@ class ResumableCalls:
 
     def work(self) -> None:
         with self._lock:
-            file = self._file or self._open()
-            if self._removed_ids:
-                self._note_removed()
+            file = self._file
+            assert file is not None
+            if self.jobs.added and self._now_ms() >= self._rescue_at_ms:
+                self._rescue()
             self._save_ended(file)
             # The calls are committed before their jobs exist, so a new call has no job to adopt.
             with file.transaction():
@@ -163,19 +170,26 @@ class ResumableCalls:
             self._start(filter(None, missing))
             if self._checks_setups and self._idle_s >= FIRST_CHECK_MS / 1000 and self.jobs.added:
                 self._manager._failed_setups.check([self.jobs.added[self.jobs.oldest()].id])
-            self._other_workers.check_if_due()
             if self._is_sync_due():
                 self._sync(file)
 
-    def _note_removed(self) -> None:
-        """Marks a call as ended if `remove_leftovers` has removed its job. `work` then adds the job
-        again, so that the call does not wait behind a slow row."""
-        numbers = {job.id: number for number, job in self.jobs.added.items()}
-        for job_id in self._removed_ids.copy():
-            if job_id in numbers:
-                self.jobs.note_end(numbers[job_id])
-            else:
-                self._removed_ids.discard(job_id)
+    def _rescue(self) -> None:
+        """Takes over the rows that workers have parked since the map has opened. That happens if
+        the process of an adopted row has died, or the map's own workers were closed for a while."""
+        self._rescue_at_ms = self._now_ms() + _RESCUE_EVERY_MS
+        engine = self._manager.backend
+        oldest = self.jobs.added[self.jobs.oldest()]
+        if oldest._options.map_checkpoint and any(map(is_parked, engine.get_many([oldest.id]))):
+            for ids in batches([job.id for job in self.jobs.added.values()]):
+                self._take_over(engine.get_many(ids))
+
+    def _take_over(self, jobs: list[Job]) -> None:
+        if self.jobs.is_private and not has_worker(self._manager, self._task):
+            return  # The rows wait for this process's next workers, or for a resumed map.
+        removed = set(self._leftovers.take_over(jobs, has_workers=self.jobs.is_private))
+        for number, job in list(self.jobs.added.items()) if removed else ():
+            if job.id in removed:
+                self.jobs.add_again(number, self._unfinished[number].spec)
 
     def _is_sync_due(self) -> bool:
         return self._now_ms() >= self._sync_at_ms
@@ -187,44 +201,58 @@ class ResumableCalls:
         self._sync_at_ms = now_ms + max(_SYNC_EVERY_MS, _SYNC_PAUSE_FACTOR * (now_ms - began_ms))
 
     def _start(self, missing: Iterable[tuple[int, RowSpec, bool]]) -> None:
+        adopted = []
         for number, spec, may_have_job in missing:
-            if not (may_have_job and self._adopt(number, spec)):
+            if may_have_job and self._adopt(number, spec):
+                adopted.append(self.jobs.added[number])
+            else:
                 self.jobs.unadded.append((number, spec))
+        if adopted:
+            self._take_over(adopted)
         if self.jobs.should_add():
             self.jobs.add()
 
-    def _open(self) -> Checkpoint:
-        task = self._task
-        self._file = Checkpoint(self._path, self._manager.backend.serializer.name)
-        history = self._file.choose_task(
-            repr((task.queue, task.name)), source_digest(task._fn), self._digests.of_defaults()
-        )
-        self._job_prefix = history.job_prefix
-        found = f"{counted(history.results, 'result')} of {task.name!r} in {self._path}"
-        if history.results:
-            _log.info("resuming with %s", found)
-        if history.has_other_source:
-            _log.warning(
-                "found %s, but the function's source has changed since the first run. Results are "
-                "still used for rows with the same arguments and defaults; a new default makes "
-                "rows run again. To run all rows again, delete that file",
-                found,
-            )
-        return self._file
+    def open(self) -> None:
+        with self._lock:
+            self._file = file = Checkpoint(self._path, self._manager.backend.serializer.name)
+            self._job_prefix, results = self._code.store_in(file)
+            self._leftovers.remove_unused()
+            if self.jobs.is_private:
+                open_checkpoints[self] = os.getpid(), self._job_prefix
+            results += self._save_leftovers(file)
+        if results:
+            name = self._task.name
+            _log.info("resuming with %s of %r in %s", counted(results, "result"), name, self._path)
+
+    def _save_leftovers(self, file: Checkpoint) -> int:
+        """Saves the results that an earlier map has left in its jobs, and returns how many. The map
+        may read their rows only much later, when retention or another kill has taken them."""
+        engine = self._manager.backend
+        saved = []
+        for key, job in self._leftovers.completed(self._job_prefix):
+            with suppress(*_NO_RESULT, WaitTimeoutError):
+                data = engine.encode(job.result(0))
+                with file.transaction():
+                    file.save([(file.number_of(key), key, data)])
+                saved.append(job.id)
+        for ids in batches(saved):
+            engine.remove_jobs(ids, Scope(self._task.queue, [JobState.COMPLETED]))
+        return len(saved)
 
     def _enter(self, file: Checkpoint, call: _Input) -> tuple[int, RowSpec, bool] | None:
         """Registers a call in the checkpoint. Returns `None` if a stored result can be reused.
         Otherwise returns the call's number, its job's spec, and whether the file knew the call."""
         number, key, is_known = file.enter(call.digest)
         if is_known and self._reuse_result(file, number, key):
+            self.jobs.release(call.spec)
             return None
         self._order.append((number, key))
         self._unfinished[number] = _Call(key, call.spec)
-        # Restore the arguments, which the input iterable may have changed since their digest was
-        # computed.
-        call.spec.data = self._manager.decode(call.data)
+        self.jobs.fix_data(call.spec, call.data)
         custom_id = custom_id_of(self._job_prefix, key)
         call.spec.options.update(custom_id=custom_id, remove_on_complete=False)
+        if self.jobs.is_private:
+            call.spec.options[MAP_CHECKPOINT] = self._job_prefix
         return number, call.spec, is_known
 
     def _reuse_result(self, file: Checkpoint, number: int, key: bytes) -> bool:
@@ -257,7 +285,7 @@ class ResumableCalls:
         return False
 
     def _adopt(self, number: int, spec: RowSpec) -> bool:
-        with self.jobs.tracking() as found:
+        with self.jobs.tracking({number: spec}) as found:
             job = self._manager.get_job(queue=self._task.queue, custom_id=spec.options["custom_id"])
             if job is None or job.state in UNSUCCESSFUL_STATES or self._must_rerun(job):
                 return False  # The new job will replace a finished one.
@@ -290,17 +318,15 @@ class ResumableCalls:
         except WaitTimeoutError:
             pass  # Somebody has retried the job, or an outage has ended the wait for it.
         except _NO_RESULT as error:
-            job = self.jobs.added[number]
-            if job.duplicate or job.id in self._removed_ids:
-                # Another map or a start of workers has removed the job, or a kill has used the
-                # job's last attempt.
-                self.jobs.unadded.append((number, self._unfinished[number].spec))
+            if self.jobs.added[number].duplicate:
+                # Another map has removed the job, or a kill has used the job's last attempt.
+                self.jobs.add_again(number, self._unfinished[number].spec)
             elif isinstance(error, JobFailedError):
                 self._failures[number] = error.with_traceback(None)
                 del self._unfinished[number]
+                self.jobs.forget(number)
             else:
                 raise
-            self.jobs.forget(number)
             self._idle_s = 0
 
     def _result_of(self, file: Checkpoint, number: int) -> Any:
@@ -328,6 +354,7 @@ class ResumableCalls:
             file.abandon_jobs()
             raise ValidationError("task.fn was replaced during a map with a checkpoint")
         with file.transaction():
+            self._code.check_still_stored(file)
             file.save((n, self._unfinished[n].key, data) for n, data in results.items())
         job_ids = [self.jobs.forget(number).id for number in results]
         for number in results:
@@ -359,6 +386,7 @@ class ResumableCalls:
 
     def close(self) -> None:
         with self._lock:
+            open_checkpoints.pop(self, None)
             self.jobs.close()
             if self._file is not None:
                 with closing(self._file):

@@ -6,7 +6,6 @@ import json
 import math
 import sqlite3
 import sys
-import threading
 from contextlib import closing
 from html import unescape
 
@@ -126,7 +125,7 @@ def test_rows_that_are_too_large_for_one_call_are_added_in_parts(mapped, monkeyp
     monkeypatch.setattr("bunqueue_py.engines.postgres.ops.push.MAX_CALL_BYTES", 1000)
     rows = ["x" * 300] * 9
     assert mapped(rows) == rows
-    assert caplog.text.count("window=") == 1
+    assert caplog.messages == []
 
 
 def test_a_hidden_cell_stays_hidden_where_pandas_has_cut_it(tasks, pd):
@@ -159,16 +158,33 @@ def test_equal_rows_with_nan_cause_no_warning_about_their_key(echo, caplog):
     assert "differ" not in caplog.text
 
 
-@pytest.mark.parametrize("config", [ManagerConfig(keep_results=8)])  # A window has four rows.
-@pytest.mark.parametrize(
-    ("size", "options", "warnings"), [(30_000, {}, 1), (20_000, {}, 0), (30_000, {"window": 4}, 0)]
-)
-def test_large_rows_in_the_default_window_cause_one_warning(
-    mapped, monkeypatch, caplog, size, options, warnings
-):
-    monkeypatch.setattr("bunqueue_py.tasks.maps.jobs._LARGE_WINDOW_BYTES", 100_000)
-    mapped(["title", *["x" * size] * 9], **options)
-    assert caplog.text.count("window=") == warnings
+@pytest.mark.parametrize(("options", "ahead"), [({}, range(2, 7)), ({"window": 40}, range(20, 31))])
+def test_the_default_window_is_bounded_in_bytes(mapped, monkeypatch, tasks, options, ahead):
+    monkeypatch.setattr("bunqueue_py.tasks.maps.jobs._DEFAULT_WINDOW_BYTES", 100_000)
+    started, distances = [], []
+
+    @tasks.around
+    def count(job):
+        started.append(job.id)
+        yield
+
+    def rows():
+        for number in range(1, 31):
+            distances.append(number - len(started))
+            yield "x" * 30_000
+
+    assert len(mapped(rows(), **options)) == 30
+    assert max(distances) in ahead
+
+
+def test_a_row_keeps_the_value_that_it_had_when_it_was_read(mapped):
+    def rows():
+        row = {"depths": []}
+        for depth in (2, 4):
+            row["depths"].append(depth)
+            yield row
+
+    assert mapped(rows()) == [{"depths": [2]}, {"depths": [2, 4]}]
 
 
 def test_the_dashboard_shows_and_hides_cells_without_pandas(tasks, echo, pd, monkeypatch):
@@ -206,19 +222,21 @@ def test_only_with_json_does_a_webhook_omit_arrays_and_series(pd, serializer):
 
 
 @pytest.mark.engine_independent
-def test_amap_does_not_encode_stored_rows_on_the_event_loop(path):
-    threads = set()
+def test_amap_lets_the_event_loop_run_between_large_rows(path):
+    turns = []
 
-    class Recording(JsonSerializer):
-        def dumps(self, value):
-            if value == {"row": "text"}:
-                threads.add(threading.current_thread())
-            return super().dumps(value)
+    async def collect():
+        loop = asyncio.get_running_loop()
 
-    async def collect(results):
-        return [result async for result in results]
+        def rows():
+            for number in range(3):
+                assert len(turns) == number
+                loop.call_soon(turns.append, number)
+                yield "x" * 2**20
 
-    with QueueManager(path, config=ManagerConfig(serializer=Recording())) as manager:
+        return [result async for result in length.amap(rows(), timeout=TIMEOUT)]
+
+    with QueueManager(path) as manager:
         tasks = Tasks(manager)
 
         @tasks.task
@@ -226,6 +244,4 @@ def test_amap_does_not_encode_stored_rows_on_the_event_loop(path):
             return len(row)
 
         with tasks.workers():
-            assert asyncio.run(collect(length.amap(["text"], timeout=TIMEOUT))) == [4]
-    assert threads
-    assert threading.current_thread() not in threads
+            assert asyncio.run(collect()) == [2**20] * 3

@@ -3,7 +3,6 @@ leftover jobs."""
 
 from __future__ import annotations
 
-import re
 from collections import defaultdict
 from collections.abc import Callable
 from itertools import islice
@@ -14,14 +13,12 @@ from bunqueue_py.engines.memory.ops.locking import check_open, read
 from bunqueue_py.engines.memory.ops.queries import wait_reasons
 from bunqueue_py.engines.memory.ops.queries.query import snapshots
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
-from bunqueue_py.engines.memory.shard.records import JobRecord
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.rules.explain import queue_obstacles
-from bunqueue_py.engines.rules.lost_jobs import was_lost
 from bunqueue_py.engines.runtime.worker_registry import WorkerEntry
 from bunqueue_py.engines.values import Found
 from bunqueue_py.model.figures import QueueOverview, queue_overview
-from bunqueue_py.model.job_record import COMPLETED, PENDING, has_begun, links_of
+from bunqueue_py.model.job_record import links_of
 from bunqueue_py.model.links import UNLINKED, status_of, walk_up
 from bunqueue_py.model.minute_counts import last_hour
 from bunqueue_py.model.search import flow_roots
@@ -113,25 +110,3 @@ def dependents_above(state: State, job_id: str) -> dict[str, list[str]]:
 
     waiting_for = state.dependencies.waiting_for
     return walk_up(job_id, lambda other: (i for i in waiting_for(other) if is_linked(i, other)))
-
-
-def leftover_ids(state: State, queue_name: str, custom_id: re.Pattern[str]) -> list[str]:
-    """Returns the ids of jobs from earlier `Task.map` calls that should be removed before a worker
-    starts. The pattern `custom_id` matches the custom ids of `map` jobs."""
-    queue = state.queues.get(queue_name)
-    if queue is None:
-        return []
-    by_custom_id = read(state, queue.shard, lambda now: queue.custom_ids.copy())
-    records = (by_custom_id[each] for each in filter(custom_id.fullmatch, by_custom_id))
-    return [record.id for record in records if _is_leftover(record)]
-
-
-def _is_leftover(record: JobRecord) -> bool:
-    # A resumed `Task.map` replaces leftover jobs, and reuses the others. A job that crashed or was
-    # retried is reused while it is unfinished, to keep its crash count or honour the retry. Once
-    # completed, it is a leftover: any later run of the program may have produced its result, so the
-    # result cannot be trusted.
-    extras = record.extras
-    if was_lost(extras) or (extras is not None and extras.last_retry_ms is not None):
-        return record.state == COMPLETED
-    return record.state == PENDING and not has_begun(record)

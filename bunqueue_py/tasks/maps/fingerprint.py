@@ -1,0 +1,212 @@
+"""The digests by which a checkpoint notices that a task's code has changed.
+
+They cover the function's source, the functions and classes of its module that it uses, directly or
+not, and the immutable values that these read and never assign.
+"""
+
+from __future__ import annotations
+
+import ast
+import dataclasses
+import dis
+import inspect
+import re
+from collections.abc import Callable, Container, Iterator
+from contextlib import suppress
+from datetime import date, time, timedelta
+from decimal import Decimal
+from enum import Enum
+from fractions import Fraction
+from functools import partial
+from hashlib import sha256
+from pathlib import PurePath
+from string import Template
+from types import CodeType, FunctionType, MethodType
+from typing import Any
+from uuid import UUID
+
+from bunqueue_py._util.serialization.pydantic_models import is_model
+
+FUNCTION = "the function"
+"""The name of the task's own source in a fingerprint."""
+
+_WITH_STABLE_REPR = (type(None), float, complex, str, bytes, range, Decimal, Fraction, UUID)
+_WITH_STABLE_TEXT = (date, time, timedelta, PurePath)
+_READS = ("LOAD_GLOBAL", "LOAD_NAME", "LOAD_FROM_DICT_OR_GLOBALS")
+_ASSIGNS = ("STORE_GLOBAL", "DELETE_GLOBAL")
+_ASSIGNS_IN_CLOSURE = ("STORE_DEREF", "DELETE_DEREF")
+
+
+class Fingerprint:
+    """Walks through the code of `fn`. Leaves out the names in `ignored`, and what only they use.
+
+    - `digests`: by the name of each helper and constant. A closure's variable or a default has the
+      name `function.variable`.
+    - `names`: all variables that the code reads, including the mutable and the ignored ones.
+    """
+
+    def __init__(self, fn: Callable[..., Any], ignored: Container[str] = ()) -> None:
+        self._ignored = ignored
+        layers = list(_layers(fn))
+        functions = [each for each in layers if isinstance(each, FunctionType)]
+        self._globals = functions[-1].__globals__ if functions else {}
+        self._visited: set[int] = set()
+        self._pending: list[FunctionType] = []
+        #: the names of the globals, and the ids of the cells, that the code assigns
+        self._assigned: set[str | int] = set()
+        self._constants: list[tuple[str, str | int, str]] = []
+        self.names: set[str] = set()
+        texts = [(FUNCTION, self._source_of(fn) or "")]
+        while self._pending:
+            texts += self._helpers_of(self._pending.pop())
+        texts += [(name, text) for name, key, text in self._constants if key not in self._assigned]
+        by_name: dict[str, set[str]] = {}
+        for name, text in texts:  # Two closures or methods may have the same name.
+            by_name.setdefault(name, set()).add(text)
+        self.digests = {name: _digest(repr(sorted(each))) for name, each in by_name.items()}
+
+    def _helpers_of(self, fn: FunctionType) -> Iterator[tuple[str, str]]:
+        """Yields the name and source of each helper that `fn` uses, and notes its constants."""
+        for name, key, value in self._variables_of(fn):
+            variable = name.rpartition(".")[2]
+            self.names.add(variable)
+            if variable in self._ignored or variable.startswith("__"):
+                continue
+            if (source := self._source_of(value)) is not None:
+                yield name, source
+            elif (text := _constant_text(value)) is not None:
+                self._constants.append((name, key, text))
+
+    def _variables_of(self, fn: FunctionType) -> Iterator[tuple[str, str | int, Any]]:
+        cells = dict(zip(fn.__code__.co_freevars, fn.__closure__ or (), strict=True))
+        for step in _instructions(fn.__code__):
+            if step.opname in _READS and step.argval in fn.__globals__:
+                yield step.argval, step.argval, fn.__globals__[step.argval]
+            elif step.opname in _ASSIGNS:
+                self._assigned.add(step.argval)
+            elif step.opname in _ASSIGNS_IN_CLOSURE and step.argval in cells:
+                self._assigned.add(id(cells[step.argval]))
+        for name, cell in cells.items():
+            with suppress(ValueError):  # The variable has no value yet.
+                yield f"{fn.__name__}.{name}", id(cell), cell.cell_contents
+        positional = reversed(fn.__code__.co_varnames[: fn.__code__.co_argcount])
+        defaults = dict(zip(positional, reversed(fn.__defaults__ or ()), strict=False))
+        for name, value in (defaults | (fn.__kwdefaults__ or {})).items():
+            yield f"{fn.__name__}.{name}", "", value
+
+    def _source_of(self, value: Any) -> str | None:
+        """Returns the source of a function or class of the module, and arranges to visit it.
+        Returns `None` for any other value."""
+        sources = []
+        arguments = []
+        for layer in _layers(value):
+            kind = type(layer)
+            if kind is FunctionType and layer.__globals__ is self._globals:
+                self._visit(layer)
+                sources.append(_function_source(layer))
+            elif issubclass(kind, type) and layer.__module__ == self._globals.get("__name__"):
+                sources += [self._class_source(cls) for cls in layer.__mro__]
+            elif kind is partial:
+                given = [*enumerate(layer.args), *layer.keywords.items()]
+                arguments += [f"{key}={_constant_text(part)}" for key, part in given]
+        return "\n".join(sources + arguments) if sources else None
+
+    def _class_source(self, cls: type) -> str:
+        if cls.__module__ != self._globals.get("__name__"):
+            return ""
+        members = [each.fget if type(each) is property else each for each in vars(cls).values()]
+        methods = [
+            layer
+            for member in members
+            for layer in _layers(member)
+            if type(layer) is FunctionType and layer.__globals__ is self._globals
+            # A dataclass generates methods, whose code differs between versions of Python.
+            if layer.__code__.co_filename != "<string>"
+        ]
+        for method in methods:
+            self._visit(method)
+        # A class in a notebook has no source, but its methods have.
+        return _parsed_source(cls) or "\n".join(map(_function_source, methods))
+
+    def _visit(self, fn: FunctionType) -> None:
+        if id(fn) not in self._visited:
+            self._visited.add(id(fn))
+            self._pending.append(fn)
+
+
+def _layers(value: Any) -> Iterator[Any]:
+    """Yields the value, and what it wraps. Runs no code of the value, which may be a lazy proxy."""
+    for _ in range(20):  # An object may wrap itself.
+        yield value
+        kind = type(value)
+        if kind in (MethodType, staticmethod, classmethod):
+            value = value.__func__
+        elif kind is partial:
+            value = value.func
+        elif (value := inspect.getattr_static(value, "__wrapped__", None)) is None:
+            return
+
+
+def _instructions(code: CodeType) -> Iterator[dis.Instruction]:
+    yield from dis.get_instructions(code)
+    for constant in code.co_consts:
+        if isinstance(constant, CodeType):
+            yield from _instructions(constant)
+
+
+def _function_source(fn: FunctionType) -> str:
+    """Without a file, as in `python -c`, the bytecode stands in for the source."""
+    return _parsed_source(fn.__code__) or " ".join(
+        f"{step.opname} {_constant_text(step.argval)}" for step in _instructions(fn.__code__)
+    )
+
+
+def _parsed_source(definition: CodeType | type) -> str | None:
+    """Returns the source without its comments and layout. Leaves out the decorators of a function,
+    because job options do not change a result."""
+    try:
+        source = inspect.getsource(definition)
+    except Exception:  # There is no file, or an edit has left the file unreadable.
+        return None
+    try:
+        if source[:1].isspace():  # `dedent` would change the texts that span several lines.
+            (node,) = ast.parse(f"if 1:\n{source}").body[0].body  # type: ignore[attr-defined]
+        else:
+            (node,) = ast.parse(source).body
+    except (SyntaxError, ValueError):  # The line of a lambda may be a part of an expression.
+        return source.strip()
+    if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
+        node.decorator_list = []
+    return ast.unparse(node)
+
+
+def _constant_text(value: Any) -> str | None:
+    """Returns a text that is the same in each process, or `None` if the value may be mutable."""
+    kind = type(value)
+    if issubclass(kind, Enum):
+        return f"{value.name} {_constant_text(value.value)}"
+    if issubclass(kind, int):
+        return f"{kind.__name__} {hex(value)}"  # `repr` refuses a very long integer.
+    if issubclass(kind, _WITH_STABLE_REPR):
+        return repr(value)
+    if issubclass(kind, _WITH_STABLE_TEXT):
+        return f"text {value}"
+    if kind is re.Pattern:
+        return repr((value.pattern, int(value.flags)))
+    if kind is Template:
+        return f"template {value.template!r}"
+    # A mutable part of these containers counts as unchanged.
+    if issubclass(kind, tuple):
+        return repr([_constant_text(part) for part in value])
+    if issubclass(kind, frozenset):
+        return repr(sorted(str(_constant_text(part)) for part in value))
+    if dataclasses.is_dataclass(kind) and kind.__dataclass_params__.frozen:  # type: ignore[attr-defined]
+        names = [field.name for field in dataclasses.fields(kind)]
+        return repr({name: _constant_text(getattr(value, name, None)) for name in names})
+    if is_model(kind) and getattr(kind, "model_config", {}).get("frozen"):
+        return repr({name: _constant_text(part) for name, part in vars(value).items()})
+    return None
+
+
+def _digest(text: str) -> str:
+    return sha256(text.encode(errors="backslashreplace")).hexdigest()[:32]

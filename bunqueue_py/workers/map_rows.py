@@ -1,0 +1,131 @@
+"""Keeps a worker from running the rows that belong to a map of another process.
+
+A row runs with the globals of whichever process takes it. So a map whose process has a worker for
+its task names that process in each row, and the workers of other processes postpone the row before
+any code of the application sees it. See `docs/internals/decisions/checkpoints.md`.
+"""
+
+from __future__ import annotations
+
+import inspect
+import os
+from collections.abc import Callable
+from dataclasses import replace
+from typing import TYPE_CHECKING, Any
+from weakref import WeakKeyDictionary
+
+from bunqueue_py.clock import new_secret
+from bunqueue_py.engines.base import HOST
+from bunqueue_py.errors import BunqueueError
+from bunqueue_py.job import Job
+from bunqueue_py.model.checks import is_function
+from bunqueue_py.model.import_path import Tracing
+from bunqueue_py.model.rows import OPTIONS
+
+if TYPE_CHECKING:
+    from bunqueue_py.client.base_manager import BaseManager
+
+PARKED_MS = 86_400_017
+"""The delay of a row that is left to a resumed map. No other delay has this length, so the map can
+tell it from a back-off or a sleep."""
+_PACE_MS = 4
+"""A worker spaces the rows that it postpones by this time. However many there are, they then come
+back at a rate that costs little, and a single row comes back at once."""
+_MAX_DELAY_MS = 30_000
+_ALIVE_FOR_MS = 500
+
+#: Tells this process from an earlier one with the same id, as in a restarted container.
+_NONCE = new_secret()[:12]
+#: The process id and job prefix of each open map that has a checkpoint and workers of its own.
+#: These workers also run the rows that earlier maps of that checkpoint have left.
+open_checkpoints: WeakKeyDictionary[object, tuple[int, str]] = WeakKeyDictionary()
+
+
+class ForeignRowError(Exception):
+    """Makes the worker postpone a row without using an attempt."""
+
+    def __init__(self, delay_ms: int) -> None:
+        super().__init__("the row belongs to a map of another process")
+        self.delay_ms = delay_ms
+
+
+def this_process() -> str:
+    return f"{HOST[-200:]}:{os.getpid()}:{_NONCE}"
+
+
+def serves(manager: BaseManager, process: str, queue: str) -> bool:
+    """Whether that process has a living worker for the queue."""
+    place, _, nonce = process.rpartition(":")
+    if place == this_process().rpartition(":")[0] and nonce != _NONCE:
+        return False
+    return any(
+        queue in worker.queues and not worker.stale
+        for worker in manager._engine.worker_infos()
+        if f"{worker.host[-200:]}:{worker.pid}" == place
+    )
+
+
+def with_row_gate(manager: BaseManager) -> Tracing:
+    """Returns the manager's tracing, which also refuses foreign rows. `Tracing.wrap` is the one
+    wrapper of a handler that stays in the worker's own process, outside the hooks."""
+    tracing = manager._tracing
+    if getattr(manager, "_source", None) is None:
+        return tracing  # No other process can add a job to a queue in memory.
+    gate = _Gate(manager)
+    return replace(tracing, wrap=lambda handler: gate.wrap(tracing.wrap(handler)))
+
+
+class _Gate:
+    """The rule for one worker."""
+
+    def __init__(self, manager: BaseManager) -> None:
+        self._manager = manager
+        self._next_ms = 0
+        #: the process that was last found to have a worker, and until when that is assumed
+        self._alive = "", 0
+
+    def wrap(self, handler: Callable[[Any], Any]) -> Callable[[Any], Any]:
+        def call(job: Any) -> Any:
+            # A batch handler gets a list. It is no task, so no map waits for its answers.
+            if job.__class__ is Job and job._row[OPTIONS].map_process is not None:
+                self._check(job)
+            return handler(job)
+
+        async def call_async(job: Any) -> Any:
+            if job.__class__ is Job and job._row[OPTIONS].map_process and not _is_own(job):
+                await self._manager._call_async(lambda: self._check(job))
+            return await handler(job)
+
+        return call_async if is_function(inspect.iscoroutinefunction, handler) else call
+
+    def _check(self, job: Job) -> None:
+        if _is_own(job):
+            return
+        now = self._manager.backend.clock.timeline_ms()
+        if self._is_served(job, now):
+            self._next_ms = min(max(now, self._next_ms) + _PACE_MS, now + _MAX_DELAY_MS)
+            raise ForeignRowError(max(_PACE_MS, self._next_ms - now))
+        if job._options.map_checkpoint is not None:
+            raise ForeignRowError(PARKED_MS)
+
+    def _is_served(self, job: Job, now: int) -> bool:
+        process = job._options.map_process or ""
+        alive, until_ms = self._alive
+        if process != alive or now >= until_ms:
+            try:
+                if not serves(self._manager, process, job.queue):
+                    return False
+            except BunqueueError:
+                return True  # An outage must not give the row to this process.
+            self._alive = process, now + _ALIVE_FOR_MS
+        return True
+
+
+def _is_own(job: Job) -> bool:
+    options = job._options
+    if options.map_process == this_process():
+        return True
+    # `keyrefs` is a copy, so other threads may start maps.
+    maps = (reference() for reference in open_checkpoints.keyrefs())
+    own = os.getpid(), options.map_checkpoint
+    return any(each is not None and open_checkpoints.get(each) == own for each in maps)

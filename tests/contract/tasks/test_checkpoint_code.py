@@ -1,0 +1,185 @@
+"""A checkpoint answers only for the code that has made its results."""
+
+import runpy
+import sqlite3
+from contextlib import closing
+from itertools import count
+
+import pytest
+
+from bunqueue_py import Tasks, ValidationError
+from tests.support.waiting import TIMEOUT
+
+pytestmark = pytest.mark.threads
+
+SCRIPT = """
+import functools, re
+from dataclasses import dataclass
+
+PROMPT = "summarize-this"
+WORDS = frozenset({"a", "b"})
+PATTERN = re.compile("x+")
+LIMIT = 10
+UNUSED = 1
+RUN_ID = 100
+OPTIONS = {"seed": 1}
+client = object()
+calls = 0
+
+@dataclass(frozen=True)
+class Model:
+    name: str
+
+    def title(self):
+        return self.name.upper()[:LIMIT]
+
+MODEL = Model("small")
+
+@functools.cache
+def prompt_for(row):
+    return PROMPT + " for" if row < 0 else prompt_for(-1)
+
+def scaled(factor):
+    return lambda row: row * factor
+
+double = scaled(2)
+
+def ask(row, tone="dry"):
+    global calls
+    calls += 1  # a comment
+    paid.append(row)
+    used = [prompt_for(row), WORDS, PATTERN, Model, MODEL, double(row), OPTIONS, client, RUN_ID]
+    return f"{row} {tone} {len(used)}"
+"""
+
+
+@pytest.fixture
+def file(tmp_path):
+    return tmp_path / "answers.db"
+
+
+@pytest.fixture
+def paid():
+    return []
+
+
+@pytest.fixture
+def load(manager, tmp_path, paid):
+    """Returns the tasks and the task of the script, after an edit."""
+    numbers = count()
+
+    def load(old="", new=""):
+        assert old in SCRIPT
+        script = tmp_path / f"batch{next(numbers)}.py"
+        script.write_text(SCRIPT.replace(old, new))
+        tasks = Tasks(manager, attempts=1)
+        return tasks, tasks.task(runpy.run_path(str(script), {"paid": paid})["ask"])
+
+    return load
+
+
+@pytest.fixture
+def run(load, file):
+    def run(rows, *edit, **options):
+        tasks, ask = load(*edit)
+        with tasks.workers():
+            return list(ask.map(range(rows), checkpoint=file, timeout=TIMEOUT, **options))
+
+    return run
+
+
+@pytest.mark.engine_independent
+@pytest.mark.parametrize(
+    ("old", "new", "name"),
+    [
+        ("{len(used)}", "{len(used)}!", "the function"),
+        ("summarize-this", "translate", "PROMPT"),
+        ('"b"', '"c"', "WORDS"),
+        ("x+", "x*", "PATTERN"),
+        ('" for"', '" of"', "prompt_for"),
+        ("upper", "lower", "Model"),
+        ("LIMIT = 10", "LIMIT = 11", "LIMIT"),
+        ('"small"', '"large"', "MODEL"),
+        ("scaled(2)", "scaled(3)", "<lambda>.factor"),
+        ('"dry"', '"warm"', "ask.tone, the function"),
+    ],
+)
+def test_an_edit_raises_and_is_named(run, paid, old, new, name):
+    first = run(2)
+    with pytest.raises(ValidationError, match=f"What has changed: {name}\\."):
+        run(4, old, new)
+    assert (run(2), paid) == (first, [0, 1])
+
+
+@pytest.mark.engine_independent
+@pytest.mark.parametrize(
+    "edit",
+    [
+        ("# a comment", "# another comment\n"),
+        ("UNUSED = 1", "UNUSED = 2"),
+        ("calls = 0", "calls = 7"),
+        ('"seed": 1', '"seed": 2'),
+        ("client = object()", "client = None"),
+        ('"a", "b"', '"b", "a"'),
+    ],
+    ids=lambda edit: edit[0],
+)
+def test_other_changes_do_not_raise(run, paid, edit):
+    run(2)
+    run(3, *edit)
+    assert paid == [0, 1, 2]
+
+
+def test_a_new_version_keeps_the_results_and_a_later_edit_raises_again(run, paid):
+    run(1)
+    warm = '"dry"', '"warm", more=1'
+    assert run(2, *warm, version="2") == ["0 dry 9", "1 warm 9"]
+    assert run(2, *warm, version="2") == run(2, *warm)
+    with pytest.raises(ValidationError, match="new version"):
+        run(3, version="2")
+    assert run(3, version=3)[2] == "2 dry 9"
+    with pytest.raises(ValidationError, match="new version"):
+        run(4, *warm, version="2")
+    assert paid == [0, 1, 2]
+
+
+@pytest.mark.engine_independent
+def test_a_constant_can_be_left_out(run, paid):
+    run(1)
+    for number in (1, 2):
+        run(2, "RUN_ID = 100", f"RUN_ID = {number}", ignore_changes=["RUN_ID"])
+    with pytest.raises(ValidationError, match="PROMPT"):
+        run(3, "summarize", "translate", ignore_changes=["RUN_ID"])
+    with pytest.raises(ValidationError, match=r"do not use.*RUN_ID"):
+        run(3, ignore_changes=["RUNID"])
+    assert paid == [0, 1]
+
+
+@pytest.mark.engine_independent
+def test_the_file_has_no_value_of_a_constant(run, file):
+    run(1)
+    assert b"PROMPT" in file.read_bytes()
+    assert b"summarize-this" not in file.read_bytes()
+
+
+@pytest.mark.engine_independent
+def test_a_file_without_a_fingerprint_is_compared_once_by_its_source(run, file, paid):
+    run(1)
+    with closing(sqlite3.connect(file)) as connection:
+        connection.execute("DROP TABLE code")
+    with pytest.raises(ValidationError, match="the function"):
+        run(2, "{len(used)}", "{len(used)}!")
+    run(2, "summarize", "translate")
+    with pytest.raises(ValidationError, match="PROMPT"):
+        run(3)
+    assert paid == [0, 1]
+
+
+def test_a_map_raises_if_another_one_gives_the_file_other_code(load, run, file):
+    tasks, ask = load()
+    with tasks.workers():
+        results = ask.map(range(9), checkpoint=file, window=1, timeout=TIMEOUT)
+        next(results)
+        list(load("summarize", "translate")[1].map([], checkpoint=file, version="2"))
+        with pytest.raises(ValidationError, match="another map has opened"):
+            list(results)

@@ -1,0 +1,28 @@
+"""What a map with a checkpoint does with the jobs that an earlier one has left."""
+
+from unittest.mock import patch
+
+import pytest
+
+from bunqueue_py import Queue, Tasks, WaitTimeoutError
+from bunqueue_py.tasks.maps.jobs import MapJobs
+from tests.support.waiting import TIMEOUT, until
+
+pytestmark = pytest.mark.threads
+
+
+def test_finished_rows_are_saved_before_their_inputs_are_read(manager, tmp_path):
+    tasks, file, paid = Tasks(manager, queue="q"), tmp_path / "answers.db", []
+
+    @tasks.task
+    def ask(row):
+        paid.append(row)
+        return row
+
+    with patch.object(MapJobs, "close"), pytest.raises(WaitTimeoutError):  # like a kill
+        list(ask.map(range(5), checkpoint=file, timeout=0))
+    with tasks.workers():
+        until(lambda: manager.counts("q").completed == 5, "the rows' end")
+        assert list(ask.map([], checkpoint=file)) == []
+        Queue("q", manager).clean(0, state="completed")
+        assert list(ask.map(range(5), checkpoint=file, timeout=TIMEOUT)) == paid == [0, 1, 2, 3, 4]
