@@ -14,6 +14,7 @@ from bunqueue_py._util.loggers import get_logger
 from bunqueue_py.job import Job
 from bunqueue_py.model.failure import describe
 from bunqueue_py.workers.extensions import Extensions
+from bunqueue_py.workers.map_rows import ForeignRowError
 
 if TYPE_CHECKING:
     from bunqueue_py.client.base_manager import BaseManager
@@ -42,6 +43,8 @@ class UnknownJobs:
     def delay_ms(self, job: Job, error: BaseException) -> int | None:
         """Returns for how long to postpone a job whose run has failed. Returns `None` if the
         failure counts: the worker has a handler, or no other worker can be expected to have one."""
+        if isinstance(error, ForeignRowError):
+            return error.delay_ms
         if self._has_handler(job.name):
             return None
         refused_ms = None if job._extras is None else job._extras.refused_ms

@@ -90,7 +90,7 @@ def result_as_json(result: bytes, loads: Callable[[bytes], Any]) -> Any:
         value = loads(result)
     # This raises for NaN and infinity. A receiver expects a number there, and not a text.
     json.dumps(value, allow_nan=False, skipkeys=True, default=lambda _: None)
-    plain = as_json_value(value)
+    plain = as_json_value(value, describe=str)
     if len(json.dumps(plain)) > MAX_DATA:
         raise ValueError("the result is too large")
     return plain

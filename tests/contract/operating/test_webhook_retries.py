@@ -160,6 +160,27 @@ def test_health_names_a_webhook_that_has_failed_for_five_minutes(manager, hook, 
     assert manager.health().ok
 
 
+def test_health_events_report_a_webhook_that_fails_and_is_then_disabled(
+    manager, hook, receiver, wait
+):
+    events = []
+    manager.events.subscribe(events.append, types="health")
+    receiver.answers(500)
+    push(manager)
+    wait(12, seconds=30)
+    receiver.answers(410)
+    wait(12, seconds=30)
+    manager.webhooks.disable(hook)
+    wait(seconds=30)
+    assert [(event.reason, event.subject) for event in events] == [
+        ("webhook_failing", hook),
+        ("webhook_recovered", hook),
+        ("webhook_disabled", hook),
+        ("webhook_attended", hook),
+    ]
+    assert "the answer was 410" in events[2].error
+
+
 def test_only_three_days_without_a_success_disable_a_webhook(manager, hook, receiver, wait):
     (rejected,) = push(manager)
     receiver.answer = lambda post: 500 if post.body["jobId"] == rejected else 200

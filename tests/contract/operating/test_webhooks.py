@@ -8,7 +8,7 @@ import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import date, timedelta
 from enum import Enum
 from math import nan
@@ -376,11 +376,13 @@ class Color(Enum):
 class Paint:
     color: Color
     made: date
+    recipe: str = field(default="tulip", repr=False)
 
 
 def test_a_typed_result_is_sent_as_json_without_its_excluded_fields(receiver):
     pydantic = pytest.importorskip("pydantic")
     fields = {"password": (str, ...), "digest": (str, pydantic.Field(exclude=True))}
+    fields["salt"] = str, pydantic.Field("tulip", repr=False)
     account = pydantic.create_model("Account", **fields)
     serializer = JsonSerializer()
     for each in (account, Color, Paint):

@@ -301,7 +301,7 @@ def test_an_adopted_job_that_fails_runs_again(tasks, gate, calls, file):
     assert calls == [0, 1, 1]
 
 
-def test_a_job_that_ran_with_another_default_is_not_adopted(manager, file):
+def test_a_job_that_ran_with_other_code_is_not_adopted(manager, file):
     def version(default):
         tasks = Tasks(manager, queue="q")
 
@@ -312,15 +312,13 @@ def test_a_job_that_ran_with_another_default_is_not_adopted(manager, file):
         return tasks, ask
 
     (old_tasks, old), (new_tasks, new) = version("small"), version("large")
+    # This map leaves a completed job in the queue, and no result in the file, as a killed one may.
+    with patch.object(MapJobs, "close"), pytest.raises(WaitTimeoutError):
+        list(old.map([1], checkpoint=file, timeout=0))
     with old_tasks.workers():
-        list(old.map([0], checkpoint=file))
-    # This map leaves a job in the queue, as a killed one would.
-    with closing(old.map([0, 1], checkpoint=file)) as suspended:
-        next(suspended)
-        with new_tasks.workers():
-            assert list(new.map([1], checkpoint=file)) == ["large"]
-        with old_tasks.workers():
-            assert list(old.map([1], checkpoint=file)) == ["small"]
+        until(lambda: manager.counts().completed, "the old job's end")
+    with new_tasks.workers():
+        assert list(new.map([1], checkpoint=file)) == ["large"]
 
 
 @pytest.mark.parametrize("config", [ManagerConfig(keep_completed=1, max_completed_bytes=4000)])
@@ -405,15 +403,13 @@ def test_rerun_needs_a_checkpoint_and_a_plain_function(echo, file, method):
             getattr(echo, method)([1], checkpoint=file, rerun=rerun)
 
 
-def test_new_workers_remove_leftover_rows_only_if_the_process_is_alone(
-    tasks, echo, calls, file, engine
-):
+def test_any_worker_runs_the_rows_of_a_map_that_began_without_one(tasks, echo, calls, file):
     with tasks.workers():
         list(echo.map([0], checkpoint=file))
     suspended = echo.map([0, 1, 1], checkpoint=file, timeout=TIMEOUT)
     next(suspended)
     with tasks.workers():
         until(lambda: is_idle(tasks), "the end of all jobs")
-        assert calls == ([0] if engine in ("memory", "file") else [0, 1, 1])
+        assert calls == [0, 1, 1]
         assert list(suspended) == [1, 1]
     assert calls == [0, 1, 1]

@@ -300,10 +300,8 @@ def test_map_reads_lines_that_its_loop_appends_to_the_source(tasks, tmp_path):
 
 
 @pytest.mark.engine_independent
-def test_only_a_map_that_is_dropped_unread_logs_a_warning(divide, caplog):
+def test_a_map_is_a_generator_that_adds_nothing_until_it_is_read(divide, caplog):
     assert list(divide.map([])) == collect(divide.amap([])) == []
-    assert "never read" not in caplog.text
     kinds = inspect.isgenerator(divide.map([1])), inspect.isasyncgen(divide.amap([1]))
     assert kinds == (True, True)
-    assert "divide.map(...) was never read" in caplog.text
-    assert "divide.amap(...) was never read" in caplog.text
+    assert caplog.messages == []

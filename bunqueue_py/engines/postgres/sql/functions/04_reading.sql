@@ -97,17 +97,6 @@ create or replace function ready_since(queue_name text) returns bigint language 
     (select min(run_at_ms) from job where queue = queue_name and state = 'delayed' and run_at_ms <= _now()))
 $$;
 
--- The last time at which a worker was seen to process a job of the queue. No table records starts,
--- so this looks at the counts of ended jobs and at the newest job in each state.
-create or replace function last_activity(queue_name text) returns bigint language sql stable as $$
-  select greatest(
-    (select max(at_ms) from tally where queue = queue_name and added = 0),
-    (select max(at_ms) from minute_count where queue = queue_name),
-    (select max(newest.started_ms) from unnest(enum_range(null::job_state)) wanted, lateral (
-      select started_ms from listed where queue = queue_name and state = wanted
-      order by entered_ms desc, arrival desc limit 1) newest))
-$$;
-
 -- Returns [[name, counts, paused, totals, rates], ...]. A rate is a moving average in which the
 -- latest second has the weight `factor`.
 create or replace function queue_stats(factor float8) returns jsonb[] language sql stable as $$

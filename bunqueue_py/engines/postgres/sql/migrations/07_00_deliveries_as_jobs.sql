@@ -30,3 +30,5 @@ drop table delivery;
 
 -- This function gains a parameter with a default.
 drop function if exists list_dependencies;
+
+drop function if exists last_activity(text);
