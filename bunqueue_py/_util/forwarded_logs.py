@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import Any
 
 from bunqueue_py._util.loggers import get_logger, handle_logging_error
-from bunqueue_py._util.setting_warnings import is_new_warning
 
 
 def log_record_of_other_process(attributes: dict[str, Any]) -> None:
@@ -13,8 +12,6 @@ def log_record_of_other_process(attributes: dict[str, Any]) -> None:
     try:
         logger = get_logger(attributes["name"]).logger
         if not logger.isEnabledFor(attributes["levelno"]):
-            return
-        if attributes.get("only_once") and not is_new_warning(attributes["msg"]):
             return
         # `logging.makeLogRecord` would call the application's record factory with empty values.
         record = logger.makeRecord(

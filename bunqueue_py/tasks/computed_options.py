@@ -65,7 +65,10 @@ class Selector:
         if isinstance(value, str):
             return "".join(value)  # A subclass may have its own `__str__`.
         if isinstance(value, (int, UUID, PurePath)):
-            return str(value)
+            try:
+                return str(value)
+            except ValueError:
+                raise ValidationError(f"{self._option} got too long an integer") from None
         if isinstance(value, date) and not isinstance(value, datetime):
             return date.isoformat(value)
         advice = "give it a function, such as lambda order: order.id"

@@ -28,6 +28,11 @@ class DeclaredSchedule(NamedTuple):
         data = task._parameters.by_name((), self.arguments)
         return JobSpec(task.name, data, **task._options_for(data, for_schedule=True))
 
+    def summary(self) -> tuple[object, ...]:
+        """Returns a value that stays equal if the declaration's module or cell runs again. The
+        arguments are compared as text, since that also makes new versions of their classes."""
+        return self.task.name, self.timing, repr(self.arguments)
+
     def replaces(self, old: DeclaredSchedule) -> bool:
         """Whether this is the same declaration, whose module or notebook cell has run again."""
         if self.definition is None:

@@ -26,7 +26,7 @@ from bunqueue_py._util.loggers import get_logger
 from bunqueue_py._util.serialization.pydantic_models import is_model
 from bunqueue_py.errors import ManagerClosedError
 from bunqueue_py.model.fail_fast import fail_fast
-from bunqueue_py.model.options import JobSpec
+from bunqueue_py.model.options import TASK_MODULE, JobSpec
 from bunqueue_py.model.schedule import Scheduler, option_parts
 from bunqueue_py.workers.control import WorkerControl
 from bunqueue_py.workers.extensions import Extensions
@@ -106,6 +106,7 @@ class ScheduleUpkeep:
                 options = option_parts(job.options)
                 # Workers of one release may load the same schedules from different modules.
                 tags = [tag for tag in options.pop("tags", ()) if tag != self._declared.tag]
+                options.pop(TASK_MODULE, None)
                 parts[key[1]] = {**arguments, "job": [job.name, job.data, options, tags]}
         return _digest(parts)
 

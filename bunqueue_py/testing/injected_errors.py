@@ -5,13 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any, Protocol, runtime_checkable
 
-from bunqueue_py._util.loggers import get_logger
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.job import Job
 from bunqueue_py.model.checks import checked_name, name_of_queue
 from bunqueue_py.tasks.task import Task
-
-_log = get_logger("bunqueue_py.manager")
 
 
 @runtime_checkable
@@ -54,11 +51,8 @@ class InjectedErrors:
                     self.pending.remove(injected)
                 raise injected.error
 
-    def close(self, used_queues: set[str]) -> None:
-        for queue in sorted({injected.queue for injected in self.pending} - used_queues):
-            _log.warning(
-                "fail_next() had no effect, because the queue %r never existed. To fail a task, "
-                "pass the task itself instead of its name",
-                queue,
-            )
+    def take_unusable(self, used_queues: set[str]) -> list[str]:
+        """Forgets the pending errors, and returns those of their queues that never existed."""
+        queues = {injected.queue for injected in self.pending}
         self.pending.clear()
+        return sorted(queues - used_queues)

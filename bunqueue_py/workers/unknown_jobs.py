@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING
 from bunqueue_py._util.concurrency.locks import LEAF, make_lock
 from bunqueue_py._util.loggers import get_logger
 from bunqueue_py.job import Job
-from bunqueue_py.model.failure import describe
+from bunqueue_py.model.failure import describe, type_of_error
+from bunqueue_py.model.namesakes import NamesakeError
 from bunqueue_py.workers.extensions import Extensions
 
 if TYPE_CHECKING:
@@ -24,6 +25,7 @@ GRACE_MS = 300_000
 """How long after its first refusal a job waits at least for a worker that has its handler."""
 MAX_WARNINGS = 1_000
 """A worker warns of at most this many names, since a program may give each job its own."""
+_NAMESAKE_ERROR = f"{NamesakeError.__module__}.{NamesakeError.__name__}"
 
 
 class UnknownJobs:
@@ -41,8 +43,9 @@ class UnknownJobs:
 
     def delay_ms(self, job: Job, error: BaseException) -> int | None:
         """Returns for how long to postpone a job whose run has failed. Returns `None` if the
-        failure counts: the worker has a handler, or no other worker can be expected to have one."""
-        if self._has_handler(job.name):
+        failure counts: the worker has the job's task, or no other worker is likely to have it."""
+        # An error from a worker process has only the name of its class.
+        if self._has_handler(job.name) and type_of_error(error) != _NAMESAKE_ERROR:
             return None
         refused_ms = None if job._extras is None else job._extras.refused_ms
         now = self._manager.backend.clock.timeline_ms()

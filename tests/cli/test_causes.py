@@ -13,7 +13,6 @@ from bunqueue_py import JobSpec, ManagerConfig, PickleSerializer, QueueManager, 
 from bunqueue_py.engines import readonly
 from bunqueue_py.testing import Harness
 from tests.support.commands import run_command
-from tests.support.fake_workers import FakeStatus, join
 from tests.support.waiting import until
 
 
@@ -47,16 +46,6 @@ def test_schedules_show_and_search_their_arguments(run, path):
     assert [each["id"] for each in found] == ["a"]
     assert run("schedules", "--find", "oak") == (1, "", "no schedule matches\n")
     assert run("schedules", "remove", "a", "--find", "oak")[0] == 2
-
-
-def test_job_names_the_task_that_overtakes(run, path):
-    with QueueManager(path, share=True) as manager:
-        job = manager.push("q", name="receipt")
-        poll = partial(manager.push, "q", name="poll", priority=5)
-        until(lambda: poll().created_at > job.created_at, "a newer job")
-        join(manager, FakeStatus())
-        assert "its priority is 0 and 'poll' has 5" in run("job", job.id)[1]
-    assert "overtake" not in run("job", job.id)[1]
 
 
 def test_tasks_says_what_it_counts_without_guessing_at_a_cause(run, path):

@@ -1,7 +1,5 @@
 """Commands that compare what is stored with what the application declares."""
 
-import json
-import shlex
 import sys
 from functools import partial
 from types import ModuleType
@@ -10,7 +8,6 @@ import pytest
 
 from bunqueue_py import JobSpec, QueueManager, Tasks
 from tests.support.commands import run_command
-from tests.support.failing import dead_letter
 
 
 @pytest.fixture
@@ -43,48 +40,6 @@ def test_only_undeclared_schedules_are_removed(run, owner):
     assert run("schedules", "pause", "report")[2] == "paused q/report-eu\n"
 
 
-@pytest.mark.parametrize("flag", [None, "--yes", "--one"])
-def test_retry_says_how_to_replace_a_job_with_older_options(run, owner, flag):
-    def retry(job):
-        owner.fail(owner.pull("q"), "down", unrecoverable=True)
-        return run("retry", *(["--all", "q", flag] if flag else [job.id]))[2]
-
-    old = owner.push("q", {"region": "eu"}, name="report", timeout=1)
-    err = retry(old)
-    assert "timeout=1 (its task now has 60) and attempts=3 (its task now has 5)" in err
-    assert "may be done twice" in err
-    show, add = err.split("retrying it: ")[1].splitlines()[0].split(" | jq .data | ")
-    data = json.loads(run(*shlex.split(show)[1:])[1])["data"]
-    new = owner.get_job(run(*shlex.split(add)[1:-1], json.dumps(data))[1].strip())
-    assert (new.data, new.max_attempts) == ({"region": "eu"}, 5)
-    old.remove()
-    assert "keeps" not in retry(new)
-
-
-@pytest.mark.parametrize("region", [b"\xff", (1, 2), 2**62 + 1, -(2**62)])
-def test_retry_suggests_no_command_that_would_change_the_arguments(run, owner, region):
-    job = owner.push("q", {"region": region}, name="report")
-    job.cancel()
-    err = run("retry", job.id)[2]
-    assert f"delay(**tasks.manager.get_job({job.id!r}).data)" in err
-    assert "jq" not in err
-
-
-def test_retry_suggests_no_second_job_for_the_attempts_of_at_most_once(run, owner):
-    @sys.modules["declaring"].tasks.task(at_most_once=True)
-    def pay(): ...
-
-    job = owner.push("q", name="pay", attempts=3)
-    job.cancel()
-    assert run("retry", job.id)[2] == "retried 1 job\n"
-
-
-def test_retry_compares_the_options_in_a_closed_file(run, path):
-    with QueueManager(path) as manager:
-        dead_letter(manager, name="report")
-    assert "keeps timeout=None" in run("retry", "--all", "q", "--yes")[2]
-
-
 def test_add_applies_the_rules_of_the_task(run, owner):
     @sys.modules["declaring"].tasks.task(unique_by="user", group_by="team")
     def sync(user, team): ...
@@ -104,3 +59,15 @@ def test_add_can_replace_a_group_that_the_task_cannot_compute(run, owner):
     code, _, error = run("add", "q", "sync", '{"team": ""}')
     assert (code, "group_by of sync(team)" in error) == (2, True)
     assert run("add", "q", "sync", '{"team": ""}', "--group", "a")[0] == 0
+
+
+def test_run_refuses_tasks_in_memory_that_could_never_get_a_job(run):
+    with QueueManager() as manager:
+        sys.modules["declaring"].tasks = tasks = Tasks(manager)
+
+        @tasks.task
+        def report(): ...
+
+        code, _, err = run("run")
+    assert code == 2
+    assert "no other process can add any" in err

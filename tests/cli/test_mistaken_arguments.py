@@ -1,6 +1,5 @@
 """Command lines that would change other jobs, or store other data, than their author meant."""
 
-import json
 import shlex
 import sys
 import threading
@@ -62,10 +61,9 @@ def test_a_filter_with_two_values_is_a_usage_error(run, owner, line):
 @pytest.mark.parametrize(
     "flags", ["--state dead --state waiting", "--tag a q --tag b", "--name a --name b"]
 )
-def test_a_list_warns_of_a_filter_with_two_values_and_uses_the_last(run, owner, flags):
-    job = Queue("q", owner).add("b", tags=["b"])
+def test_a_list_refuses_a_filter_with_two_values(run, owner, flags):
     code, out, err = run("jobs", "--json", *flags.split())
-    assert (code, json.loads(out)[0]["id"], err.count("given twice")) == (0, job.id, 1)
+    assert (code, out, err.count("given twice")) == (2, "", 1)
 
 
 def test_a_filter_may_repeat_its_value(run, owner):
@@ -89,21 +87,6 @@ def test_add_without_the_queue_shows_the_right_line(run, owner):
     assert run("add", "order", "{}")[0] == 0
 
 
-def test_values_of_the_wrong_type_are_stored_with_one_warning_for_each_parameter(run, owner):
-    lines = [
-        {"quantity": 3, "prices": [1, 2.5], "note": 7},
-        {"quantity": "3", "prices": None},
-        {"quantity": "4", "prices": ["1"]},
-    ]
-    stdin = "\n".join(map(json.dumps, lines)).encode()
-    code, out, err = run("add", "q", "order", "--lines", stdin=stdin)
-    assert (code, [owner.get_job(job_id).data for job_id in out.split()]) == (0, lines)
-    first, second = err.splitlines()
-    assert first == 'warning: line 2: quantity expects int, but is stored as typed: "3"'
-    assert second.startswith("warning: line 3: prices expects")
-    assert "warning: quantity expects int" in run("add", "q", "order", '{"quantity": 1.5}')[2]
-
-
 def test_add_sets_tags_and_a_group_and_keeps_the_failure_call(run, owner):
     job_id = run(*"add q order --tag a --tag b --group acme".split())[1].strip()
     assert "group   acme\ntags    a, b\n" in run("job", job_id)[1]
@@ -112,11 +95,11 @@ def test_add_sets_tags_and_a_group_and_keeps_the_failure_call(run, owner):
     assert "--timeout needs --wait" in run(*"add q order --t 5".split())[2]
 
 
-@pytest.mark.parametrize(("age", "warns"), [("6M", True), ("6m", False), ("1H30M", False)])
-def test_an_age_that_may_mean_months_gets_a_warning(run, owner, age, warns):
+@pytest.mark.parametrize(("age", "is_refused"), [("6M", True), ("6m", False), ("1H30M", False)])
+def test_an_age_that_may_mean_months_is_refused(run, owner, age, is_refused):
     Queue("q", owner).add("b")
     _, _, err = run(*f"remove --all q --state waiting --yes --older-than {age}".split())
-    assert ("reads M as minutes" in err) == warns
+    assert ("is ambiguous" in err) == is_refused
 
 
 def test_hide_takes_a_list_and_a_key_with_a_comma(run, owner, monkeypatch):

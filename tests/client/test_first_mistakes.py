@@ -4,7 +4,6 @@ import asyncio
 import sys
 from dataclasses import make_dataclass
 from pathlib import Path
-from queue import SimpleQueue
 
 import pytest
 
@@ -18,10 +17,9 @@ from bunqueue_py import (
     Tasks,
     ValidationError,
     WaitTimeoutError,
-    Worker,
 )
 from tests.support.commands import run_command
-from tests.support.waiting import TIMEOUT, until
+from tests.support.waiting import TIMEOUT
 
 
 @pytest.fixture(autouse=True)
@@ -149,66 +147,3 @@ def test_bullmqs_option_for_a_failed_child(policy, is_camel_case):
         FlowNode("q", "child", **{name: True})
     assert "did you mean" not in str(raised.value)
     assert FlowNode("q", "child", on_failure=policy).on_failure == policy
-
-
-@pytest.fixture
-def warns_again(monkeypatch):
-    monkeypatch.setattr("bunqueue_py._util.setting_warnings._warnings", set())
-
-
-def wait_in_a_helper(job):
-    job.cancelled.wait()
-
-
-async def awaits_the_flag(job):
-    await asyncio.wait_for(job.cancelled.wait(), 0.1)
-
-
-async def calls_a_helper(job):
-    wait_in_a_helper(job)
-
-
-async def waits_on_a_thread(job):
-    await asyncio.to_thread(wait_in_a_helper, job)
-
-
-async def polls_the_flag(job):
-    job.cancelled.wait(0.001)
-
-
-@pytest.mark.threads
-@pytest.mark.parametrize(
-    ("handler", "warnings"),
-    [
-        (awaits_the_flag, 1),
-        (calls_a_helper, 1),
-        (waits_on_a_thread, 0),
-        (polls_the_flag, 0),
-        (wait_in_a_helper, 0),
-    ],
-)
-def test_an_endless_wait_for_the_cancel_flag(queue, caplog, warns_again, handler, warnings):
-    def cancel_the_wait(job_id, flag):
-        until(lambda: flag._wakeups or queue.get_job(job_id).state != "active", "it waits or ends")
-        worker.cancel(job_id)
-
-    def hook(job):
-        started.put((job.id, job.cancelled))
-        yield
-
-    started = SimpleQueue()
-    with Worker(queue, handler, around=[hook]) as worker:
-        for _ in range(2):
-            queue.add("convert", attempts=1)
-            cancel_the_wait(*started.get(timeout=TIMEOUT))
-    assert caplog.text.count("cancelled.wait() blocks the event loop") == warnings
-
-
-def test_a_plain_handler_in_an_async_test_may_wait_for_the_cancel_flag(h, caplog, warns_again):
-    async def test():
-        h.queue("q").add("convert", attempts=1, timeout=5)
-        h.worker("q", wait_in_a_helper)
-        h.run_until_idle()
-
-    asyncio.run(test())
-    assert "blocks the event loop" not in caplog.text

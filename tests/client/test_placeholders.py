@@ -1,7 +1,6 @@
 """Mistakes with `result_of`, and the traps of the older ways to link jobs, are pointed out."""
 
 import copy
-import gc
 from itertools import count
 
 import pytest
@@ -37,17 +36,6 @@ def test_a_placeholder_has_no_value(task, use):
 def test_result_of_checks_its_arguments(task):
     with pytest.raises(TypeError, match="missing a required argument: 'file'"):
         task.result_of()
-
-
-def test_a_forgotten_pipeline_is_reported_once(task, caplog):
-    task.delay(task.result_of(1))
-    gc.collect()
-    assert caplog.messages == []
-    for n in range(3):
-        task.result_of([task.result_of(n)])
-    gc.collect()
-    (warning,) = caplog.messages
-    assert f"{task.name}.result_of(...) was never passed" in warning
 
 
 def test_a_node_is_no_argument_and_gets_none(task):

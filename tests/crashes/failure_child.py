@@ -7,6 +7,7 @@ import sys
 import time
 
 from bunqueue_py import Tasks
+from bunqueue_py.engines.rules import drafts
 from tests.crashes.in_doubt import noting_doubt
 
 STORAGE, LEDGER = "FAILURE_ROUNDS_STORAGE", "FAILURE_ROUNDS_LEDGER"
@@ -57,6 +58,8 @@ def add_jobs_for_ever():
         task = random.choice([on_thread, on_loop, in_process])
         how = random.choice(["raises", "completes", "cancelled", "expires"])
         if how == "expires":
+            # Allow a ttl below the delay, so that no worker can start the job before it expires.
+            drafts.check_ttl = lambda *arguments: None
             task.using(delay=60, ttl=0.05).delay(how)
         elif how == "cancelled":
             job = task.after(60, how)

@@ -8,6 +8,7 @@ from zlib import crc32
 
 from bunqueue_py import QueueManager, Tasks, current_job
 from bunqueue_py.engines.memory.registries import payloads
+from bunqueue_py.engines.rules import drafts
 from tests.crashes.in_doubt import noting_doubt
 
 STORAGE, LEDGER = "FAILURE_ROUNDS_STORAGE", "FAILURE_ROUNDS_LEDGER"
@@ -52,6 +53,8 @@ def report(job):
 
 
 def add_jobs_for_ever(task, manager):
+    # Allow a ttl below the delay, so that no worker can start a job before it expires.
+    drafts.check_ttl = lambda *arguments: None
     while True:
         how = random.choice(["completes", "retries", "fails", "updated", "cancelled", "expires"])
         options = {"delay": 3600 if how in ("updated", "cancelled", "expires") else 0.05}

@@ -55,6 +55,9 @@ def options_of(chosen: list[tuple[str, Any]]) -> dict[str, Any]:
     options = dict(chosen)
     if "run_at" in options:
         options.pop("delay", None)
+    due_in = options.get("run_at", options.get("delay", 0))
+    if "ttl" in options and due_in >= options["ttl"]:
+        del options["ttl"]
     if "group_limit" in options:
         options.setdefault("group", GROUPS[0])
     return options

@@ -166,18 +166,3 @@ def test_a_backup_has_the_steps_and_verify_checks_them(path, tmp_path):
     assert "cannot be read" in damaged
     QueueManager(copy).close()
     assert stored_steps(copy) == 1
-
-
-def test_steps_inside_the_transaction_of_a_hook_get_one_warning(path, tmp_path, caplog):
-    def hook(job):
-        with closing(sqlite3.connect(tmp_path / "shop.db")) as shop, h.manager.joining(shop):
-            yield
-
-    with Harness(path) as h:
-        h.worker("plain", lambda job: steps.run("alone", int))
-        h.worker("q", lambda job: [steps.run(name, int) for name in "ab"], around=[hook])
-        for queue in ("plain", "q", "q"):
-            h.queue(queue).add("n")
-            h.run_until_idle()
-    [warning] = [text for text in caplog.messages if "steps.transaction" in text]
-    assert warning.startswith("step 'a' ")

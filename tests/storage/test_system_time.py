@@ -10,6 +10,7 @@ from queue import SimpleQueue
 import pytest
 
 from bunqueue_py import (
+    Backoff,
     Deduplication,
     ManagerConfig,
     Queue,
@@ -67,7 +68,7 @@ def fill(manager):
     pulled = manager.pull(queue)
     pulled.log("a line")
     manager.fail(pulled, "refused")
-    jobs["retry"] = queue.add("retry", backoff=7200)
+    jobs["retry"] = queue.add("retry", backoff=Backoff.fixed(3600, jitter=0))
     manager.fail(manager.pull(queue), "busy")
     held = Deduplication("key", ttl=DAY, hold="ttl")
     queue.add("gone", deduplication=held, remove_on_complete=True)
@@ -311,12 +312,3 @@ def test_jumps_change_no_delay_ttl_lock_or_limit_while_a_manager_is_open(path):
         clock.set_wall_clock(START - HOUR)
         clock.advance(seconds=2)
         assert manager.pull("mail") is not None
-
-
-@pytest.mark.slow
-def test_a_keeper_does_not_repeat_a_warning_of_the_application(path, caplog, monkeypatch):
-    monkeypatch.setenv("BUNQUEUE_KEEPER", "1")
-    with QueueManager(path, share=True) as manager:
-        Queue("mail", manager).add("checked by both processes", delay=60, ttl=30)
-        manager.flush()
-    assert caplog.text.count("will expire before it is due") == 1

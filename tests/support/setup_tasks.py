@@ -1,6 +1,5 @@
 """Tasks whose setups fail, in a module that worker processes can import."""
 
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from bunqueue_py import Tasks
@@ -26,11 +25,7 @@ def in_process(row): ...
 
 
 @tasks.task(queue="orders")
-def review(row):
-    if row == "in a pool":
-        with ThreadPoolExecutor() as pool:
-            return pool.submit(on_thread.delay(row).result).result()
-    return on_thread.delay(row).result()
+def review(row): ...
 
 
 def load_as_planned():

@@ -32,7 +32,7 @@ add = st.fixed_dictionaries(
         "durable": st.booleans(),
         "deduplication": st.builds(Deduplication, st.sampled_from(["k", "l"]), st.just(20)),
     },
-)
+).filter(lambda call: call.get("delay", 0) < call.get("ttl", 99))
 plain = st.sampled_from(
     [
         *({"verb": verb} for verb in ("idle", "drain", "wall", "crash", "lose", "fail_next")),

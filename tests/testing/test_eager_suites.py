@@ -67,18 +67,6 @@ def test_raise_errors_needs_immediate():
         Harness(raise_errors=True)
 
 
-def test_a_time_from_the_real_clock_warns_once():
-    now = datetime.now(timezone.utc)  # noqa: TID251
-    with Harness(start=FAR) as h:
-        queue = h.queue("q")
-        for harmless in (None, now - timedelta(days=1), FAR, FAR + timedelta(days=1)):
-            queue.add("n", run_at=harmless)
-        with pytest.warns(RuntimeWarning, match=r"Harness\(start=") as caught:
-            queue.add("n", run_at=now + timedelta(days=1))
-        queue.add("n", run_at=now + timedelta(days=2))
-    assert [warning.filename for warning in caught] == [__file__]
-
-
 @pytest.mark.parametrize(("way", "lines"), [("fixed", 1), ("creeping", 1), ("virtual", 0)])
 def test_a_task_that_enqueues_itself_by_the_systems_clock_is_logged(tasks, caplog, way, lines):
     hour = timedelta(hours=1)

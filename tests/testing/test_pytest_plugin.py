@@ -146,7 +146,7 @@ def test_a_thread_that_is_about_to_end_is_not_a_leak() -> None:
     around = played(pytest_plugin.bunqueue)
     next(around)
     manager = QueueManager()
-    manager.push("q", delay=3600, ttl=3600)
+    manager.push("q", delay=3600, ttl=7200)
     spawn("closer", manager.close)
     assert list(around) == []
 

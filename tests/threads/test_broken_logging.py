@@ -200,8 +200,10 @@ def test_a_failed_setup_closes_its_worker(manager):
     def charge():
         pass
 
-    with broken_logging(error=SystemExit), tasks.workers():
+    with broken_logging(error=SystemExit):
+        workers = tasks.workers().start()
         until(lambda: not manager.workers.list(), "the worker is closed")
+        workers.close()
 
 
 OWN_LOGGER_CLASS = """

@@ -9,10 +9,9 @@ from typing import Any
 from bunqueue_py._util.display import counted
 from bunqueue_py._util.serialization.json_tags import for_display
 from bunqueue_py.cli.app import App, tasks_by_queue
-from bunqueue_py.cli.commands.add_warnings import warn_of_wrong_types
 from bunqueue_py.cli.commands.jobs import job_fields
 from bunqueue_py.cli.commands.task_arguments import build_arguments
-from bunqueue_py.cli.inputs import parse_json, read_text, similar_name, some_of
+from bunqueue_py.cli.inputs import parse_json, read_text, some_of
 from bunqueue_py.cli.location import find_location, known_queues
 from bunqueue_py.cli.output import EXIT_OK, command_line, print_json, print_lines, say
 from bunqueue_py.client.manager import QueueManager
@@ -32,14 +31,10 @@ def add_jobs(args: Namespace) -> int:
     location = find_location(args)
     task = _find_task(args, location.app)
     payloads = _read_lines(args, task) if args.lines else {1: _read_one(args, task)}
-    if task is not None:
-        warn_of_wrong_types(task, payloads, names_lines=args.lines)
     specs = {number: _spec_of(args, task, data, number) for number, data in payloads.items()}
     with location.open_for_writing() as manager:
         if task is None:
-            queues = known_queues(location, manager)
-            _refuse_task_as_queue(args, location.app, queues)
-            _warn_of_typos(args, queues)
+            _refuse_task_as_queue(args, location.app, known_queues(location, manager))
         jobs = _add(args, manager, specs)
         if task is None:
             _mention_attempts(args, jobs[0], has_app=location.app is not None)
@@ -127,13 +122,6 @@ def _refuse_task_as_queue(args: Namespace, app: App | None, queues: list[str]) -
             has_options = _given_options(args) or args.wait or args.lines
             advice = "add your other options to" if has_options else "write"
             raise ValidationError(f"{args.queue!r} is a task, not a queue; {advice}: {line}")
-
-
-def _warn_of_typos(args: Namespace, queues: list[str]) -> None:
-    if args.queue not in queues and (similar := similar_name(args.queue, queues)):
-        say(f"warning: {args.queue!r} is a new queue; did you mean {similar!r}?")
-    if args.name.lstrip().startswith(("{", "[", '"')):
-        say("warning: the job's name looks like JSON; the arguments are QUEUE NAME JSON")
 
 
 def _find_task(args: Namespace, app: App | None) -> Task[..., Any] | None:

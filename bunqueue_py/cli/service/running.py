@@ -17,8 +17,10 @@ from bunqueue_py.cli.service.banner import Banner, log_line
 from bunqueue_py.cli.service.liveness import AliveFile
 from bunqueue_py.cli.service.metrics_server import MetricsServer, parse_address
 from bunqueue_py.cli.service.shutdown import end_abandoned_work, explain_slow_exit, save
+from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.tasks import Tasks, TaskWorkers
+from bunqueue_py.tasks.registry import may_add_own_jobs
 from bunqueue_py.workers.control import WorkerControl
 from bunqueue_py.workers.django_support import set_up_django
 from bunqueue_py.workers.extensions import Extensions
@@ -90,6 +92,7 @@ def load_service(path: str | None, arguments: Mapping[str, Any]) -> Service:
     address = None if arguments["metrics"] is None else parse_address(str(arguments["metrics"]))
     with starting_service():
         source, modules = import_target(path, arguments["backend"])
+        application = source
         # This follows the imports, so that the application's own logging.basicConfig() wins.
         stderr_handler.show(arguments["log_level"])
         queues = arguments["queue"] or []
@@ -107,12 +110,24 @@ def load_service(path: str | None, arguments: Mapping[str, Any]) -> Service:
                 f"{path} is already configured; worker options apply only to a Tasks object"
             )
     workers = [source] if isinstance(source, Worker) else list(source)
+    _refuse_unreachable_memory(application, WorkerControl(workers[0]).manager)
     for worker in workers:
         WorkerControl(worker).extend(Extensions(closes_when_stuck=True, modules=modules))
     alive_file = AliveFile(arguments["alive_file"], workers)
     metrics = WorkerControl(workers[0]).manager.metrics
     server = None if address is None else MetricsServer(address, metrics)
     return Service(source, workers, alive_file, server)
+
+
+def _refuse_unreachable_memory(application: object, manager: QueueManager) -> None:
+    """Raises `ValidationError` if the workers could never get a job."""
+    if not isinstance(application, Tasks) or not manager.backend.is_in_memory:
+        return
+    if not (may_add_own_jobs(application) or manager.schedulers.list() or manager.counts().total):
+        raise ValidationError(
+            "the jobs are in memory, where no other process can add any, and there is no schedule: "
+            'name a file, as in Tasks("jobs.db")'
+        )
 
 
 def import_target(path: str | None, backend: str | None) -> tuple[Any, list[str]]:

@@ -1,1 +1,1 @@
-"""Warnings about calls that are probably mistakes, and about waits that no worker will end."""
+"""The hint for a wait that no worker can end."""

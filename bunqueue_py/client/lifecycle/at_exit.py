@@ -41,6 +41,15 @@ def _managers() -> list[QueueManager]:
     return [manager for each in _opened.keyrefs() if (manager := each()) is not None]
 
 
+def any_open_manager() -> QueueManager | None:
+    """Returns a manager that the program has open, unless it only has those of test tools."""
+    for manager in _managers():
+        is_real = manager._storage_location is not None and not manager._current_engine.is_harness
+        if is_real and manager._closed is None:
+            return manager
+    return None
+
+
 class AtExit:
     """Closes a manager that is still open when the program ends, unless it was
     garbage-collected."""

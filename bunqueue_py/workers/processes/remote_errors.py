@@ -109,8 +109,6 @@ def _library_attribute(error: BaseException) -> Any:
     """Returns what the parent must pass to the constructor to recreate one of this library's
     exceptions, such as the delay of a `DelayJob`. Returns `None` for other exceptions."""
     if issubclass(type(error), (DelayJob, RateLimited)):
-        if plain_attribute(error, "_was_negative"):
-            return -1
         delay_ms = delay_ms_of(error)
         return None if delay_ms is None else delay_ms / 1000
     if issubclass(type(error), JobInterrupted):

@@ -102,31 +102,6 @@ def test_a_replay_adds_nothing_and_repeats_no_hook(running, parent, caplog):
     assert "total.result_of" not in caplog.text
 
 
-@pytest.mark.parametrize("is_started", [False, True])
-def test_a_wait_before_the_start_does_not_make_a_placeholder_unused(h, caplog, request, is_started):
-    own = Tasks(h.manager)
-
-    # Each case gets its own task name, because the warning is logged only once for each name.
-    @own.task(name=f"late {request.node.callspec.id}")
-    def late(): ...
-
-    @own.task
-    def parent():
-        pipeline = late.result_of()
-        try:
-            steps.sleep("pause", 60)
-            if is_started:
-                steps.start("all", pipeline)
-        finally:
-            del pipeline  # Otherwise the placeholder of the first run would outlive the test.
-
-    parent.delay()
-    with own.workers():
-        h.drain()
-    gc.collect()
-    assert (f"{late.name}.result_of(...) was never" in caplog.text) is not is_started
-
-
 def test_the_flow_of_the_parent_cancels_and_retries_the_pipeline(running):
     job = whole.delay(60)
     running.run_until_idle()

@@ -115,21 +115,17 @@ def test_fail_next_fails_one_task_of_a_pipeline() -> None:
         assert job.result() == 1
 
 
-@pytest.mark.parametrize("closes_early", [False, True])
-def test_the_close_warns_of_errors_for_a_queue_that_never_existed(
-    caplog: pytest.LogCaptureFixture, closes_early: bool
-) -> None:
-    with Harness() as h:
-        for queue in ("upload", "upload", "idle", "deleted"):
-            h.fail_next(queue, OSError)
-        h.worker("idle", lambda job: None)
-        h.queue("deleted").add("a")
-        h.queue("deleted").obliterate()
-        if closes_early:
-            h.close()
-            assert "never existed" in caplog.text
-    [warning] = [text for text in caplog.messages if "fail_next" in text]
-    assert "'upload' never existed" in warning
+@pytest.mark.parametrize("is_block", [False, True])
+def test_the_close_raises_for_errors_of_a_queue_that_never_existed(is_block: bool) -> None:
+    h = Harness()
+    for queue in ("upload", "upload", "idle", "deleted"):
+        h.fail_next(queue, OSError)
+    h.worker("idle", lambda job: None)
+    h.queue("deleted").add("a")
+    h.queue("deleted").obliterate()
+    with pytest.raises(ValidationError, match="'upload' never existed"):
+        h.__exit__(None, None, None) if is_block else h.close()
+    h.close()
 
 
 def test_an_unrecoverable_error_ends_the_job_at_once() -> None:

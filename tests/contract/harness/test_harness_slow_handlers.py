@@ -1,7 +1,6 @@
 """Handlers that hang or are slow on the harness, and the messages where production differs."""
 
 import sys
-from datetime import timedelta
 
 import pytest
 
@@ -115,29 +114,6 @@ def test_a_worker_with_more_slots_still_gets_its_share_after_a_timeout(h, option
     assert [job.result() for job in jobs].count("second") == 2
 
 
-@pytest.mark.parametrize("batch", [None, BatchOptions(size=2)], ids=["single", "batch"])
-@pytest.mark.parametrize(("seconds", "warnings"), [(3, 1), (11, 0)])
-def test_only_a_false_timeout_is_blamed_on_other_handlers(h, caplog, seconds, warnings, batch):
-    h.worker("q", lambda job: h.advance(seconds=seconds), concurrency=2, batch=batch)
-    for _ in range(12):
-        h.queue("q").add("n", timeout=10, attempts=1)
-    assert h.run_until_idle().failed
-    assert caplog.text.count("inside its advance()") == warnings
-
-
-def test_a_cancelled_job_is_not_said_to_have_timed_out(h, caplog):
-    def cancel_slowly(job):
-        first.cancel()
-        h.advance(seconds=20)
-
-    h.worker("q", lambda job: h.advance(seconds=1))
-    h.worker("other", cancel_slowly)
-    first = h.queue("q").add("n", timeout=10)
-    h.queue("other").add("n")
-    h.run_until_idle()
-    assert "timed out" not in caplog.text
-
-
 def test_the_error_of_a_pause_names_the_remedy(h):
     h.worker("q", lambda job: job.cancelled.wait(0.05))
     job = h.queue("q").add("n")
@@ -155,32 +131,3 @@ def test_only_a_call_that_has_raise_errors_names_it(eager):
             h.queue("q").add("n", attempts=1)
             h.drain()
     assert ("raise_errors=False" in caught.value.__notes__[-1]) != eager
-
-
-def test_a_false_timeout_in_a_later_advance_is_explained(h, caplog):
-    def two_slow_calls(job):
-        h.advance(seconds=3)
-        h.advance(seconds=3)
-
-    h.worker("q", two_slow_calls, concurrency=2)
-    for _ in range(2):
-        h.queue("q").add("n", timeout=8, attempts=1)
-    assert h.run_until_idle().failed
-    assert "inside its advance()" in caplog.text
-
-
-@pytest.mark.parametrize(("until", "further"), [(11, 0), (8, 3)])
-def test_a_true_timeout_after_an_advance_to_a_time_is_not_blamed_on_others(
-    h, caplog, until, further
-):
-    def too_slow(job):
-        h.queue("other").add("n")
-        h.advance(seconds=1)
-        h.advance(to=job.started_at + timedelta(seconds=until))
-        h.advance(seconds=further)
-
-    h.worker("q", too_slow)
-    h.worker("other", lambda job: h.advance(seconds=5))
-    h.queue("q").add("n", timeout=10, attempts=1)
-    assert h.run_until_idle().failed
-    assert "inside its advance()" not in caplog.text

@@ -93,17 +93,18 @@ def test_a_job_that_did_not_start_within_its_ttl_fails_without_any_worker(
 
 @pytest.mark.parametrize(
     "options",
-    [{"delay": 60}, {"priority": 5}, {"lifo": True}, {"priority": -5, "delay": 1}],
+    [{"delay": 9}, {"priority": 5}, {"lifo": True}, {"priority": -5, "delay": 1}],
     ids=str,
 )
 def test_a_ttl_expires_in_every_waiting_state(
     manager: QueueManager, clock: VirtualClock, options: dict[str, Any]
 ) -> None:
     job = manager.push("q", ttl=10, **options)
-    anchored = manager.push("q", ttl=10, run_at=clock.now + timedelta(minutes=1))
+    delayed = manager.push("q", ttl=10, run_at=clock.now + timedelta(seconds=9))
+    delayed.change_delay(60)
     advance(manager, clock, seconds=10)
     assert job.refresh().failed_reason == "ttl_expired"
-    assert anchored.refresh().failed_reason == "ttl_expired"
+    assert delayed.refresh().failed_reason == "ttl_expired"
     assert manager.counts("q").total == manager.counts("q").failed == 2
     advance(manager, clock, minutes=2)
     assert manager.pull("q") is None
@@ -180,7 +181,7 @@ def test_a_ttl_has_no_effect_on_a_finished_or_deleted_job(
 def test_all_ttls_that_end_together_expire_even_if_one_pass_is_not_enough(
     manager: QueueManager, clock: VirtualClock
 ) -> None:
-    manager.push_batch("q", [JobSpec("n", i, ttl=5, delay=i % 10) for i in range(1030)])
+    manager.push_batch("q", [JobSpec("n", i, ttl=5, delay=i % 5) for i in range(1030)])
     clock.advance(seconds=5)
     while manager.run_pending():
         pass
@@ -492,7 +493,8 @@ def test_the_longest_durations_are_kept_exactly(manager: QueueManager, clock: Vi
     end = clock.now + EVER
     delayed = manager.push("q", delay=EVER)
     anchored = manager.push("q", run_at=end)
-    expiring = manager.push("q", ttl=EVER, delay=EVER)
+    expiring = manager.push("q", ttl=EVER)
+    expiring.change_delay(EVER)
     held = manager.push("held", timeout=EVER)
     pulled(manager, "held", lock_duration=EVER)
     assert delayed.run_at == anchored.run_at == end

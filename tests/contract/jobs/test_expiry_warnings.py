@@ -1,10 +1,8 @@
 """`ttl` and `max_entries` end no job against expectation without a warning."""
 
-from datetime import timedelta
-
 import pytest
 
-from bunqueue_py import JobSpec, Repeat
+from bunqueue_py import Repeat
 
 DAY = 86_400
 DAILY = [Repeat(every=DAY, limit=3), Repeat(cron="0 9 * * *", limit=3)]
@@ -15,13 +13,12 @@ def warnings(caplog, words):
 
 
 @pytest.mark.parametrize("repeat", DAILY)
-def test_a_ttl_does_not_end_a_repeat_between_its_runs(h, caplog, repeat):
+def test_a_ttl_does_not_end_a_repeat_between_its_runs(h, repeat):
     runs = []
     h.worker("q", runs.append)
     h.manager.push("q", ttl=3600, repeat=repeat)
     h.advance(seconds=3 * DAY)
     assert len(runs) == 3
-    assert not warnings(caplog, "ttl")
 
 
 @pytest.mark.parametrize("repeat", DAILY)
@@ -34,17 +31,6 @@ def test_the_ttl_of_a_later_run_counts_from_its_due_time(h, repeat):
     h.advance(seconds=3)
     (entry,) = h.queue("q").dlq.entries()
     assert (entry.reason, entry.last_retry_at) == ("ttl_expired", None)
-
-
-def test_an_add_that_will_expire_before_it_is_due_warns_once_a_minute(h, caplog):
-    queue = h.queue("q")
-    queue.add("in time", ttl=3600, delay=3599)
-    assert warnings(caplog, "before it is due") == 0
-    queue.add_bulk([JobSpec("late", ttl=3600, delay=3600) for _ in range(3)])
-    assert warnings(caplog, "before it is due") == 1
-    h.advance(seconds=61)
-    queue.add("late", ttl=3600, run_at=h.manager.now + timedelta(days=1))
-    assert warnings(caplog, "before it is due") == 2
 
 
 def test_deleting_dead_letters_beyond_the_limit_warns_once_a_minute(h, caplog):

@@ -3,7 +3,6 @@
 import asyncio
 import threading
 from concurrent.futures import ThreadPoolExecutor
-from unittest.mock import Mock
 
 import pytest
 
@@ -26,13 +25,12 @@ each_wait = pytest.mark.parametrize(
 def checks(manager, monkeypatch):
     """Shortens the ten seconds. Returns the jobs whose waits have checked."""
     monkeypatch.setattr("bunqueue_py.client.base_manager.WARN_AFTER_MS", 1)
-    monkeypatch.setattr("bunqueue_py.client.diagnostics.missing_worker.GATHER_S", 0.01)
     checked = []
     check = manager._missing_worker._check
 
-    def counting(jobs):
-        check(jobs)
-        checked.extend(jobs)
+    def counting(job_id):
+        check(job_id)
+        checked.append(job_id)
 
     monkeypatch.setattr(manager._missing_worker, "_check", counting)
     return checked
@@ -79,73 +77,37 @@ def on_threads(jobs):
 @pytest.mark.parametrize(
     "wait", [on_threads, lambda jobs: asyncio.run(gathered(jobs))], ids=["sync", "async"]
 )
-def test_many_waits_share_a_check_that_warns_for_each_queue(manager, wait, caplog, monkeypatch):
+def test_many_waits_share_a_check_that_warns_for_each_queue(
+    manager, wait, checks, caplog, monkeypatch
+):
+    monkeypatch.setattr("bunqueue_py.client.diagnostics.missing_worker._PAUSE_MS", 10**9)
     queues = [Queue(name, manager) for name in "abc"]
     jobs = [queue.add("job") for queue in queues for _ in range(10)]
-    missing = manager._missing_worker
-    engine = Mock(wraps=manager.backend)
-    monkeypatch.setattr(missing, "engine", lambda: engine)
     with ThreadPoolExecutor(1) as pool:
         try:
-            with missing._checking:
-                pool.submit(wait, jobs)
-                until(lambda: len(missing._due) == len(jobs), "all waits are due")
-            missing._check_due()
+            pool.submit(wait, jobs)
+            until(lambda: len(checks) >= 3, "each queue is checked")
         finally:
             for job in jobs:
                 job.remove()
-    assert (engine.worker_infos.call_count, engine.get_job.call_count) == (1, 3)
+    assert len(checks) == 3
     assert sorted(text.split("queue '")[1][0] for text in warnings_of(caplog)) == list("abc")
 
 
-@pytest.mark.parametrize(
-    ("kind", "slots"), [("result", 1), ("result", 4), ("await", 4), ("map", 4), ("checkpoint", 4)]
-)
-def test_handlers_that_wait_in_all_slots_cause_one_warning(
-    manager, kind, slots, caplog, monkeypatch, tmp_path
-):
-    monkeypatch.setattr("bunqueue_py.tasks.maps.resumable_calls.WARN_AFTER_MS", 1)
+def test_a_handler_that_waits_in_the_only_slot_causes_one_warning(manager, caplog):
     tasks = Tasks(manager)
-    go = threading.Event()
 
     @tasks.task
-    def inner(number):
-        return number
+    def inner():
+        return 1
 
-    def blocking(number):
-        go.wait(TIMEOUT)
-        if kind == "result":
-            return inner.delay(number).result()
-        checkpoint = tmp_path / f"map{number}" if kind == "checkpoint" else None
-        return sum(inner.map([number], checkpoint=checkpoint))
+    @tasks.task
+    def outer():
+        return inner.delay().result()
 
-    async def awaiting(number):
-        await asyncio.to_thread(go.wait, TIMEOUT)
-        return await (await inner.aio.delay(number))
-
-    outer = tasks.task(awaiting if kind == "await" else blocking)
-    jobs = [outer.delay(number) for number in range(slots)]
-    with tasks.workers(concurrency=slots, close_timeout=0):
-        until(lambda: len(manager.workers.list()[0].job_ids) == slots, "all slots are taken")
-        # The check reads `active` once, and the owner of a shared file learns that number later.
-        until(lambda: manager.workers.list()[0].active == slots, "the worker has reported that")
-        go.set()
+    job = outer.delay()
+    with tasks.workers(concurrency=1, close_timeout=0):
         until(lambda: "steps.start" in caplog.text, "the warning is logged")
         with tasks.workers():
-            assert [job.result(TIMEOUT) for job in jobs] == list(range(slots))
+            assert job.result(TIMEOUT) == 1
     assert caplog.text.count("steps.start") == 1
-
-
-@pytest.mark.parametrize(("awaited_queue", "slots"), [("other", 2), ("q", 3)])
-def test_handlers_may_wait_for_another_queue_or_beside_a_free_slot(
-    manager, queue, awaited_queue, slots, checks, caplog
-):
-    later = manager.push(awaited_queue, delay=3600)
-    go = threading.Event()
-    queue.add_bulk([("wait", None)] * 2)
-    with Worker(queue, lambda job: go.wait(TIMEOUT) and later.result(), concurrency=slots):
-        until(lambda: len(manager.workers.list()[0].job_ids) == 2, "both handlers run")
-        go.set()
-        until(lambda: len(checks) == 2, "both waits have checked")
-        later.cancel()
-    assert "steps.start" not in caplog.text

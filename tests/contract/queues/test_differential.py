@@ -90,6 +90,8 @@ class Player:
             "remove_on_fail": True,
         }
         names = self.random.sample(list(possible), self.pick(0, 0, 1, 2))
+        if "delay" in names:
+            possible["ttl"] += possible["delay"]
         return {"backoff": Backoff.fixed(2, jitter=0)} | {name: possible[name] for name in names}
 
     def add(self, queue):

@@ -48,7 +48,7 @@ OPTIONS = st.fixed_dictionaries(
         "remove_on_fail": st.sampled_from([False, False, KeepJobs(age=50)]),
         "attempts": st.integers(1, 2),
     },
-)
+).filter(lambda options: options.get("delay", 0) < options.get("ttl", 100))
 WAITS = ("waiting", "prioritized", "delayed")
 
 

@@ -167,7 +167,6 @@ def test_a_timeout_removes_the_waiting_jobs(tasks, echo, mapped):
     [
         {"unique_by": "row"},
         {"deduplication": Deduplication("k")},
-        {"custom_id": "k"},
         {"at_most_once": True},
     ],
 )

@@ -50,10 +50,3 @@ def test_declaring_limits_opens_nothing_and_checks_them(tmp_path):
         with pytest.raises(ValidationError, match=next(iter(wrong))):
             tasks.limits("api", **wrong)
     assert list(tmp_path.iterdir()) == []
-
-
-def test_limits_of_a_queue_without_tasks_are_reported(tasks, caplog):
-    tasks.task(echo)
-    tasks.limits("misspelt", concurrency=1)
-    tasks.workers().start().close()
-    assert "limits of queue 'misspelt' are not applied" in caplog.text

@@ -189,17 +189,6 @@ class TestGroupBy:
         with pytest.raises(TypeError, match="result of another job"):
             task.delay(task.result_of("acme"))
 
-    def test_workers_warn_of_a_task_that_would_starve_the_groups(self, tasks, caplog):
-        tasks.task(group_by="customer")(work)
-        tasks.task(name="fixed", group="house")(work)
-        tasks.task(name="elsewhere", queue="other")(work)
-        tasks.workers().close()
-        assert caplog.messages == []
-        tasks.task(name="ungrouped")(work)
-        tasks.workers().close()
-        (warning,) = caplog.messages
-        assert "wait while any job of 'ungrouped' is ready" in warning
-
 
 @pytest.mark.engine_independent
 @pytest.mark.parametrize("value", [1.5, datetime(2030, 1, 1), [1], {"id": 1}])

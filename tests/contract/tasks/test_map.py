@@ -12,6 +12,7 @@ import pytest
 from bunqueue_py import (
     BacklogFullError,
     BunqueueError,
+    Deduplication,
     JobFailedError,
     JobSpec,
     ManagerConfig,
@@ -90,9 +91,10 @@ def test_an_endless_input_is_read_one_window_ahead(tasks, divide):
 
 
 def test_closing_early_keeps_the_jobs_of_other_callers(manager, divide):
-    theirs = divide.using(custom_id="one").delay(1)
+    keyed = divide.using(deduplication=Deduplication("one"))
+    theirs = keyed.delay(1)
     with pytest.raises(WaitTimeoutError):
-        next(divide.using(custom_id="one").map([1], timeout=0))
+        next(keyed.map([1], timeout=0))
     assert theirs.refresh().state == "waiting"
 
 

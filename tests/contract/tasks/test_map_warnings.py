@@ -67,15 +67,6 @@ def test_a_map_over_letters_or_keys_does_not_warn(pair, inputs, caplog):
     assert caplog.messages == []
 
 
-def test_a_map_with_one_custom_id_warns_if_its_rows_differ(pair, caplog):
-    keyed = pair.using(custom_id="nightly")
-    list(keyed.map([1, 1]))
-    assert caplog.messages == []
-    assert list(keyed.map([1, 2, 3])) == [[1, None]] * 3
-    (warning,) = caplog.messages
-    assert "the key 'nightly'" in warning
-
-
 def test_an_exception_class_as_rerun_warns_once(pair, tmp_path, caplog):
     list(pair.map([1], checkpoint=tmp_path / "pairs.db", rerun=bool))
     assert caplog.messages == []

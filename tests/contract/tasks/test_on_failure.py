@@ -255,17 +255,15 @@ def work(): ...
 
 
 @pytest.mark.parametrize("is_async", [False, True])
-def test_the_delay_of_a_task_as_on_failure_warns_once(tasks, is_async, caplog):
+def test_the_delay_of_a_task_as_on_failure_is_refused(tasks, is_async):
     alerting = tasks.task(alert)
     tasks.task(name="a", on_failure=alerting)(work)
     tasks.task(name="b", on_failure=lambda job: alerting.delay(job.id))(work)
     tasks.workers().start().close()
-    assert caplog.messages == []
     for name in "cd":
         tasks.task(name=name, on_failure=(alerting.aio if is_async else alerting).delay)(work)
-    tasks.workers().start().close()
-    (warning,) = caplog.messages
-    assert "can never enqueue 'alert'" in warning
+    with pytest.raises(ValidationError, match="can never enqueue 'alert'"):
+        tasks.workers()
 
 
 def test_on_failure_may_be_a_delay_that_could_store_the_job(tasks, caplog):

@@ -1,7 +1,7 @@
 """`@tasks.task(setup=...)`. The test of the recipe for a model covers worker processes."""
 
-import asyncio
 import threading
+from contextlib import closing
 from queue import SimpleQueue
 from unittest.mock import Mock, patch
 
@@ -29,15 +29,12 @@ def test_a_shared_setup_runs_once_and_holds_back_only_its_queues(manager, fn):
     load = Mock(side_effect=lambda: may_end.wait(TIMEOUT))
     jobs = [tasks.task(queue=name, setup=load)(fn).delay() for name in "ab"]
     other = tasks.task(queue="other")(coroutine)
-
-    async def main():
-        async with tasks.workers(concurrency=2):
-            await other.delay()
-            assert [job.refresh().state for job in jobs] == ["waiting"] * 2
-            may_end.set()
-            await asyncio.gather(*jobs)
-
-    asyncio.run(main())
+    with closing(tasks.workers(concurrency=2).start()):
+        other.delay().result(TIMEOUT)
+        assert [job.refresh().state for job in jobs] == ["waiting"] * 2
+        may_end.set()
+        for job in jobs:
+            job.result(TIMEOUT)
     load.assert_called_once_with()
 
 
@@ -66,8 +63,9 @@ def test_no_setup_begins_after_the_close(manager):
 
     tasks.task(setup=first)(plain)
     tasks.task(setup=second)(coroutine)
-    with tasks.workers():
-        thread = threads.get(timeout=TIMEOUT)
+    workers = tasks.workers().start()
+    thread = threads.get(timeout=TIMEOUT)
+    workers.close()
     may_end.set()
     thread.join(TIMEOUT)
     second.assert_not_called()

@@ -7,7 +7,7 @@ from traceback import format_exception
 import pytest
 
 from bunqueue_py import JobFailedError, Tasks, Worker
-from tests.support.waiting import TIMEOUT, until
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.threads
 
@@ -48,31 +48,6 @@ def test_the_traceback_of_a_task_is_the_context_of_its_error(manager, kind, tmp_
     assert "".join(format_exception(error)).count("return 1 / number") == 1
     assert error.__context__.__context__ is (earlier if is_blocking else None)
     assert error.__cause__ is None
-
-
-@pytest.mark.parametrize("is_wrapped", [False, True])
-def test_a_failure_on_the_wrong_loop_names_async_with_once(queue, caplog, is_wrapped):
-    hosts_loop = asyncio.new_event_loop()
-    hosts_loop.close()
-
-    async def send(job):
-        try:
-            await hosts_loop.create_future()
-        except RuntimeError as error:
-            if is_wrapped:
-                raise ConnectionError("no reply") from error
-            raise
-
-    async def fail_in_async_with():
-        async with Worker(queue, send):
-            with pytest.raises(JobFailedError):
-                await (await queue.aio.add("send", attempts=1))
-
-    asyncio.run(fail_in_async_with())
-    assert "`async with`" not in caplog.text
-    with Worker(queue, send), pytest.raises(JobFailedError):
-        queue.add("send", attempts=3, backoff=0).result(TIMEOUT)
-    assert caplog.text.count("`async with`") == 1
 
 
 def test_daemonic_workers_are_unhealthy_only_while_jobs_depend_on_them(

@@ -69,9 +69,6 @@ def test_an_older_owner_refuses_a_new_operation_and_keeps_the_connection(
     def rename(engine, job_id, name):
         """An operation of a later version."""
 
-    # Disable the pings that follow a slow call. On a busy machine, they would open another
-    # connection.
-    monkeypatch.setattr("bunqueue_py.engines.shared.connected.slow_owner.spawn", lambda *args: None)
     path = tmp_path / "jobs.db"
     with QueueManager(path, share=True), QueueManager(path, share="join") as connected:
         connected.push("q")

@@ -18,8 +18,7 @@ from bunqueue_py.engines.interface import FinishAckAndClaim
 from bunqueue_py.engines.operations import Operations, Replay
 from bunqueue_py.engines.rules.errors import closed_error
 from bunqueue_py.engines.shared.codec import Codec
-from bunqueue_py.engines.shared.connected.slow_owner import SlowOwnerCheck
-from bunqueue_py.engines.shared.ipc.channel import PROMPTLY, Connection, LateReply, OwnerSilent
+from bunqueue_py.engines.shared.ipc.channel import PROMPTLY, Connection, OwnerSilent
 from bunqueue_py.engines.shared.ipc.transport import Disconnected, NotSent
 from bunqueue_py.engines.shared.owner.handlers import PeerChanges
 from bunqueue_py.engines.shared.owner.runs import PeerRuns
@@ -66,7 +65,6 @@ class Link(Protocol):
 
     handshake: Handshake
     has_ended: bool
-    owner_is_keeper: bool
 
     def call(self, message: Packed, *, waits: float) -> Packed:
         """Sends a message and returns the reply. Raises `Disconnected` if the owner has ended, and
@@ -164,7 +162,6 @@ class OwnerCalls:
         #: by token, the claimed jobs that have not started. The flag says whether `begin`
         #: must notify the owner, because the `active` event has a listener
         self._unstarted: dict[str | None, tuple[Run, bool]] = {}
-        self._slow_owner = SlowOwnerCheck(codec.pack(Request(PeerChanges.ping).values()))
         self.closed = False
         #: whether new changes are refused, because the manager closes
         self.is_sealed = False
@@ -315,7 +312,6 @@ class OwnerCalls:
             self.closed = True
             link, self._link = self._link or self._ended, None
             self._has_link.set()
-        self._slow_owner.close()
         if link is not None:
             link.close()
 
@@ -422,15 +418,9 @@ class OwnerCalls:
 
     # -- calls -------------------------------------------------------------------------------
 
-    def _call(self, link: Link, message: Packed, waits: float) -> Packed:
-        reply = link.call(message, waits=waits)
-        if type(reply) is LateReply and waits <= 0:
-            self._slow_owner.note_late_reply(link, message, reply)
-        return reply
-
     def _ask(self, link: Link, request: Request[R], *, waits: float = 0, mode: Mode = "call") -> R:
         try:
-            reply = self._call(link, self.codec.pack(request.values(mode)), waits)
+            reply = link.call(self.codec.pack(request.values(mode)), waits=waits)
         except OwnerSilent as error:
             if error.connection is not None:
                 error.connection.end()  # The owner then requeues any jobs that were in its reply.
@@ -621,16 +611,13 @@ class OwnerCalls:
         try:
             if call.overdue is None:
                 unjournaled = self._unjournaled
-                if self._note_reply(call, self._call(link, call.message, waits)) and unjournaled:
+                if self._note_reply(call, link.call(call.message, waits=waits)) and unjournaled:
                     self._note_journaled(unjournaled)
             else:
                 _, connection = call.overdue
                 call.overdue = None
                 connection.allowed = waits
-                reply = link.reply_on(connection)
-                if type(reply) is LateReply:
-                    self._slow_owner.note_late_reply(link, call.message, reply)
-                self._note_reply(call, reply)
+                self._note_reply(call, link.reply_on(connection))
         except NotSent:
             self.lost(link)
         except Disconnected:

@@ -7,7 +7,7 @@ import struct
 import sys
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from typing import Any, NamedTuple
+from typing import Any
 
 from bunqueue_py._util import cpython
 from bunqueue_py.clock import elapsed
@@ -23,8 +23,6 @@ else:
 
 MAX_BYTES = 1 << 30
 """The maximum size of a message. A larger batch must be added in parts."""
-LATE_S = 0.1
-"""A reply is late if the other side has been silent for this long."""
 
 PROMPTLY = float("-inf")
 """A special value for a call's `waits` argument. The call raises `OwnerSilent` unless the reply
@@ -54,15 +52,6 @@ class TooLongToBuffer(OwnerSilent):
     """A message was not sent `PROMPTLY`, because sending it could wait for the owner."""
 
 
-class LateReply(NamedTuple):
-    """A reply that has arrived only after a read had timed out, which takes `LATE_S`. The operating
-    system measures that timeout, so it excludes the time in which the reading thread has waited for
-    its own GIL."""
-
-    values: list[Any]
-    blobs: list[bytes]
-
-
 # These are made once. `json.dumps` would make an encoder for every message.
 _to_json = _make_encode(any_value=True)
 _scan = cpython.json_scanner(json.JSONDecoder())
@@ -76,8 +65,6 @@ class Connection:
 
     __slots__ = (
         "_buffer",
-        "_first_pause",
-        "_is_late",
         "_is_prompt",
         "_on_silence",
         "_pause",
@@ -89,11 +76,8 @@ class Connection:
         self._stream = stream
         self._buffer = b""
         self._on_silence: Callable[[float], float] | None = None
-        #: `_pause` is the seconds of silence until `_on_silence` is called. `_first_pause` is the
-        #: first part of that time, after which a reply counts as late.
+        #: the seconds of silence until `_on_silence` is called
         self._pause: float | None = None
-        self._first_pause: float | None = None
-        self._is_late = False
         self.allowed = 0.0
         #: whether the last reply came within `_SPIN_S`
         self._is_prompt = False
@@ -119,8 +103,7 @@ class Connection:
         """
         self._on_silence = on_silence
         self._pause = None if on_silence is None else on_silence(0)
-        self._first_pause = None if self._pause is None else min(self._pause, LATE_S)
-        self._stream.settimeout(self._first_pause)
+        self._stream.settimeout(self._pause)
 
     def send(self, values: Sequence[object], blobs: list[bytes]) -> None:
         """Sends a message. Raises `Disconnected` if the connection has ended, and `ValidationError`
@@ -143,8 +126,7 @@ class Connection:
     def receive_reply(self) -> Packed:
         """Receives the reply to a `send`. If the last reply came at once, polls instead of
         sleeping: waking this thread would take about as long as the call itself, and would cost the
-        owner about as much time. Returns a `LateReply` if the reply was late."""
-        self._is_late = False
+        owner about as much time."""
         now = elapsed.perf_counter
         began = now()
         if self._is_prompt:
@@ -154,7 +136,7 @@ class Connection:
             raise OwnerSilent
         reply = self.receive()
         self._is_prompt = now() - began < _SPIN_S
-        return LateReply(*reply) if self._is_late else reply
+        return reply
 
     def _arrives_promptly(self) -> bool:
         """Reads once, and returns whether the buffer has a whole message."""
@@ -163,7 +145,7 @@ class Connection:
             try:
                 self._buffer += self._stream.recv(_CHUNK)
             finally:
-                self._stream.settimeout(self._first_pause)
+                self._stream.settimeout(self._pause)
         except OSError:  # Unless this is a timeout, the next read reports the error.
             return False
         if len(self._buffer) < _HEAD_SIZE:
@@ -214,20 +196,15 @@ class Connection:
             try:
                 return call(argument)
             except BlockingIOError:  # `Stream.spin` has left the stream non-blocking.
-                self._stream.settimeout(self._first_pause)
+                self._stream.settimeout(self._pause)
             return call(argument)
         except TimeoutError:
             pass
         except OSError as error:
             raise Disconnected from error
         assert self._on_silence is not None and self._pause is not None
-        self._is_late = True
         waited = self._pause
         try:
-            if waited > LATE_S:  # Only the first part of the pause has passed.
-                self._stream.settimeout(waited - LATE_S)
-                with suppress(TimeoutError):
-                    return call(argument)
             while True:
                 pause = self._on_silence(waited - self.allowed)
                 self._stream.settimeout(pause)
@@ -238,7 +215,7 @@ class Connection:
             raise Disconnected from error
         finally:
             with suppress(OSError):  # Another thread has closed the stream.
-                self._stream.settimeout(self._first_pause)
+                self._stream.settimeout(self._pause)
 
     def end(self) -> None:
         """Ends the connection; a thread that waits for a message gets `Disconnected`."""

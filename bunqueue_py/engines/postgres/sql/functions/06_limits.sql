@@ -192,7 +192,7 @@ begin
 end $$;
 
 -- Changes the settings of a lane. `changes` has columns of `lane`, with `rate_ends_ms` and
--- `cool_until_ms` relative to now.
+-- `cool_until_ms` relative to now. With `only_extend`, a cool-down that ends later stays.
 create or replace function change_lane(queue_name text, lane_name text, changes jsonb) returns void language plpgsql as $$
 declare
   q queue := _lock_settings(queue_name);
@@ -207,9 +207,12 @@ begin
     and (not _has_rate(l) or at_ms <= _now() - l.per_ms or last <= l.starts - l.max_starts);
   update lane_start set first = l.starts - l.max_starts + 1
   where queue = queue_name and lane = lane_name and first <= l.starts - l.max_starts;
-  l := jsonb_populate_record(l, changes);
+  l := jsonb_populate_record(l, changes - 'cool_until_ms');
   l.rate_ends_ms := coalesce(_now() + (changes->>'rate_ends_ms')::bigint, l.rate_ends_ms);
-  l.cool_until_ms := coalesce(_now() + (changes->>'cool_until_ms')::bigint, l.cool_until_ms);
+  if changes ? 'cool_until_ms' then
+    l.cool_until_ms := greatest(_now() + (changes->>'cool_until_ms')::bigint,
+      case when (changes->'only_extend')::boolean then l.cool_until_ms end);
+  end if;
   update lane set paused = l.paused, concurrency = l.concurrency, max_starts = l.max_starts, per_ms = l.per_ms,
     rate_ends_ms = l.rate_ends_ms, cool_until_ms = l.cool_until_ms
   where queue = queue_name and name = lane_name;

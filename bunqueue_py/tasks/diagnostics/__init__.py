@@ -1,1 +1,0 @@
-"""Warnings about declarations and calls of tasks that are probably mistakes."""
