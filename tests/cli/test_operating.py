@@ -302,10 +302,8 @@ def test_a_job_is_found_by_the_short_id_of_the_dashboard(run, owner, is_open):
     assert run("job", "00000000")[0] == 1
 
 
-def test_add_warns_of_typos_and_says_how_many_attempts_the_job_gets(run, owner):
+def test_add_says_how_many_attempts_the_job_gets(run, owner):
     owner.push("emails")
-    assert "did you mean 'emails'?" in run("add", "Email", "a")[2]
-    assert "looks like JSON" in run("add", "emails", '{"to": "ada"}')[2]
     assert "gets 3 attempts" in run("add", "emails", "a")[2]
     assert run("add", "reports", "a", "--attempts", "1")[::2] == (0, "")
 

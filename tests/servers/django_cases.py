@@ -5,11 +5,8 @@ import asyncio
 import sys
 import tempfile
 import threading
-import warnings
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
 from datetime import timedelta
-from pathlib import Path
 from unittest import skipIf
 
 import pytest
@@ -66,13 +63,6 @@ def send_link(context, user, token, *passwords):
 @task
 def no_json():
     return {1, 2}
-
-
-@contextmanager
-def warnings_as_errors():
-    with warnings.catch_warnings():
-        warnings.simplefilter("error")
-        yield
 
 
 class Declined(Exception):
@@ -453,37 +443,25 @@ class OnTheHarness(TestCase):
             result = echo.enqueue()
         assert [job.id for job in h.added("default")] == [result.id]
 
-    def test_the_old_key_for_on_commit_gets_a_warning(self):
+    def test_the_old_key_for_on_commit_is_an_error(self):
         entry = {"BACKEND": "bunqueue_py.django.Backend", "OPTIONS": {"path": "jobs.db"}}
         with override_settings(TASKS={"default": {**entry, "ENQUEUE_ON_COMMIT": True}}):
             (problem,) = checks.run_checks()
-        assert problem.id == "bunqueue.W003"
-        assert '"on_commit": True' in problem.hint
+        assert problem.id == "bunqueue.E001"
+        assert 'set "on_commit" in OPTIONS' in problem.msg
 
-    def test_an_option_beside_options_gets_a_warning(self):
+    def test_an_option_beside_options_is_an_error(self):
         entry = {"BACKEND": "bunqueue_py.django.Backend", "OPTIONS": {"path": "jobs.db"}}
         for key in ("on_commit", "SCHEDULES", "path"):
             with override_settings(TASKS={"default": {**entry, key: True, "NOTE": ""}}):
                 (problem,) = checks.run_checks()
-            assert (problem.id, problem.msg) == ("bunqueue.W003", f"has {key}, which is ignored")
+            assert problem.id == "bunqueue.E001"
+            assert problem.msg.startswith(f"{key} has no effect")
 
     def test_a_subclass_may_read_a_key_beside_options(self):
         entry = {"BACKEND": "django_cases.BackendWithOwnKey", "OPTIONS": {"path": "jobs.db"}}
         with override_settings(TASKS={"default": {**entry, "CONFIG": {}}}):
             assert checks.run_checks() == []
-
-    def test_two_backends_with_one_queue_get_a_warning(self):
-        for path, queues, expected in [
-            (Path("jobs.db").absolute(), ["default", "other"], 1),
-            ("jobs.db", [], 1),
-            ("jobs.db", ["other"], 0),
-            ("other.db", ["default"], 0),
-        ]:
-            first = {"BACKEND": "bunqueue_py.django.Backend", "OPTIONS": {"path": "jobs.db"}}
-            second = {**first, "QUEUES": queues, "OPTIONS": {"path": path}}
-            with override_settings(TASKS={"default": first, "second": second}):
-                found = [(each.id, each.level) for each in checks.run_checks()]
-            assert found == [("bunqueue.W001", checks.WARNING)] * expected
 
     def test_wrong_use_of_the_command(self):
         h = self.start()
@@ -531,10 +509,6 @@ class OnThreads(TransactionTestCase):
         with transaction.atomic(), backend.manager.joining(connection):
             result = echo.enqueue()
         assert echo.get_result(result.id).status == "READY"
-
-    def test_a_path_overridden_by_a_test_causes_no_warning(self):
-        with warnings_as_errors():
-            echo.enqueue()
 
     def test_connections_are_closed_after_each_run(self):
         with backend.workers():
@@ -666,13 +640,3 @@ class WithTimeout(TestCase):
             until(lambda: logged.output, "the stack is logged")
             seen.append("go")
         assert "in hangs" in logged.output[0]
-
-
-class OnTheRealQueue(TestCase):
-    def test_a_warning_names_the_setting(self):
-        with (
-            override_settings(USE_TZ=True),
-            warnings_as_errors(),
-            pytest.raises(RuntimeWarning, match=r"TASKS\['default'\]"),
-        ):
-            echo.enqueue()

@@ -16,6 +16,7 @@ from importlib import import_module
 from inspect import getattr_static
 from itertools import repeat
 from typing import Any, get_args, get_origin, get_type_hints
+from zoneinfo import ZoneInfo
 
 Unset = dict[str, list[str]]
 """The fields that were not set explicitly, by the path of their model within the outermost one."""
@@ -356,6 +357,9 @@ def _is_same_container(value: Any, copy: Any) -> bool:
 
 def _is_same_leaf(value: Any, copy: Any) -> bool:
     if isinstance(value, (datetime, time)) and isinstance(copy, (datetime, time)):
+        # An offset is equal to a zone at this moment, but adding a day may give another time.
+        if isinstance(value.tzinfo, ZoneInfo) and str(value.tzinfo) != str(copy.tzinfo):
+            return False
         if value.utcoffset() is None:
             return value == copy and value.fold == copy.fold
         # In the hour that repeats when daylight saving time ends, Python treats a time as unequal

@@ -178,9 +178,6 @@ class MapJobs:
                     name_row(error, list(specs.values())[index].position)
                 raise
             jobs.update(zip(specs, accepted, strict=True))
-        for number, job in jobs.items():
-            if job.duplicate:
-                self._task._tasks._key_warnings.check(self._task, specs[number], job)
 
     @contextmanager
     def tracking(self, rows: dict[int, RowSpec]) -> Iterator[dict[int, Job]]:

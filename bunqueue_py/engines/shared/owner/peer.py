@@ -27,7 +27,7 @@ from bunqueue_py.engines.operations import (
 )
 from bunqueue_py.engines.runtime.webhooks import Webhooks
 from bunqueue_py.engines.shared.add_request import ADD, pack_added, unpack_options
-from bunqueue_py.engines.shared.codec import Codec, Encoded
+from bunqueue_py.engines.shared.codec import Codec
 from bunqueue_py.engines.shared.ipc.channel import Connection
 from bunqueue_py.engines.shared.ipc.transport import Disconnected
 from bunqueue_py.engines.shared.owner.handlers import (
@@ -55,6 +55,7 @@ from bunqueue_py.errors import (
     StorageError,
     ValidationError,
 )
+from bunqueue_py.model.encoded import Encoded
 
 _log = get_logger("bunqueue_py.share")
 

@@ -127,6 +127,15 @@ create or replace function _group_lock_id(unit jsonb) returns bigint language sq
   select _lock_id('group', (hashtext(concat(unit->>'queue', ' ', unit#>>'{extras,group}')) & 1023)::text)
 $$;
 
+-- The error if the job of a task has the custom id of a job with another name; otherwise null.
+create or replace function _taken_id_error(unit jsonb, holder_id text) returns jsonb language sql as $$
+  select _error('DuplicateJobError', format(
+    'custom_id %L belongs to job %s of %L, which is not a call of %L. Put the task''s name into the id, '
+    'or use a Deduplication to share a key', custom_id, id, name, unit#>>'{jobs,0,1}'
+  ), jsonb_build_object('job_id', id, 'key', custom_id, 'owner', id))
+  from job where id = holder_id and name <> unit#>>'{jobs,0,1}'
+$$;
+
 -- The error if the job must be refused because of other jobs in the queue; otherwise null.
 create or replace function _refusal(unit jsonb, prior job) returns jsonb language plpgsql as $$
 declare
@@ -295,6 +304,13 @@ begin
     rival := _rivals(unit, joined);
     prior := rival.prior;
     if rival.duplicate_of is not null then
+      -- A flow, whose units have a path, refuses every duplicate with an error of its own.
+      if not rival.by_key and not unit ? 'path' and (unit->>'options')::jsonb ? 'module' then
+        problem := _taken_id_error(unit, rival.duplicate_of);
+        if problem is not null then
+          return jsonb_build_object('error', problem);
+        end if;
+      end if;
       if joined then
         perform _hold_until_commit(rival.duplicate_of);
       end if;
