@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import sys
 import unittest
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, nullcontext
@@ -42,7 +43,10 @@ class _Result:
         self._suite.scope.before_call_of(getattr(test, test.id().rpartition(".")[2], None))
 
     def stopTest(self, test: unittest.TestCase) -> None:
-        self._test.close()
+        try:
+            self._test.close()
+        except Exception:  # A harness raises at its close what no call has raised.
+            self._result.addError(test, sys.exc_info())
         self._result.stopTest(test)
 
 

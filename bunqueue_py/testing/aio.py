@@ -32,14 +32,20 @@ class AsyncHarness:
         self._harness = harness
         self._off_loop = harness._simulation.off_loop
 
-    async def run_until_idle(self, raise_errors: bool = False, max_jobs: int = 10_000) -> RunReport:
+    async def run_until_idle(
+        self, raise_errors: bool | None = None, max_jobs: int = 10_000
+    ) -> RunReport:
         """See `Harness.run_until_idle`."""
         return await self._off_loop(partial(self._harness.run_until_idle, raise_errors, max_jobs))
 
-    async def advance(self, *, to: datetime | None = None, **parts: float) -> None:
+    async def advance(
+        self, *, to: datetime | None = None, raise_errors: bool | None = None, **parts: float
+    ) -> None:
         """See `Harness.advance`."""
-        await self._off_loop(partial(self._harness.advance, to=to, **parts))
+        await self._off_loop(
+            partial(self._harness.advance, to=to, raise_errors=raise_errors, **parts)
+        )
 
-    async def drain(self, raise_errors: bool = True) -> RunReport:
+    async def drain(self, raise_errors: bool | None = None) -> RunReport:
         """See `Harness.drain`."""
         return await self._off_loop(partial(self._harness.drain, raise_errors))

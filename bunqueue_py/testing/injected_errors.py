@@ -41,6 +41,7 @@ class InjectedError:
 class InjectedErrors:
     def __init__(self) -> None:
         self.pending: list[InjectedError] = []
+        self.last_raised: BaseException | None = None
 
     def raise_for(self, job: Job) -> None:
         """Raises the oldest error that applies to the job, if there is one."""
@@ -49,7 +50,9 @@ class InjectedErrors:
                 injected.times -= 1
                 if not injected.times:
                     self.pending.remove(injected)
-                raise injected.error
+                error = injected.error
+                self.last_raised = error() if isinstance(error, type) else error
+                raise self.last_raised
 
     def take_unusable(self, used_queues: set[str]) -> list[str]:
         """Forgets the pending errors, and returns those of their queues that never existed."""
