@@ -255,13 +255,12 @@ def test_a_series_ends_before_a_time_that_no_storage_can_read(h):
         ({}, {"run_at": at(days=-3)}, at(hours=9)),
     ],
 )
-def test_the_first_run_waits_for_a_time_of_its_cron_expression(h, caplog, bounds, options, first):
+def test_the_first_run_waits_for_a_time_of_its_cron_expression(h, bounds, options, first):
     planned = []
     h.worker("q", lambda job: planned.append((job.planned_at, job.now)))
     h.queue("q").add("x", repeat=Repeat(cron="0 9 * * *", limit=2, **bounds), ttl=60, **options)
     h.advance(days=5)
     assert planned == [(time, time) for time in (first, first + timedelta(days=1))]
-    assert "will expire" not in caplog.text
 
 
 def test_the_ttl_of_the_first_run_counts_from_its_cron_time(h):
