@@ -45,7 +45,7 @@ class UnknownJobs:
     def delay_ms(self, job: Job, error: BaseException) -> int | None:
         """Returns for how long to postpone a job whose run has failed. Returns `None` if the
         failure counts: the worker has the job's task, or no other worker is likely to have it."""
-        if isinstance(error, ForeignRowError):
+        if type(error) is ForeignRowError:
             return error.delay_ms
         # An error from a worker process has only the name of its class.
         if self._has_handler(job.name) and type_of_error(error) != _NAMESAKE_ERROR:

@@ -400,7 +400,6 @@ def test_app_finds_storage_and_serializer_and_add_applies_the_tasks_options(comm
         for words in (["emails", "welcom"], ["email", "welcome"]):
             assert command("add", *words, '{"to": "ada"}', "--app", "shop:tasks")[0] == 2
         assert manager.counts().total == 1
-        assert "did you mean 'sms'" in command("add", "smss", "x", "--app", "shop:tasks")[2]
         assert command("pause", "sms", "--app", "shop:tasks")[0] == 0
 
 

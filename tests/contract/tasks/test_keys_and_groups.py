@@ -55,7 +55,7 @@ class TestUniqueBy:
 
         @tasks.task(queue="caller")
         def caller():
-            results.extend(task.map("aba", [1, 2, 3]))
+            results.extend(task.map(list("aba"), [1, 2, 3]))
 
         with tasks.workers():
             caller.delay()

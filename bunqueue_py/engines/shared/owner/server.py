@@ -70,7 +70,6 @@ class Server:
         engine.is_shared = True
         engine.serves_others = self._serves_others
         engine.joined = lambda: tuple(peer.pid for peer in list(self._peers.values()))
-        engine.is_alone = lambda: not (takeover.expects_processes() or self._count_foreign_peers())
 
     def _count_foreign_peers(self) -> int:
         """How many peers are not managers of this process."""
