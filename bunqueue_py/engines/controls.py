@@ -7,14 +7,16 @@ call that deletes waiting jobs.
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from contextlib import AbstractContextManager, ExitStack
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
 from functools import wraps
 from typing import Any, Protocol, TypeVar
 from weakref import WeakValueDictionary
 
 from bunqueue_py.engines.interface import Engine
-from bunqueue_py.model.state_words import FINISHED
+from bunqueue_py.job import Job
+from bunqueue_py.model.state_words import READY
+from bunqueue_py.types import JobState
 
 _E = TypeVar("_E", bound=type[Engine])
 _Method = Callable[..., Any]
@@ -38,12 +40,12 @@ class Prefetcher(Protocol):
     _engine: Engine
     _queue: str
 
-    def requeue_prefetched(self) -> None:
-        """Requeues the jobs that have not started. Of a claim that is under way, only the first job
-        may still start."""
+    def requeue_prefetched(self) -> list[Job]:
+        """Requeues and returns the jobs that have not started. Of a claim that is under way, only
+        the first job may still start."""
 
-    def without_prefetch(self) -> AbstractContextManager[None]:
-        """Requeues the jobs that have not started, and prefetches none during the block."""
+    def without_prefetch(self) -> AbstractContextManager[list[Job]]:
+        """Requeues and yields the jobs that have not started. Prefetches none during the block."""
 
 
 _prefetchers = WeakValueDictionary[int, Prefetcher]()
@@ -81,14 +83,27 @@ def _then_requeues(method: _Method, *, names_queue: bool) -> _Method:
     return call
 
 
-def _without_prefetch(method: _Method) -> _Method:
-    @wraps(method)
-    def call(engine: Engine, queue: str, /, *args: Any, **options: Any) -> Any:
-        with ExitStack() as stack:
-            if not any(argument in FINISHED for argument in args):  # The state of a `clean`.
-                for prefetcher in _prefetchers_of(engine, queue):
-                    stack.enter_context(prefetcher.without_prefetch())
-            return method(engine, queue, *args, **options)
+@contextmanager
+def _no_prefetch(engine: Engine, queue: str) -> Iterator[list[str]]:
+    with ExitStack() as stack:
+        bans = [each.without_prefetch() for each in _prefetchers_of(engine, queue)]
+        yield [job.id for ban in bans for job in stack.enter_context(ban)]
+
+
+def _drain_with_prefetched(drain: _Method) -> _Method:
+    @wraps(drain)
+    def call(engine: Engine, queue: str, /, *, delayed: bool) -> Any:
+        with _no_prefetch(engine, queue):
+            return drain(engine, queue, delayed=delayed)
+
+    return call
+
+
+def _clean_with_prefetched(clean: _Method) -> _Method:
+    @wraps(clean)
+    def call(engine: Engine, queue: str, age_ms: int, state: JobState, limit: int, /) -> Any:
+        with _no_prefetch(engine, queue) if state in READY else nullcontext([]) as requeued:
+            return clean(engine, queue, age_ms, state, limit, requeued)
 
     return call
 
@@ -98,6 +113,6 @@ def obeyed_by_own_workers(engine_class: _E) -> _E:
     for name in _CHANGES_OF_A_QUEUE + _RETRIES:
         method = _then_requeues(getattr(engine_class, name), names_queue=name not in _RETRIES)
         setattr(engine_class, name, method)
-    for name in "drain", "clean":
-        setattr(engine_class, name, _without_prefetch(getattr(engine_class, name)))
+    for name, wrap in ("drain", _drain_with_prefetched), ("clean", _clean_with_prefetched):
+        setattr(engine_class, name, wrap(getattr(engine_class, name)))
     return engine_class

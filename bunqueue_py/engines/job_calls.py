@@ -17,7 +17,7 @@ from bunqueue_py.engines.operations import Operations, conditional, once, resent
 from bunqueue_py.engines.rules import errors
 from bunqueue_py.engines.values import Page, Refusal, Refusals
 from bunqueue_py.errors import JobNotFoundError
-from bunqueue_py.job import not_found_error
+from bunqueue_py.job import Job, not_found_error
 from bunqueue_py.model import bulk
 from bunqueue_py.model.failure import DISCARDED, cancellation
 from bunqueue_py.model.search import ALL_JOBS, JobFilter
@@ -153,16 +153,25 @@ class JobCalls(Operations):
         return len(self._remove_all(last, drained, "drained", earlier=removed))
 
     @once
-    def clean(self, queue: str, age_ms: int, state: JobState, limit: int, /) -> list[str]:
+    def clean(
+        self, queue: str, age_ms: int, state: JobState, limit: int, requeued: Sequence[str] = (), /
+    ) -> list[str]:
         """Deletes up to `limit` jobs that entered that state at least `age_ms` ago, oldest first.
-        Returns their ids."""
+        Returns their ids. The jobs in `requeued` were only prefetched until now, and keep the age
+        that they had before."""
         until_ms = self.now_ms() - age_ms
         scope = Scope(queue, [state], until_ms, () if state in FINISHED else _KEPT_BY_DRAIN)
         # The archived jobs have finished before all others.
-        archived = self._clean_archive(queue, until_ms, limit) if state == "completed" else []
-        limit -= len(archived)
+        first = self._clean_archive(queue, until_ms, limit) if state == "completed" else []
+        if requeued:
+            old = [job.id for job in self.get_many(requeued) if _was_ready_by(job, until_ms)]
+            any_age = scope._replace(until_ms=None)
+            first = _in_pages(
+                old, lambda page: self.remove_jobs(page, any_age, quietly=True), limit
+            )
+        limit -= len(first)
         ids = self._first_ids(scope, Order.OLDEST, limit, until_ms)
-        return self._remove_all(ids, scope, "cleaned", limit, archived)
+        return self._remove_all(ids, scope, "cleaned", limit, first)
 
     def _clean_archive(self, queue: str, until_ms: int, limit: int, /) -> list[str]:
         """Deletes up to `limit` completed jobs that `select` does not list, and returns their
@@ -277,6 +286,12 @@ class JobCalls(Operations):
             others = self._select_ids(scope._replace(until_ms=until_ms), ALL_JOBS, order).ids
             tried = set(ids)
             yield from (job_id for job_id in others if job_id not in tried)
+
+
+def _was_ready_by(job: Job, until_ms: int) -> bool:
+    """False for a job with dependencies, which does not record when they have finished."""
+    links = None if job._extras is None else job._extras.links
+    return max(job._created_ms, job._run_at_ms) <= until_ms and not (links and links.edges)
 
 
 def _in_pages(

@@ -129,7 +129,7 @@ KINDS = pytest.mark.parametrize(
 def test_a_dict_gives_each_job_its_own_outcome_and_fails_a_missing_job(queue, kind):
     three, zero, missing, bad = run_batch(queue, sorted_as_dict, kind)
     assert (three.result(), zero.result(), bad.error) == (3, 0, "ValueError: bad")
-    assert missing.state == "failed"
+    assert (missing.state, missing.attempts_made) == ("failed", 1)
     assert f"lacks job {missing.id}" in missing.error
 
 

@@ -140,6 +140,23 @@ def test_an_idle_worker_goes_on_after_a_drain(queue):
             assert queue.drain() == 0
 
 
+def test_clean_judges_a_prefetched_job_by_the_time_that_it_has_waited(h):
+    queue = h.queue("q")
+    old = queue.add_bulk([("n", "old")] * 3)
+    h.advance(minutes=10)
+    queue.add_bulk([("n", "new")] * 2)
+    ran = []
+
+    def handle(job):
+        ran.append(job.data)
+        if job == old[0]:
+            assert queue.clean(300, state="waiting") == [old[1].id, old[2].id]
+
+    h.worker("q", handle, prefetch=JOBS)
+    h.run_until_idle()
+    assert ran == ["old", "new", "new"]
+
+
 def test_cleaning_finished_jobs_leaves_the_prefetched_jobs_alone(h):
     queue = h.queue("q")
     queue.add_bulk([("n", n) for n in range(JOBS)])
