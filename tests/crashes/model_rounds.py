@@ -44,7 +44,12 @@ def ask(row):
 
 seen = []
 with tasks.workers(concurrency=4):
-    answers = ask.map(range({ROWS}), checkpoint=MODEL + ".db", return_exceptions=ending == "outage")
+    answers = ask.map(
+        range({ROWS}),
+        checkpoint=MODEL + ".db",
+        return_exceptions=ending == "outage",
+        ignore_changes=["ending"],
+    )
     for answer in answers:
         seen.append(answer)
         if len(seen) == int(last_row):
