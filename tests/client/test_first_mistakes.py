@@ -55,7 +55,7 @@ def test_a_task_that_the_worker_has_not_imported(manager, has_hook, has_async_ta
 def test_a_plain_worker_is_told_of_the_default_handler(h):
     h.worker("q", {"known": print})
     job = h.queue("q").add("unknown")
-    h.run_until_idle()
+    h.run_until_idle(raise_errors=False)
     assert 'the same names, or "*"' in job.refresh().error
 
 

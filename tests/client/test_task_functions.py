@@ -142,7 +142,7 @@ def test_a_decorator_that_fails_in_the_run_is_named_but_not_for_errors_of_the_fu
     first = tasks.task(name="a")(reads_first(ship)).delay(7, 1)
     own = tasks.task(name="b")(functools.cache(ship)).delay(7, 1)
     with tasks.workers():
-        h.run_until_idle()
+        h.run_until_idle(raise_errors=False)
     assert "decorator reads_first " in first.refresh().error
     assert own.refresh().error == "TypeError: a bad argument of the function's own"
 

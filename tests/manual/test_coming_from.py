@@ -149,7 +149,7 @@ def test_only_an_ordinary_exception_limits_how_often_a_job_is_postponed(h, app, 
 
     with app.workers():
         job = poll.delay()
-        h.advance(minutes=10)
+        h.advance(minutes=10, raise_errors=False)
     assert job.refresh().state == state
 
 
@@ -188,5 +188,5 @@ def test_the_example_retries_for_weeks_as_dramatiq_does(h, app):
         job = app.work.delay()
         h.advance(days=14)
         assert job.refresh().state == "delayed"
-        h.advance(days=60)
+        h.advance(days=60, raise_errors=False)
         assert app.runs == 21

@@ -110,7 +110,7 @@ def test_a_renamed_task_with_at_most_once_is_not_repeated_after_a_shutdown(h):
     names = run(code.replace('f"Welcome, {to}"', "send(to)"), manager=h.manager, send=send)
     for _ in range(2):
         with names["tasks"].workers(close_timeout=0):
-            h.advance(minutes=1)
+            h.advance(minutes=1, raise_errors=False)
     assert (send.call_count, h.manager.get_state(names["job_id"])) == (1, "failed")
 
 
@@ -130,7 +130,7 @@ def test_the_command_for_a_renamed_task_retries_only_the_jobs_that_lacked_a_hand
             task = tasks.task(name=name, at_most_once=True)(mail)
             enqueue(task)
             with tasks.workers():
-                h.advance(seconds=30)
+                h.advance(seconds=30, raise_errors=False)
             enqueue_at_the_end(task)
 
     def send_and_cancel(task):
@@ -183,7 +183,7 @@ def test_a_series_that_is_stopped_during_an_outage_is_not_revived_with_the_dead_
     polls, poll = h.queue("polls"), Mock(side_effect=ConnectionError("the feed is down"))
     h.worker(polls, poll)
     polls.add("poll", repeat=Repeat(every=60), custom_id="feed:7")
-    h.advance(minutes=2)
+    h.advance(minutes=2, raise_errors=False)
     for _ in range(2):
         run(stop, polls=polls, manager=Mock())
     poll.reset_mock(side_effect=True)
@@ -249,7 +249,7 @@ def test_an_alert_that_cannot_be_sent_adds_no_further_alert(h, enqueue_alerts, l
     h.queue("bills").add("charge")
     for _ in range(6):
         enqueue_alerts()
-        h.advance(seconds=10)
+        h.advance(seconds=10, raise_errors=False)
     (alert,) = h.manager.iter_jobs("alerts")
     assert "the bank does not answer" in alert.data
 

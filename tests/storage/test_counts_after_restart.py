@@ -115,8 +115,8 @@ def test_keep_jobs_deletes_the_job_that_finished_first(harness, fails):
     harness.worker(queue, handler)
     queue.add("second", delay=10, **options)
     queue.add("first", **options)
-    harness.advance(seconds=20)
+    harness.advance(seconds=20, raise_errors=False)
     harness.crash_and_restart()
     queue.add("third", **options)
-    harness.advance(seconds=1)
+    harness.advance(seconds=1, raise_errors=False)
     assert {job.name for job in queue.get_jobs(["completed", "failed"])} == {"second", "third"}

@@ -57,7 +57,7 @@ def test_which_failed_step_a_retry_redoes_survives_a_restart(path):
     with Harness(path) as h:
         h.worker("q", lambda job: steps.run("ship", ship))
         job = h.queue("q").add("n")
-        h.run_until_idle()
+        h.run_until_idle(raise_errors=False)
     with QueueManager(path) as manager:
         manager.retry(job.id)
     assert stored_steps(path) == 0

@@ -1,6 +1,7 @@
 """The harness refuses the workers and options that production refuses."""
 
 from functools import wraps
+from unittest.mock import patch
 
 import pytest
 
@@ -51,6 +52,13 @@ def test_a_process_task_that_cannot_be_imported_is_refused(h):
 
     with pytest.raises(ValidationError, match="local"):
         tasks.workers()
+
+
+def test_a_process_task_whose_name_the_test_has_patched_is_not_refused(h):
+    tasks = Tasks(h.manager)
+    job = tasks.task(executor="process")(work).delay()
+    with patch(f"{__name__}.work"), tasks.workers():
+        assert h.drain().completed == [job]
 
 
 @pytest.mark.parametrize("has_crashed", [False, True])

@@ -73,7 +73,7 @@ class Simulated(Side):
             return self.run(scenario, self.harness.manager)
 
     def wait(self, condition, what):
-        self.harness.run_until_idle()
+        self.harness.run_until_idle(raise_errors=False)
         assert condition(), what
 
     def skip(self, seconds):

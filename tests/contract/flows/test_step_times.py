@@ -12,7 +12,7 @@ DAY = timedelta(days=1)
 def start(h, handler):
     job = h.queue("q").add("n", attempts=1)
     h.worker("q", handler)
-    h.run_until_idle()
+    h.run_until_idle(raise_errors=False)
     return job.refresh()
 
 

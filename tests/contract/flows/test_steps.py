@@ -55,7 +55,7 @@ def start(h):
     def start(handler, **options):
         h.worker("q", handler)
         job = h.queue("q").add("n", **{"backoff": Backoff.fixed(1, jitter=0), **options})
-        h.run_until_idle()
+        h.run_until_idle(raise_errors=False)
         return job.refresh()
 
     return start
@@ -66,7 +66,7 @@ def rows(job):
 
 
 def settle(h, job, **time):
-    h.advance(**time or {"seconds": 0})
+    h.advance(**time or {"seconds": 0}, raise_errors=False)
     h.run_until_idle()
     return job.refresh()
 
@@ -826,7 +826,7 @@ STEPS = {
 def run_job(h, handler):
     job = h.queue("q").add("n", attempts=3)
     h.worker("q", handler)
-    h.advance(hours=1)
+    h.advance(hours=1, raise_errors=False)
     return job.refresh()
 
 

@@ -13,7 +13,7 @@ needs_task_groups = pytest.mark.skipif(sys.version_info < (3, 11), reason="needs
 def run(h, handler, **options):
     h.worker("q", handler, **options)
     job = h.queue("q").add("n", attempts=1)
-    h.run_until_idle()
+    h.run_until_idle(raise_errors=False)
     return job.refresh()
 
 

@@ -203,7 +203,7 @@ def test_a_job_that_lost_its_lock_and_returned_an_invalid_result_does_not_run_ag
 
         h.worker(q, work)
         job = q.add("a", backoff=ONCE)
-        h.run_until_idle()
+        h.run_until_idle(raise_errors=False)
         # The job fails without a retry, because another run would repeat the handler's work.
         assert job.refresh().state == "failed"
         assert "object" in (job.error or "")
@@ -384,7 +384,7 @@ def test_finished_jobs_results_and_limits_survive_a_crash(tmp_path: Path) -> Non
 
         h.worker(q, work)
         good, bad = q.add("good", 3), q.add("bad")
-        h.run_until_idle()
+        h.run_until_idle(raise_errors=False)
         q.pause()
         h.crash_and_restart()
         assert good.result(timeout=0) == {"n": 3}
@@ -465,9 +465,10 @@ def test_crash_and_restart_is_refused_within_a_handler() -> None:
         h.queue("q").add("a", attempts=1)
         with pytest.raises(BunqueueError, match=r"return hang\(\)"):
             h.drain()
-        h.manager.events.subscribe(lambda event: h.crash_and_restart())
+        h.manager.events.subscribe(lambda event: h.crash_and_restart(), types="paused")
         h.queue("q").pause()
-        h.run_until_idle()  # a listener's error is logged, and nothing has crashed
+        with pytest.raises(BunqueueError, match=r"return hang\(\)"):
+            h.run_until_idle()
         assert h.queue("q").is_paused
 
 

@@ -46,7 +46,7 @@ def story(h: Harness) -> dict[str, Any]:
         )
         for n in range(40)
     ]
-    h.advance(minutes=30)
+    h.advance(minutes=30, raise_errors=False)
     report = h.drain(raise_errors=False)
     return {
         "events": h.events,

@@ -118,7 +118,7 @@ def test_a_task_that_awaits_a_job_that_cannot_run_fails_instead_of_hanging():
     async def test(h, app):
         async with app.tasks.workers("sums"):
             job = await app.add_doubles.aio.delay([1])
-            await h.aio.run_until_idle()
+            await h.aio.run_until_idle(raise_errors=False)
         with pytest.raises(BunqueueError, match="No worker runs for 'default'"):
             await job
 

@@ -90,7 +90,7 @@ def test_the_pull_of_a_handler_or_another_thread_moves_no_clock(h, pull):
     began = h.now
     h.worker("other", lambda job: pull(h.manager, 60))
     job = h.queue("other").add("n", attempts=1)
-    h.run_until_idle()
+    h.run_until_idle(raise_errors=False)
     assert "can never end" in job.refresh().error
     with ThreadPoolExecutor() as pool, pytest.raises(BunqueueError, match="can never end"):
         pool.submit(pull, h.manager, 60).result()

@@ -125,7 +125,7 @@ def test_the_error_of_a_pause_names_the_remedy(h):
 @pytest.mark.not_on("shared", reason="only an add of the owner runs its job at once")
 @pytest.mark.parametrize("eager", [False, True])
 def test_only_a_call_that_has_raise_errors_names_it(eager):
-    with Harness(immediate=eager, raise_errors=eager) as h:
+    with Harness(immediate=eager, raise_errors=eager or None) as h:
         h.worker("q", lambda job: 1 / 0)
         with pytest.raises(ZeroDivisionError, match=r"max_attempts_exceeded$") as caught:
             h.queue("q").add("n", attempts=1)

@@ -94,7 +94,7 @@ def test_a_retry_names_the_job_that_may_run_at_most_once(h):
 
     last = thank.delay(pay.result_of())
     with tasks.workers():
-        h.run_until_idle()
+        h.run_until_idle(raise_errors=False)
     web = client(h.manager)
     assert "(result of job " in web.get(f"?page=job&id={last.id}").text
     refusal = web.post(f"?do=retry-flow&id={last.id}", headers=OWN)

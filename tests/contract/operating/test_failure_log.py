@@ -51,7 +51,7 @@ def test_a_noisy_task_hides_no_other_task_of_its_queue(h, caplog):
     h.worker("q", parse)
     for name in ["noisy"] * 12 + ["rare"]:
         h.queue("q").add(name, attempts=1)
-    h.run_until_idle()
+    h.run_until_idle(raise_errors=False)
     assert [each.job_name for each in lines(caplog)] == ["noisy"] * 10 + ["rare"]
     last = lines(caplog)[-1]
     assert last.failure_reason == "max_attempts_exceeded"
@@ -64,7 +64,7 @@ def test_exceptions_hide_no_failure_without_an_exception(h, caplog, tasks):
     with h.worker("q", parse):
         for number in range(10 * tasks):
             queue.add(f"task-{number % tasks}", attempts=1)
-        h.run_until_idle()
+        h.run_until_idle(raise_errors=False)
     queue.add("task-0", attempts=1, timeout=1)
     h.manager.pull("q")
     h.advance(seconds=2)

@@ -307,7 +307,7 @@ def test_runs_are_counted_and_timed_by_task(h):
     assert value(h, "task_runs_total", task="fails", outcome="failed") == 0
     for name in handlers:
         h.manager.push("q", name=name, attempts=2, backoff=0, timeout=5)
-    h.advance(seconds=30)
+    h.advance(seconds=30, raise_errors=False)
     runs = {
         (dict(labels)["task"], dict(labels)["outcome"]): n
         for (name, labels), n in samples(h.manager.metrics.render_prometheus()).items()

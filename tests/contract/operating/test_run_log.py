@@ -59,7 +59,7 @@ def test_debug_has_every_start_and_end_but_no_data(lines, caplog):
         for name in ["good"] * 22 + ["later", "bad"]:
             queue.add(name, "secret", attempts=1)
         with Worker(queue, handler):
-            harness.advance(seconds=1)
+            harness.advance(seconds=1, raise_errors=False)
     text = "\n".join(lines())
     assert text.count("started attempt 1") == 24
     assert text.count("completed in") == 22

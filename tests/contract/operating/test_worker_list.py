@@ -55,7 +55,7 @@ def test_a_worker_is_listed_from_its_start_to_its_close() -> None:
             h.manager.workers.get([])  # type: ignore[arg-type]
         queue.add_bulk([("n", n) for n in (1, 2, 4)])
         queue.add("n", 0, attempts=1)
-        h.run_until_idle()
+        h.run_until_idle(raise_errors=False)
         h.advance(days=1)
         now = h.manager.workers.list()[0]
         assert (now.processed, now.failed, now.active) == (3, 1, 0)

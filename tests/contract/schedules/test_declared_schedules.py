@@ -120,7 +120,7 @@ def test_stored_schedules_are_updated_to_match_the_decorators(h):
     assert "code:goes with its queue" in start(newer, "q")
     assert start(newer) == {**foreign, "code:stays": 30}
     with newer.workers():
-        h.advance(seconds=60)
+        h.advance(seconds=60, raise_errors=False)
     assert len(h.added("q", "stays")) == 2
 
 

@@ -304,7 +304,7 @@ def test_a_failure_call_waits_for_a_worker_that_knows_it(h, new_worker_starts):
     new = Tasks(h.manager, attempts=1)
     job = new.task(on_failure=reported.append)(export).delay()
     with old.workers():
-        h.advance(seconds=200 if new_worker_starts else 400)
+        h.advance(seconds=200 if new_worker_starts else 400, raise_errors=False)
     dead = {each.name for each in h.queue("default").get_jobs(["failed"])}
     if new_worker_starts:
         assert dead == {"export"}

@@ -362,7 +362,7 @@ def hourly_series(h, fails=lambda job: False, **options):
 
     h.worker(queue, handler)
     queue.add("digest", attempts=1, **{"repeat": Repeat(every=3600), **options})
-    h.advance(hours=3, minutes=30)
+    h.advance(hours=3, minutes=30, raise_errors=False)
     return queue, runs
 
 
@@ -410,7 +410,7 @@ def test_an_earlier_run_that_needs_an_automatic_retry_starts_no_second_series(h)
     queue.dlq.configure(auto_retry=True, retry_interval=60)
     failing.append(True)
     queue.retry(runs[1].id)
-    h.advance(minutes=5)
+    h.advance(minutes=5, raise_errors=False)
     assert (len(runs), len(queue)) == (6, 1)
 
 

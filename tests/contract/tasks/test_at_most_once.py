@@ -74,7 +74,7 @@ def test_a_run_that_does_not_complete_makes_a_dead_letter(h, tasks, pay, calls, 
     with tasks.workers(concurrency=3):
         job = pay.using(timeout=5).delay(how)
         older = h.queue("q").add("pay", {"how": how}, attempts=3, backoff=1, timeout=5)
-        h.advance(seconds=40)
+        h.advance(seconds=40, raise_errors=False)
     for each in (job, older):
         h.assert_failed(each)
         assert text in each.refresh().error
@@ -88,7 +88,7 @@ def test_a_job_that_a_forced_stop_requeues_is_not_called_again(h, tasks, pay, ca
         h.run_until_idle()
         workers.close(0)
     with tasks.workers():
-        h.run_until_idle()
+        h.run_until_idle(raise_errors=False)
     h.assert_failed(job)
     assert calls == ["hangs"]
     assert "interrupted by a shutdown or a crash" in failed[0].error
@@ -100,11 +100,11 @@ def test_only_a_retry_that_names_the_job_calls_the_function_again(h, tasks, pay,
     job = pay.delay()
     retries = [job.retry, lambda: job.retry(fresh=True), lambda: dlq.retry(job.id)]
     with tasks.workers():
-        h.advance(seconds=10)
+        h.advance(seconds=10, raise_errors=False)
         assert (dlq.retry_all(), h.queue("q").retry_all()) == (0, 0)
         for count, retry in enumerate(retries, 2):
             retry()
-            h.advance(seconds=10)
+            h.advance(seconds=10, raise_errors=False)
             assert len(calls) == count
             assert job.refresh().error == f"UnrecoverableError: OSError: declined. {RULE}"
 
@@ -115,7 +115,7 @@ def test_a_job_that_has_failed_before_the_task_had_the_option_is_not_called(h, t
     h.run_until_idle()
     earlier_release.close()
     with tasks.workers():
-        h.advance(seconds=20)
+        h.advance(seconds=20, raise_errors=False)
     h.assert_failed(job)
     assert calls == []
 
@@ -129,9 +129,9 @@ def test_a_manual_retry_continues_after_the_functions_own_steps(h, tasks, calls)
 
     with tasks.workers():
         job = order.delay()
-        h.advance(seconds=20)
+        h.advance(seconds=20, raise_errors=False)
         job.retry()
-        h.advance(seconds=20)
+        h.advance(seconds=20, raise_errors=False)
     assert calls == ["reserve", "pay", "pay"]
 
 
@@ -161,7 +161,7 @@ def test_a_hook_that_postpones_the_job_after_the_call_fails_it(h, tasks, pay, ca
 
     with tasks.workers():
         pay.delay()
-        h.advance(seconds=5)
+        h.advance(seconds=5, raise_errors=False)
     assert len(calls) == 1
     assert "postponed" in failed[0].error
 
@@ -173,7 +173,7 @@ def test_each_scheduled_time_has_its_own_call(h, tasks, calls):
         raise DelayJob(1)
 
     with tasks.workers():
-        h.advance(seconds=35)
+        h.advance(seconds=35, raise_errors=False)
     assert len(calls) == len(set(calls)) == 3
 
 

@@ -34,7 +34,7 @@ def run(h, function, **options):
     tasks = Tasks(h.manager)
     tasks.task(**options)(function)
     with tasks.workers():
-        h.advance(minutes=6)
+        h.advance(minutes=6, raise_errors=False)
 
 
 def by_scheduler(h, task):

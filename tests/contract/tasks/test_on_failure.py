@@ -46,7 +46,7 @@ def test_the_function_gets_the_failed_job_once_after_its_last_attempt(h, tasks, 
         export.delay("completes")
         h.run_until_idle()
         assert failed == []
-        h.advance(seconds=60)
+        h.advance(seconds=60, raise_errors=False)
     (given,) = failed
     stored = job.refresh()
     assert (given.id, given.name, given.data) == (job.id, "export", {"how": "raises"})
@@ -90,7 +90,7 @@ def test_the_jobs_of_flows_batches_and_schedules_are_reported(h, tasks, export, 
     h.queue("q").add_bulk([export.spec()])
     h.queue("q").add("export", tags=["bunqueue:on_failure"])
     with tasks.workers():
-        h.advance(seconds=61)
+        h.advance(seconds=61, raise_errors=False)
     assert sorted(job.name for job in failed) == ["export"] * 4 + ["sweep"]
     assert set(failed) == {entry.job for entry in h.queue("q").dlq.entries()}
 
@@ -100,7 +100,7 @@ def test_other_tags_do_not_turn_the_report_off(h, tasks, export, failed):
     tasks.enqueuing(lambda spec: JobSpec(spec.name, spec.data, attempts=1))
     export.delay()
     with tasks.workers():
-        h.run_until_idle()
+        h.run_until_idle(raise_errors=False)
     assert len(failed) == 2
 
 
@@ -119,7 +119,7 @@ def test_each_failure_is_reported_although_the_dead_letter_is_gone(h, tasks, exp
 def test_a_task_that_keeps_few_dead_letters_is_reported(h, tasks, export, failed):
     export.using(remove_on_fail=KeepJobs(count=0)).delay()
     with tasks.workers():
-        h.run_until_idle()
+        h.run_until_idle(raise_errors=False)
     assert (len(failed), len(h.queue("q").dlq)) == (1, 0)
 
 
@@ -134,7 +134,7 @@ def test_the_report_goes_before_the_backlog_and_runs_inside_the_hooks(h, tasks, 
     export.using(tags=["tenant"]).delay()
     export.delay("completes")
     with tasks.workers(concurrency=1, prefetch=1):
-        h.run_until_idle()
+        h.run_until_idle(raise_errors=False)
     assert [name for name, _ in runs] == ["export", "export.on_failure", "export"]
     assert runs[1][1] == ("tenant",)
 
@@ -154,7 +154,7 @@ def test_a_function_that_raises_is_retried_and_becomes_a_dead_letter(h, tasks):
     dlq = h.queue("q").dlq
     with tasks.workers(no_retry_on=ConnectionError):
         export.delay(7)
-        h.advance(seconds=600)
+        h.advance(seconds=600, raise_errors=False)
         assert attempts == [0, 1, 2]
         (entry,) = dlq.entries(name="export.on_failure")
         assert entry.job.data == {"row": 7}
@@ -171,7 +171,7 @@ def test_a_task_without_the_option_adds_nothing(h, tasks, export):
 
     job = plain.delay()
     with tasks.workers():
-        h.run_until_idle()
+        h.run_until_idle(raise_errors=False)
     assert (job.tags, h.added("q")) == ((), [job])
 
 
@@ -243,7 +243,7 @@ def test_only_the_call_for_a_job_that_has_started_uses_the_rate_limit(h, tasks, 
     export.delay("raises")
     last = export.delay("completes")
     with tasks.workers(concurrency=1):
-        h.run_until_idle()
+        h.run_until_idle(raise_errors=False)
     assert reasons(failed) == ["cancelled", "ttl_expired", "max_attempts_exceeded"]
     assert last.refresh().state == "waiting"
 

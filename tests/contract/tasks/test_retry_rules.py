@@ -23,7 +23,7 @@ def test_retry_rules_are_defaults_that_a_task_can_replace(h, default):
     tasks = Tasks(h.manager, attempts=2, backoff=0, **default)
     jobs = [tasks.task(look_up).delay(), tasks.task(name="own", retry_on=KeyError)(look_up).delay()]
     with tasks.workers():
-        h.run_until_idle()
+        h.run_until_idle(raise_errors=False)
     assert [job.refresh().attempts_made for job in jobs] == [1, 2]
 
 
@@ -49,7 +49,7 @@ def test_a_periodic_task_takes_the_retry_options(h, tasks):
         raise KeyError
 
     with tasks.workers():
-        h.advance(seconds=61)
+        h.advance(seconds=61, raise_errors=False)
     assert runs == [1]
     with pytest.raises(ValidationError, match="retry_on must be exception classes"):
         tasks.task(retry_on="KeyError")

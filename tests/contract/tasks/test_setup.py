@@ -72,11 +72,14 @@ def test_no_setup_begins_after_the_close(manager):
 
 
 @pytest.mark.parametrize("error", [OSError, SystemExit])
-def test_the_harness_runs_a_setup_before_the_first_real_job(h, error):
+def test_the_harness_runs_a_setup_before_the_first_real_job(h, error, monkeypatch):
     tasks = Tasks(h.manager, attempts=1)
     load = Mock(side_effect=[error("no model"), None])
     task = tasks.task(setup=load, executor="process")(plain)
-    tasks.task(coroutine).delay()
+    other = tasks.task(coroutine)
+    monkeypatch.setitem(globals(), "plain", task)  # A process imports each task by its name.
+    monkeypatch.setitem(globals(), "coroutine", other)
+    other.delay()
     with tasks.workers():
         with patch.object(task, "fn", return_value=1):
             task.delay()

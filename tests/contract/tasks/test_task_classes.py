@@ -329,7 +329,7 @@ def test_a_model_that_no_longer_validates_is_a_dead_letter_until_it_does(h, task
     job = shop.take.delay(shop.Item(count=5))
     with tasks.workers():
         load(monkeypatch, "shop_of_test", tasks, most=3)
-        h.run_until_idle()
+        h.run_until_idle(raise_errors=False)
         assert (job.refresh().state, job.failed_reason) == ("failed", "undecodable")
         assert "count: Input should be less than or equal to 3" in job.error
         load(monkeypatch, "shop_of_test", tasks, most=9)

@@ -106,7 +106,7 @@ def test_a_job_that_does_not_match_its_function_signature_fails_permanently(h, t
     tasks.task(greet)
     job = h.queue("q").add("greet", data)
     with tasks.workers():
-        h.run_until_idle()
+        h.run_until_idle(raise_errors=False)
     h.assert_failed(job, "unrecoverable")
     assert "function may have changed" in job.refresh().error
 
@@ -118,8 +118,9 @@ def test_a_type_error_inside_a_task_is_retried(h, tasks):
     assert job.refresh().state == "delayed"
 
 
-def test_tasks_run_in_bulk_and_in_flows_and_know_their_job(h, tasks):
+def test_tasks_run_in_bulk_and_in_flows_and_know_their_job(h, tasks, monkeypatch):
     task = tasks.task(executor="process")(greet)
+    monkeypatch.setitem(globals(), "greet", task)  # A process imports the task by its name.
 
     @tasks.task(queue="r")
     async def collect():

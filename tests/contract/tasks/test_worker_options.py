@@ -15,8 +15,11 @@ def application(where, *queues):
 
 
 @pytest.mark.parametrize("given, of_mail", [({}, 8), ({"concurrency": 4}, 4)])
-def test_a_queue_wins_over_the_call_which_wins_over_the_general_options(h, given, of_mail):
-    tasks, *_ = application(h.manager, "gpu", "mail")
+def test_a_queue_wins_over_the_call_which_wins_over_the_general_options(
+    h, given, of_mail, monkeypatch
+):
+    tasks, on_gpu, _ = application(h.manager, "gpu", "mail")
+    monkeypatch.setitem(globals(), "report", on_gpu)  # A process imports the task by its name.
     tasks.worker_options("gpu", concurrency=2, executor="process", recycle=Recycle(jobs=1))
     tasks.worker_options(concurrency=8)
     with tasks.workers(**given):
@@ -24,8 +27,9 @@ def test_a_queue_wins_over_the_call_which_wins_over_the_general_options(h, given
     assert found == {"gpu": 2, "mail": of_mail}
 
 
-def test_only_an_executor_that_is_given_wins_over_the_general_options(h):
-    tasks, _ = application(h.manager)
+def test_only_an_executor_that_is_given_wins_over_the_general_options(h, monkeypatch):
+    tasks, task = application(h.manager)
+    monkeypatch.setitem(globals(), "report", task)
     tasks.worker_options(executor="process")
     tasks.workers(recycle=Recycle(jobs=1))
     with pytest.raises(ValidationError, match="only to worker processes"):
@@ -43,7 +47,7 @@ def test_the_retry_rules_of_a_queue_replace_both_general_rules(h):
 
     with tasks.workers():
         job = send.delay()
-        h.run_until_idle()
+        h.run_until_idle(raise_errors=False)
     assert job.refresh().attempts_made == 2
 
 

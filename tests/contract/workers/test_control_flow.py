@@ -318,7 +318,7 @@ def test_job_interrupted_requeues_the_job_during_close_and_fails_it_otherwise() 
         worker = h.worker(queue, handler)
         other = queue.add("n", "other", attempts=1)
         job = queue.add("n", "closing", attempts=1)
-        h.run_until_idle()
+        h.run_until_idle(raise_errors=False)
         assert (job.refresh().state, job.attempts_made) == ("waiting", 0)
         h.assert_failed(other, "max_attempts_exceeded")
 

@@ -40,7 +40,7 @@ HANDLERS = pytest.mark.parametrize("handler", [plain, coroutine])
 def run(h, handler, hook, data=None):
     job = h.queue("q").add("n", data, attempts=1)
     h.worker("q", handler, around=[hook])
-    h.run_until_idle()
+    h.run_until_idle(raise_errors=False)
     return job.refresh()
 
 
@@ -59,7 +59,8 @@ def test_hooks_run_around_each_run_of_a_task_from_the_outside_in(h):
 
     @tasks.task(attempts=2, backoff=0)
     def flaky():
-        assert current_job(required=True).attempt == 2
+        if current_job(required=True).attempt == 1:
+            raise ConnectionError
 
     tasks.around(make("a"))
     flaky.delay()
@@ -102,7 +103,7 @@ def test_a_frozen_exception_passes_through_a_hook_unchanged(h, is_async):
 
     job = h.queue("q").add("n")
     h.worker("q", charge_async if is_async else charge, around=[timing], no_retry_on=Declined)
-    h.run_until_idle()
+    h.run_until_idle(raise_errors=False)
     assert (job.refresh().attempts_made, job.error_type.endswith("Declined")) == (1, True)
     assert "in timing" not in "".join(job.stacktrace)
 
@@ -271,7 +272,7 @@ def test_an_exception_group_passes_through_hooks_unchanged(h, is_async):
 
     job = h.queue("q").add("n", attempts=3)
     h.worker("q", refuse_async if is_async else refuse, around=[hook, hook], no_retry_on=Refused)
-    h.run_until_idle()
+    h.run_until_idle(raise_errors=False)
     assert seen == [raised, raised]
     assert job.refresh().state == "failed"
     assert "Raised by the hook" not in "".join(job.stacktrace)

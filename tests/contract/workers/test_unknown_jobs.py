@@ -37,7 +37,7 @@ def test_the_five_minutes_count_from_the_first_refusal_by_any_worker(h):
     old_worker(h)
     h.advance(seconds=5)
     assert state_of(h, job) == ("delayed", 0)
-    h.advance(seconds=35)
+    h.advance(seconds=35, raise_errors=False)
     assert state_of(h, job) == ("failed", 1)
     job.retry()
     h.advance(seconds=1.5)
@@ -76,7 +76,7 @@ def test_a_process_that_is_alone_fails_only_its_own_jobs_at_once(h):
         foreign = web.push("q", name="new")
     own = [h.queue("q").add("new"), *h.queue("q").add_bulk([("new", None)])]
     h.worker("q", OLD)
-    h.advance(seconds=1.5)
+    h.advance(seconds=1.5, raise_errors=False)
     assert state_of(h, foreign) == ("delayed", 0)
     assert [state_of(h, job) for job in own] == [("failed", 1)] * 2
 

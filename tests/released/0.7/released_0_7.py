@@ -158,7 +158,7 @@ def run_payments(h):
     """Runs what can run, and then retries the dead letters by hand."""
     with payments.on(h.manager), payments.workers():
         calls.clear()
-        h.advance(hours=2)
+        h.advance(hours=2, raise_errors=False)
         found = {"calls": sorted(calls), "states": payment_states(h)}
         calls.clear()
         for job in h.manager.get_jobs("payments", "failed"):
