@@ -106,7 +106,7 @@ def test_an_order_fails_if_its_item_is_sold_out(harness, shop):
     shop.warehouse.reserve.return_value = False
     order = shop.place_order("teapot", price=30)
 
-    harness.run_until_idle()
+    harness.run_until_idle(raise_errors=False)
 
     harness.assert_failed(order, "dependency_failed")
     shop.bank.charge.assert_not_called()
