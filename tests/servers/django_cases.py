@@ -5,7 +5,9 @@ import asyncio
 import sys
 import tempfile
 import threading
+import warnings
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from datetime import timedelta
 from unittest import skipIf
 
@@ -63,6 +65,13 @@ def send_link(context, user, token, *passwords):
 @task
 def no_json():
     return {1, 2}
+
+
+@contextmanager
+def warnings_as_errors():
+    with warnings.catch_warnings():
+        warnings.simplefilter("error")
+        yield
 
 
 class Declined(Exception):
@@ -510,6 +519,10 @@ class OnThreads(TransactionTestCase):
             result = echo.enqueue()
         assert echo.get_result(result.id).status == "READY"
 
+    def test_a_path_overridden_by_a_test_causes_no_warning(self):
+        with warnings_as_errors():
+            echo.enqueue()
+
     def test_connections_are_closed_after_each_run(self):
         with backend.workers():
             for each in (query, async_query):
@@ -640,3 +653,13 @@ class WithTimeout(TestCase):
             until(lambda: logged.output, "the stack is logged")
             seen.append("go")
         assert "in hangs" in logged.output[0]
+
+
+class OnTheRealQueue(TestCase):
+    def test_a_warning_names_the_setting(self):
+        with (
+            override_settings(USE_TZ=True),
+            warnings_as_errors(),
+            pytest.raises(RuntimeWarning, match=r"TASKS\['default'\]"),
+        ):
+            echo.enqueue()

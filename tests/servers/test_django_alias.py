@@ -543,6 +543,14 @@ def test_tests_do_not_reach_the_real_queue_while_pytest_collects_them(project, s
     assert real_schemas(server) == []
 
 
+def test_a_manager_that_was_opened_on_the_real_database_causes_a_warning(project):
+    project.write("early/apps.py", EARLY_APP)
+    project.write("settings.py", "INSTALLED_APPS += ['early']")
+    project.write("checks.py", TESTS + WITHOUT_DATABASE)
+    output = project.run("manage.py", "test", "checks.Simple", code=1)
+    assert "RuntimeWarning: a test adds a job to the real queue of jobs:tasks" in output
+
+
 def test_the_mail_backend_of_tests_does_not_keep_a_deployment_from_adding_jobs(project):
     mail = "import django.test, django.core.mail as mail\nmail.outbox = []\n"
     project.shell(f"{mail}from jobs import tasks\ntasks.manager.push('other', 1)")
