@@ -12,8 +12,8 @@ from bunqueue_py.model.hooked import ReserveId, TaskNode, TaskSpec
 from bunqueue_py.model.options import JobSpec, merged_options, without
 
 NOT_IN_SCHEDULES = ("run_at", "repeat", "depends_on", "on_dependency_failure")
-_NOT_IN_PARENTS = (*NOT_IN_FLOWS, "ttl")
-"""A parent would spend a default `ttl` on the wait for its children."""
+NOT_IN_WAITING_NODES = (*NOT_IN_FLOWS, "ttl")
+"""A node would spend a default `ttl` on the wait for other jobs of its flow."""
 
 
 def are_linked(specs: Iterable[Any]) -> bool:
@@ -60,7 +60,7 @@ def specs_with_defaults(specs: list[Any], defaults: dict[str, Any]) -> list[Any]
     return _changed_specs(specs, lambda spec: with_defaults(spec, defaults))
 
 
-def completed_plan(plan: FlowPlan, reserve_id: ReserveId | None) -> FlowPlan:
+def completed_plan(plan: FlowPlan, reserve_id: ReserveId | None, chain: bool = False) -> FlowPlan:
     """Returns the plan with the hooks and defaults of its nodes applied."""
     if not any(map(_is_incomplete, plan.nodes)):
         return plan
@@ -68,7 +68,8 @@ def completed_plan(plan: FlowPlan, reserve_id: ReserveId | None) -> FlowPlan:
     nodes: list[FlowNode] = []
     for i, node in enumerate(plan.nodes):
         children = [nodes[child] for child in plan.children.get(i, ())]
-        nodes.append(_completed_node(node, children, reserve_id))
+        waits = bool(children) or (chain and i > plan.roots[0])
+        nodes.append(_completed_node(node, children, waits, reserve_id))
     completed.nodes = nodes
     return completed
 
@@ -80,14 +81,14 @@ def _is_incomplete(node: FlowNode) -> bool:
 
 
 def _completed_node(
-    node: FlowNode, children: list[FlowNode], reserve_id: ReserveId | None
+    node: FlowNode, children: list[FlowNode], waits: bool, reserve_id: ReserveId | None
 ) -> FlowNode:
     spec = JobSpec(node.name, node.data)
     spec.options = node.options
     if type(node) is TaskNode and node._hooks:
         spec = node._hooks.run(spec, reserve_id)
     location, defaults = getattr(node, "_of_queue", (None, {}))
-    defaults = without(defaults, _NOT_IN_PARENTS if children else NOT_IN_FLOWS)
+    defaults = without(defaults, NOT_IN_WAITING_NODES if waits else NOT_IN_FLOWS)
     completed: FlowNode = FlowNode(node.queue, spec.name, spec.data, children)
     completed.on_failure = node.on_failure
     completed.options = merged_options(defaults, spec.options)

@@ -77,6 +77,17 @@ def test_a_node_with_children_takes_no_default_ttl(h):
     assert parent.options == leaf.options == {}
 
 
+def test_only_the_start_of_a_chain_takes_a_default_ttl(h):
+    queue = Queue("q", h.manager, defaults={"ttl": 60})
+    tree = FlowNode(queue, "parent", children=[FlowNode(queue, "leaf")])
+    flows = FlowProducer(h.manager)
+    jobs = flows.chain([FlowNode("slow", "first"), FlowNode(queue, "second"), tree])
+    first, _ = flows.chain([FlowNode(queue, "first"), FlowNode("slow", "second")])
+    h.advance(minutes=2)
+    assert [job.refresh().state for job in jobs[1:]] == ["waiting-children"] * (len(jobs) - 1)
+    assert queue.get_jobs("failed") == [first]
+
+
 def test_specs_with_defaults_can_depend_on_each_other(manager, charges):
     first = JobSpec("first")
     jobs = manager.push_batch(charges, [JobSpec("second", depends_on=[first]), first])
