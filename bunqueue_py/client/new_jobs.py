@@ -75,22 +75,22 @@ def completed_plan(plan: FlowPlan, reserve_id: ReserveId | None, chain: bool = F
 
 
 def _is_incomplete(node: FlowNode) -> bool:
-    if type(node) is TaskNode:
-        return bool(node._hooks)
+    if type(node) is TaskNode and node._hooks:
+        return True
     return hasattr(node, "_of_queue") and bool(node._of_queue[1])
 
 
 def _completed_node(
     node: FlowNode, children: list[FlowNode], waits: bool, reserve_id: ReserveId | None
 ) -> FlowNode:
-    spec = JobSpec(node.name, node.data)
-    spec.options = node.options
-    if type(node) is TaskNode and node._hooks:
-        spec = node._hooks.run(spec, reserve_id)
     location, defaults = getattr(node, "_of_queue", (None, {}))
     defaults = without(defaults, NOT_IN_WAITING_NODES if waits else NOT_IN_FLOWS)
+    spec = JobSpec(node.name, node.data)
+    spec.options = merged_options(defaults, node.options)
+    if type(node) is TaskNode and node._hooks:
+        spec = node._hooks.run(spec, reserve_id)
     completed: FlowNode = FlowNode(node.queue, spec.name, spec.data, children)
     completed.on_failure = node.on_failure
-    completed.options = merged_options(defaults, spec.options)
+    completed.options = spec.options
     completed._of_queue = location, {}
     return completed

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any, NamedTuple
 
+from bunqueue_py.client.new_jobs import NOT_IN_SCHEDULES
 from bunqueue_py.model.options import JobSpec
 from bunqueue_py.model.timing import checked_timing
 from bunqueue_py.tasks.functions import Definition
@@ -21,7 +22,7 @@ class DeclaredSchedule(NamedTuple):
     definition: Definition | None = None
 
     def spec(self, tag: str | None = None) -> JobSpec:
-        task = self.task.using(**self.job_options)
+        task = self.task._without_queue_defaults(NOT_IN_SCHEDULES).using(**self.job_options)
         if tag is not None:
             task = task.using(tags=[*task._options.get("tags", ()), tag])
         task._tasks._prepare_given_manager()

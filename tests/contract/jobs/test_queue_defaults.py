@@ -2,7 +2,17 @@
 
 import pytest
 
-from bunqueue_py import Deduplication, FlowNode, FlowProducer, JobSpec, Queue, Repeat, Tasks
+from bunqueue_py import (
+    Deduplication,
+    FlowNode,
+    FlowProducer,
+    JobSpec,
+    Queue,
+    Repeat,
+    Tasks,
+    ValidationError,
+    steps,
+)
 
 
 @pytest.fixture
@@ -86,6 +96,38 @@ def test_only_the_start_of_a_chain_takes_a_default_ttl(h):
     h.advance(minutes=2)
     assert [job.refresh().state for job in jobs[1:]] == ["waiting-children"] * (len(jobs) - 1)
     assert queue.get_jobs("failed") == [first]
+
+
+def total(part=None): ...
+
+
+def test_a_task_leaves_out_the_defaults_that_flows_and_schedules_cannot_have(h):
+    defaults = {"repeat": Repeat(every=5), "deduplication": Deduplication("key"), "attempts": 1}
+    tasks = Tasks(queue=Queue("q", h.manager, defaults=defaults))
+    task = tasks.task(total)
+    tasks.periodic(every=60)(charge)
+    tasks.schedule("hourly", task, every=3600)
+    h.manager.push("parents")
+    h.worker("parents", lambda job: steps.start("total", task.result_of()).result())
+    h.run_until_idle()
+    FlowProducer(h.manager).add(task.node())
+    task.delay(task.result_of())
+    jobs = h.queue("q").get_jobs()
+    assert [(job.max_attempts, job.deduplication_key) for job in jobs] == [(1, None)] * 4
+    assert task.delay().deduplication_key == "key"
+    with pytest.raises(ValidationError, match="cannot have deduplication"):
+        task.using(deduplication=Deduplication("own")).node()
+
+
+def test_a_task_that_waits_in_a_flow_takes_no_ttl_from_its_queue(h):
+    task = Tasks(queue=Queue("q", h.manager, defaults={"ttl": 60})).task(total)
+    slow = Tasks(h.manager, queue="slow").task(charge)
+    flows = FlowProducer(h.manager)
+    waiting = [task.delay(slow.result_of()), flows.fan_in([slow.node()], task.node()).job]
+    expiring = [flows.add(task.node()).job, task.using(ttl=60).delay(slow.result_of())]
+    h.advance(minutes=2)
+    assert [job.refresh().state for job in waiting] == ["waiting-children"] * 2
+    assert [job.refresh().state for job in expiring] == ["failed"] * 2
 
 
 def test_specs_with_defaults_can_depend_on_each_other(manager, charges):
