@@ -44,6 +44,10 @@ class Hooks:
         """Returns a plain spec, as the hooks leave it. Without `reserve_id`, its id is from the
         task's own manager."""
         assert self._task is not None
+        if type(spec.data) is dict:
+            # As with `delay`, a hook may set arguments. The caller may add its spec or node again.
+            spec = spec._copy()
+            spec.data = spec.data.copy()
         return self._task._run_enqueue_hooks(spec, reserve_id)
 
 

@@ -96,6 +96,15 @@ def test_specs_with_hooks_keep_their_dependencies_and_can_be_added_again(h, task
     assert pickle.loads(pickle.dumps(first)).data == {"number": 1}
 
 
+def test_a_hook_does_not_change_the_callers_spec_or_node(h, tasks):
+    task = tasks.task(report)
+    tasks.enqueuing(lambda spec: spec.data.update(number=spec.data["number"] + 1))
+    spec, node = task.spec(1), task.node(1)
+    jobs = h.queue("default").add_bulk([spec, spec])
+    jobs += [FlowProducer(h.manager).add(node).job for _ in range(2)]
+    assert [job.data for job in jobs] == [{"number": 2}] * 4
+
+
 def test_a_hook_that_raises_refuses_the_whole_call(h, tasks):
     task = tasks.task(report)
     tasks.enqueuing(lambda spec: None if spec.data["number"] else 1 / 0)
