@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 import inspect
+import os
 import sys
 from collections.abc import Callable
+from functools import lru_cache
 from importlib.machinery import PathFinder
 from importlib.util import find_spec
 from typing import Any
@@ -35,20 +37,34 @@ def module_of(fn: Callable[..., Any]) -> str:
 
 
 def is_left_out(module: str) -> bool:
-    """Whether the module exists, but this process has not imported it."""
+    """Whether the module exists, but this process has not imported its file under any name."""
     scripts = [vars(sys.modules[name]) for name in _SCRIPTS if name in sys.modules]
-    return module not in sys.modules and module not in map(import_name, scripts) and _exists(module)
+    if module in sys.modules or module in map(import_name, scripts):
+        return False
+    file = _file_of(module)
+    return file is not None and not _is_imported(file, len(sys.modules))
 
 
-def _exists(module: str) -> bool:
-    """Looks for the module without importing its packages, which `find_spec` would do."""
+@lru_cache(maxsize=256)
+def _is_imported(file: str, module_count: int) -> bool:
+    """`module_count` only renews the cached answer after an import."""
+    # Plain attribute access would load a lazy module.
+    files = [inspect.getattr_static(each, "__file__", None) for each in list(sys.modules.values())]
+    name = os.path.basename(file)
+    alike = [each for each in files if isinstance(each, str) and os.path.basename(each) == name]
+    return os.path.realpath(file) in map(os.path.realpath, alike)
+
+
+def _file_of(module: str) -> str | None:
+    """Looks for the module without importing its packages, which `find_spec` would do. Returns
+    `None` also for a mere folder or a built-in module, since those have no tasks."""
     top, *parts = module.split(".")
     try:
         spec = find_spec(top)
     except (ImportError, ValueError):  # A module that was made at run time has no spec.
-        return False
+        return None
     for part in parts:
         if spec is None or spec.submodule_search_locations is None:
-            return False
+            return None
         spec = PathFinder.find_spec(part, list(spec.submodule_search_locations))
-    return spec is not None
+    return spec.origin if spec is not None and spec.has_location else None

@@ -3,6 +3,7 @@
 import importlib
 import subprocess
 import sys
+from importlib.util import module_from_spec, spec_from_file_location
 
 import pytest
 
@@ -74,6 +75,25 @@ def test_a_moved_or_named_task_runs_the_job(h, function_of, tmp_path, monkeypatc
     elif why == "imported":
         monkeypatch.setitem(sys.modules, "shop.billing.old", object())
     run(h, function_of("new"), name="process" if why == "named worker" else None)
+    assert job.result(0) == "shop.billing.new"
+
+
+@pytest.mark.engine_independent
+def test_a_file_with_two_import_names_is_no_namesake(h, function_of, tmp_path, monkeypatch):
+    job = Tasks(h.manager).task(function_of("refunds")).delay()
+    spec = spec_from_file_location("billing.refunds", tmp_path / "shop/billing/refunds.py")
+    monkeypatch.setitem(sys.modules, spec.name, module := module_from_spec(spec))
+    spec.loader.exec_module(module)
+    run(h, module.process)
+    assert job.result(0) == "billing.refunds"
+
+
+@pytest.mark.engine_independent
+def test_a_folder_with_the_name_of_the_old_module_is_no_namesake(h, function_of, tmp_path):
+    job = Tasks(h.manager).task(function_of("old")).delay()
+    (tmp_path / "shop/billing/old.py").unlink()
+    (tmp_path / "shop/billing/old").mkdir()
+    run(h, function_of("new"))
     assert job.result(0) == "shop.billing.new"
 
 
