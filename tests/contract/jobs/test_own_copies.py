@@ -110,6 +110,52 @@ def test_the_add_that_opens_the_storage_has_the_values_of_its_start(path):
     tasks.close()
 
 
+def pairs(queue):
+    row = {}
+    for row["n"] in range(40):
+        yield "job", row
+
+
+def one_spec(queue):
+    spec = JobSpec("job", {"n": 0, "nested": []})
+    for spec.data["n"] in range(40):
+        yield spec
+
+
+def task_specs(queue):
+    task, row = task_of(queue), {}
+    for row["n"] in range(40):
+        yield task.spec(row)
+
+
+BULK_ADDS = {
+    "add_bulk": Queue.add_bulk,
+    "with defaults": lambda q, jobs: Queue(q.name, q.manager, defaults={"lifo": True}).add_bulk(
+        jobs
+    ),
+    "aio.add_bulk": lambda q, jobs: asyncio.run(q.aio.add_bulk(jobs)),
+    "aio.push_batch": lambda q, jobs: asyncio.run(q.manager.aio.push_batch(q, jobs)),
+}
+
+
+@pytest.mark.parametrize("add", BULK_ADDS.values(), ids=BULK_ADDS)
+@pytest.mark.parametrize("generator", [pairs, one_spec, task_specs])
+def test_a_generator_may_reuse_its_objects(queue, generator, add):
+    rows = [job.data.get("message", job.data) for job in add(queue, generator(queue))]
+    assert [row["n"] for row in rows] == list(range(40))
+
+
+def test_the_jobs_of_a_generator_keep_their_hooks_dependencies_and_errors(queue):
+    tasks = Tasks(queue=queue)
+    tasks.enqueuing(lambda spec: spec.data["message"].append("hook"))
+    task = tasks.task(send)
+    before = task.spec([])
+    jobs = queue.add_bulk(iter([task.using(depends_on=[before]).spec([]), before]))
+    assert (list(jobs[0].depends_on), jobs[1].data) == ([jobs[1].id], {"message": ["hook"]})
+    with pytest.raises(SerializationError, match=r"jobs\[1\]"):
+        queue.add_bulk(iter([("good", [1]), ("bad", [object()])]))
+
+
 @pytest.mark.engine_independent
 def test_default_options_are_copied(manager):
     tags = ["mail"]
