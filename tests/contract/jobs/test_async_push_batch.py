@@ -14,7 +14,7 @@ from bunqueue_py import QueueManager
 
 @pytest.mark.engine_independent
 @pytest.mark.parametrize("has_django", [False, True])
-def test_an_async_push_batch_reads_its_iterable_on_the_callers_thread_except_under_django(
+def test_an_async_push_batch_reads_its_iterable_on_the_callers_thread(
     tmp_path, monkeypatch, has_django
 ):
     specs = (("job", threading.get_ident()) for _ in range(2))
@@ -23,7 +23,7 @@ def test_an_async_push_batch_reads_its_iterable_on_the_callers_thread_except_und
         patch.delitem(sys.modules, "django.db", raising=False)
         jobs = asyncio.run(manager.aio.push_batch("q", islice(specs, 1)))
         jobs += asyncio.run(manager.aio.push_batch("q", specs=specs))
-        assert [job.data == threading.get_ident() for job in jobs] == [not has_django] * 2
+        assert [job.data == threading.get_ident() for job in jobs] == [True] * 2
 
 
 @pytest.mark.engine_independent
