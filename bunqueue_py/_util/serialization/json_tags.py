@@ -28,10 +28,9 @@ from math import isfinite
 from types import GeneratorType
 from typing import Any, Literal, NoReturn
 from uuid import UUID
-from zoneinfo import ZoneInfo
 
 from bunqueue_py._util.display import PATH_MODULES
-from bunqueue_py._util.durations import find_zone
+from bunqueue_py._util.durations import find_zone, zone_key
 from bunqueue_py._util.loggers import get_logger
 from bunqueue_py._util.serialization import numpy_pandas, pydantic_models
 from bunqueue_py._util.serialization.numpy_scalars import from_numpy
@@ -671,12 +670,12 @@ def _decimal(value: Decimal) -> list[Any]:
 
 
 def _zone(value: datetime | time) -> list[Any]:
-    """The key of a `ZoneInfo`; otherwise the offset in microseconds, and its name if it has one."""
+    """The name of the zone; otherwise the offset in microseconds, and its name if it has one."""
     zone = value.tzinfo
     if zone is None:
         return []
-    if type(zone) is ZoneInfo and zone.key:
-        return [zone.key]
+    if key := zone_key(value):
+        return [key]
     offset = value.utcoffset()
     if offset is None:
         raise _Refusal("its time zone has no UTC offset. Use a datetime.timezone or a ZoneInfo.")

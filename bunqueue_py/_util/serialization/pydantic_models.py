@@ -16,7 +16,8 @@ from importlib import import_module
 from inspect import getattr_static
 from itertools import repeat
 from typing import Any, get_args, get_origin, get_type_hints
-from zoneinfo import ZoneInfo
+
+from bunqueue_py._util.durations import zone_key
 
 Unset = dict[str, list[str]]
 """The fields that were not set explicitly, by the path of their model within the outermost one."""
@@ -358,7 +359,7 @@ def _is_same_container(value: Any, copy: Any) -> bool:
 def _is_same_leaf(value: Any, copy: Any) -> bool:
     if isinstance(value, (datetime, time)) and isinstance(copy, (datetime, time)):
         # An offset is equal to a zone at this moment, but adding a day may give another time.
-        if isinstance(value.tzinfo, ZoneInfo) and str(value.tzinfo) != str(copy.tzinfo):
+        if (key := zone_key(value)) and key != str(copy.tzinfo):
             return False
         if value.utcoffset() is None:
             return value == copy and value.fold == copy.fold

@@ -215,8 +215,10 @@ class Calendar(BaseModel):
     meetings: list[Meeting]
 
 
-def test_a_time_zone_in_a_model_survives(manager):
-    at = datetime(2030, 3, 30, 9, tzinfo=ZoneInfo("Europe/Rome"))
+@pytest.mark.parametrize("library", ["zoneinfo", "dateutil"])
+def test_a_time_zone_in_a_model_survives(manager, library):
+    zone = ZoneInfo if library == "zoneinfo" else pytest.importorskip("dateutil.tz").gettz
+    at = datetime(2030, 3, 30, 9, tzinfo=zone("Europe/Rome"))
 
     @Tasks(manager).task
     def invite(calendar: Calendar): ...
@@ -225,3 +227,10 @@ def test_a_time_zone_in_a_model_survives(manager):
     [meeting] = job.data["calendar"].meetings
     for stored in (meeting.at, *meeting.later):
         assert (stored + timedelta(days=1)).isoformat() == "2030-03-31T09:00:00+02:00"
+
+
+@pytest.mark.engine_independent
+@pytest.mark.parametrize("year", [2030, 2050])
+def test_a_time_of_dateutil_keeps_its_offset(queue, year):
+    at = datetime(year, 7, 1, 9, tzinfo=pytest.importorskip("dateutil.tz").gettz("Europe/Rome"))
+    assert queue.add("job", at).data.isoformat() == at.isoformat()
