@@ -14,13 +14,16 @@ from enum import Enum
 from functools import cached_property, lru_cache
 from importlib import import_module
 from inspect import getattr_static
-from itertools import repeat
+from itertools import chain, repeat
 from typing import Any, get_args, get_origin, get_type_hints
 
-from bunqueue_py._util.durations import zone_key
+from bunqueue_py._util.durations import find_zone, zone_key
 
 Unset = dict[str, list[str]]
-"""The fields that were not set explicitly, by the path of their model within the outermost one."""
+"""The fields that were not set explicitly, by the path of their model within the outermost one.
+The entry `_ZONES` has what else the JSON lacks: the path and the zone's name of each datetime."""
+
+_ZONES = "zones"
 
 _SCALARS = frozenset({str, int, bool, type(None)})
 _LEAVES = _SCALARS | {float}
@@ -49,9 +52,36 @@ def dump(model: Any) -> tuple[str, Unset] | None:
             text = model.model_dump_json(by_alias=by_alias, round_trip=True, warnings=False)
             # Load in an empty context, because in a worker, validators and factories will not find
             # the caller's context variables.
-            if _is_same(model, Context().run(load, type(model), text, unset)):
+            copy = Context().run(load, type(model), text, unset)
+            if _is_same(model, copy):
                 return text, unset
+            if (zones := dict(_zones_in(model))) and _is_same(model, _with_zones(copy, zones)):
+                return text, {**unset, _ZONES: [*chain.from_iterable(zones.items())]}
     return None
+
+
+def _zones_in(value: Any, path: str = "") -> Iterator[tuple[str, str]]:
+    if isinstance(value, datetime) and (name := zone_key(value)):
+        yield path, name
+    for key, part in parts_of(value).items():
+        yield from _zones_in(part, path + _path_of((key,)))
+
+
+def _with_zones(value: Any, zones: dict[str, str], path: str = "") -> Any:
+    """Gives the datetimes in a newly loaded value their zones, in place where that is possible."""
+    if isinstance(value, datetime) and value.tzinfo and path in zones:
+        return value.astimezone(find_zone(zones[path]))
+    for key, old in list(parts_of(value).items()):
+        new = _with_zones(old, zones, path + _path_of((key,)))
+        if new is old:
+            continue
+        if isinstance(value, tuple):
+            value = tuple.__new__(type(value), (*value[:key], new, *value[key + 1 :]))
+        elif isinstance(value, (list, dict)):
+            value[key] = new
+        elif not is_model(type(value)) or key in _fields(value):
+            object.__setattr__(value, key, new)  # The class may be frozen.
+    return value
 
 
 def has_computed_state(value: Any) -> bool:
@@ -87,6 +117,8 @@ def load(cls: Any, text: str, unset: Unset) -> Any:
         faults = [(_path_of(fault["loc"]), fault["msg"]) for fault in error.errors()]
         reason = "; ".join(f"{path.lstrip('.') or cls.__name__}: {why}" for path, why in faults)
         raise ModelError(reason, faults[0][0]) from None
+    if zones := unset.get(_ZONES):
+        _with_zones(model, dict(zip(zones[::2], zones[1::2], strict=True)))
     return _with_unset(model, unset)
 
 

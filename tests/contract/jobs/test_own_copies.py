@@ -6,7 +6,7 @@ from unittest.mock import patch
 from zoneinfo import ZoneInfo
 
 import pytest
-from pydantic import BaseModel
+from pydantic import BaseModel, ConfigDict, HttpUrl
 
 from bunqueue_py import JobSpec, Queue, QueueEvents, SerializationError, Tasks, steps
 
@@ -234,3 +234,23 @@ def test_a_time_zone_in_a_model_survives(manager, library):
 def test_a_time_of_dateutil_keeps_its_offset(queue, year):
     at = datetime(year, 7, 1, 9, tzinfo=pytest.importorskip("dateutil.tz").gettz("Europe/Rome"))
     assert queue.add("job", at).data.isoformat() == at.isoformat()
+
+
+class Visits(BaseModel):
+    model_config = ConfigDict(frozen=True)
+    at: datetime
+    pages: dict[str, tuple[HttpUrl, datetime]]
+
+
+@pytest.mark.engine_independent
+def test_a_zone_survives_beside_a_value_that_only_pydantic_can_store(manager):
+    at = datetime(2030, 10, 27, 2, 30, fold=1, tzinfo=ZoneInfo("Europe/Rome"))
+
+    @Tasks(manager).task
+    def count(visits: Visits): ...
+
+    visits = Visits(at=at, pages={"home": ("https://example.com", at)})
+    stored = count.delay(visits).data["visits"]
+    assert stored == visits
+    for each in (stored.at, stored.pages["home"][1]):
+        assert (each.tzinfo, each.fold) == (at.tzinfo, 1)
