@@ -167,12 +167,12 @@ class OnTheHarness(TestCase):
         dlq = h.queue("default").dlq
         dlq.configure(auto_retry=True, retry_interval=1)
         result = query.enqueue(fail=True)
-        h.advance(seconds=60)
+        h.advance(seconds=60, raise_errors=False)
         result.refresh()
         assert (result.status, len(seen)) == ("FAILED", 1)
         assert dlq.retry_all() == 0
         dlq.retry(result.id)
-        h.advance(seconds=60)
+        h.advance(seconds=60, raise_errors=False)
         assert len(seen) == 2
 
     def test_at_most_once_with_more_attempts_is_reported(self):
@@ -439,7 +439,7 @@ class OnTheHarness(TestCase):
     def test_a_job_of_another_process_waits_for_a_worker_that_has_its_task(self):
         h = self.start()
         alone = h.queue("default").add("a.new", {})
-        h.advance(seconds=5)
+        h.advance(seconds=5, raise_errors=False)
         assert h.manager.get_job(alone.id).state == "failed"
         foreign = h.join().push("default", {}, name="a.new")
         h.advance(seconds=5)
