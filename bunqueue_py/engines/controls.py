@@ -8,7 +8,7 @@ call that deletes waiting jobs.
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from functools import wraps
 from typing import Any, Protocol, TypeVar
 from weakref import WeakValueDictionary
@@ -102,7 +102,9 @@ def _drain_with_prefetched(drain: _Method) -> _Method:
 def _clean_with_prefetched(clean: _Method) -> _Method:
     @wraps(clean)
     def call(engine: Engine, queue: str, age_ms: int, state: JobState, limit: int, /) -> Any:
-        with _no_prefetch(engine, queue) if state in READY else nullcontext([]) as requeued:
+        if state not in READY:
+            return clean(engine, queue, age_ms, state, limit)
+        with _no_prefetch(engine, queue) as requeued:
             return clean(engine, queue, age_ms, state, limit, requeued)
 
     return call
