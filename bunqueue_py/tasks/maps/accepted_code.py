@@ -24,7 +24,12 @@ class AcceptedCode:
         self._resuming = resuming
         self._digests = digests
         fingerprint = Fingerprint(task._fn, resuming.ignored)
-        self._fingerprint = fingerprint.digests
+        # A mutable default is an argument of the calls too, so its encoded value counts.
+        self._fingerprint = {
+            f"{fingerprint.function_name}.{name}": digest.hex()
+            for name, digest in digests.defaults.items()
+            if name not in resuming.ignored
+        } | fingerprint.digests
         unknown = resuming.ignored - fingerprint.names
         if unknown and not unknown <= Fingerprint(task._fn).names:
             raise ValidationError(

@@ -50,6 +50,7 @@ class Fingerprint:
         layers = list(_layers(fn))
         functions = [each for each in layers if isinstance(each, FunctionType)]
         self._globals = functions[-1].__globals__ if functions else {}
+        self.function_name = functions[-1].__name__ if functions else FUNCTION
         self._visited: set[int] = set()
         self._pending: list[FunctionType] = []
         #: the names of the globals, and the ids of the cells, that the code assigns

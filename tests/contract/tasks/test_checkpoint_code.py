@@ -183,3 +183,16 @@ def test_a_map_raises_if_another_one_gives_the_file_other_code(load, run, file):
         list(load("summarize", "translate")[1].map([], checkpoint=file, version="2"))
         with pytest.raises(ValidationError, match="another map has opened"):
             list(results)
+
+
+@pytest.mark.engine_independent
+def test_a_default_counts_even_if_it_is_mutable(run, paid):
+    def with_seed(seed):
+        return 'def ask(row, tone="dry"', f'TONE = {{"seed": {seed}}}\ndef ask(row, tone=TONE'
+
+    first = run(1, *with_seed(1))
+    assert run(1, *with_seed(1)) == first
+    with pytest.raises(ValidationError, match=r"What has changed: ask\.tone\."):
+        run(1, *with_seed(2))
+    assert run(1, *with_seed(2), ignore_changes=["tone"]) == first
+    assert paid == [0]
