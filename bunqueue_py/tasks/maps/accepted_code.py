@@ -46,7 +46,13 @@ class AcceptedCode:
         with file.transaction():
             history = file.choose_task(repr((task.queue, task.name)))
             old = history.code or Code({}, {}, [])
-            changed = self._changes(history, source, defaults)
+            if (
+                history.results
+                and history.code is None
+                and history.defaults not in (None, defaults)
+            ):
+                raise self._refusal_of_defaults()
+            changed = self._changes(history, source)
             is_new_version = version is not None and version not in old.versions
             if changed and history.results and not is_new_version:
                 raise self._refusal(changed, history.results)
@@ -74,12 +80,10 @@ class AcceptedCode:
                 f"{self._task.name!r} ({', '.join(changed)}). Give each run a checkpoint of its own"
             )
 
-    def _changes(self, history: History, source: bytes, defaults: bytes) -> list[str]:
+    def _changes(self, history: History, source: bytes) -> list[str]:
         if history.code is not None:
             return self._differences(history.code.fingerprint)
-        if history.source not in (None, source):
-            return [FUNCTION]
-        return [] if history.defaults in (None, defaults) else ["a default"]
+        return [] if history.source in (None, source) else [FUNCTION]
 
     def _differences(self, stored: dict[str, str]) -> list[str]:
         # A name that only one side has is ignored there, or has a mutable value at the moment, like
@@ -95,4 +99,14 @@ class AcceptedCode:
             'with the present code, pass a new version, such as version="2". To run all rows '
             "again, delete that file or choose another. If a constant differs in each run, name it "
             "in ignore_changes=[...]"
+        )
+
+    def _refusal_of_defaults(self) -> ValidationError:
+        """The keys of such a file contain the defaults, and it has no digest of each one. So no
+        `version` could keep its results."""
+        return ValidationError(
+            f"{self._resuming.path} is from bunqueue_py 0.19 or earlier, and the defaults of "
+            f"{self._task.name!r} have changed since. To keep its results, run the map once with "
+            "the earlier defaults, even without rows. To run all rows again, delete that file or "
+            "choose another"
         )

@@ -196,3 +196,16 @@ def test_a_default_counts_even_if_it_is_mutable(run, paid):
         run(1, *with_seed(2))
     assert run(1, *with_seed(2), ignore_changes=["tone"]) == first
     assert paid == [0]
+
+
+@pytest.mark.engine_independent
+def test_a_file_without_a_fingerprint_refuses_other_defaults_despite_a_version(run, file, paid):
+    run(1)
+    with closing(sqlite3.connect(file)) as connection:
+        connection.execute("DROP TABLE code")
+    more = '"dry"', '"dry", more=1'
+    with pytest.raises(ValidationError, match="once with the earlier defaults"):
+        run(2, *more, version="2")
+    run(1)
+    run(2, *more, version="2")
+    assert paid == [0, 1]
