@@ -52,8 +52,8 @@ class Fingerprint:
         self._globals = functions[-1].__globals__ if functions else {}
         self.function_name = functions[-1].__name__ if functions else FUNCTION
         self._visited: set[int] = set()
-        self._pending: list[FunctionType] = []
-        #: the names of the globals, and the ids of the cells, that the code assigns
+        self._pending: list[FunctionType | type] = []
+        #: What the code assigns: the names of globals, the ids of cells, and `.name` for attributes
         self._assigned: set[str | int] = set()
         self._constants: list[tuple[str, str | int, str]] = []
         self.names: set[str] = set()
@@ -66,17 +66,32 @@ class Fingerprint:
             by_name.setdefault(name, set()).add(text)
         self.digests = {name: _digest(repr(sorted(each))) for name, each in by_name.items()}
 
-    def _helpers_of(self, fn: FunctionType) -> Iterator[tuple[str, str]]:
-        """Yields the name and source of each helper that `fn` uses, and notes its constants."""
-        for name, key, value in self._variables_of(fn):
+    def _helpers_of(self, user: FunctionType | type) -> Iterator[tuple[str, str]]:
+        """Yields the name and source of each helper that `user` uses, and notes its constants."""
+        used = self._attributes_of(user) if isinstance(user, type) else self._variables_of(user)
+        for name, key, value in used:
             variable = name.rpartition(".")[2]
             self.names.add(variable)
             if variable in self._ignored or variable.startswith("__"):
                 continue
             if (source := self._source_of(value)) is not None:
                 yield name, source
-            elif (text := _constant_text(value)) is not None:
+                continue
+            if (text := _constant_text(value)) is not None:
                 self._constants.append((name, key, text))
+            # These go by their own names, since the variable may be `None` in another run.
+            for helper in _code_behind(value):
+                if helper.__name__ not in self._ignored and (source := self._source_of(helper)):
+                    self.names.add(helper.__name__)
+                    yield helper.__name__, source
+
+    def _attributes_of(self, cls: type) -> Iterator[tuple[str, str | int, Any]]:
+        """Yields the globals that the class's body reads, and the class's constants."""
+        for name in _names_in_body(cls) & self._globals.keys():
+            yield name, name, self._globals[name]
+        for name, value in vars(cls).copy().items():
+            if not name.endswith("_") and _constant_text(value) is not None:
+                yield f"{cls.__name__}.{name}", f".{name}", value
 
     def _variables_of(self, fn: FunctionType) -> Iterator[tuple[str, str | int, Any]]:
         cells = dict(zip(fn.__code__.co_freevars, fn.__closure__ or (), strict=True))
@@ -85,6 +100,8 @@ class Fingerprint:
                 yield step.argval, step.argval, fn.__globals__[step.argval]
             elif step.opname in _ASSIGNS:
                 self._assigned.add(step.argval)
+            elif step.opname == "STORE_ATTR":
+                self._assigned.add(f".{step.argval}")
             elif step.opname in _ASSIGNS_IN_CLOSURE and step.argval in cells:
                 self._assigned.add(id(cells[step.argval]))
         for name, cell in cells.items():
@@ -124,15 +141,39 @@ class Fingerprint:
             # A dataclass generates methods, whose code differs between versions of Python.
             if layer.__code__.co_filename != "<string>"
         ]
+        self._visit(cls)
         for method in methods:
             self._visit(method)
         # A class in a notebook has no source, but its methods have.
         return _parsed_source(cls) or "\n".join(map(_function_source, methods))
 
-    def _visit(self, fn: FunctionType) -> None:
-        if id(fn) not in self._visited:
-            self._visited.add(id(fn))
-            self._pending.append(fn)
+    def _visit(self, helper: FunctionType | type) -> None:
+        if id(helper) not in self._visited:
+            self._visited.add(id(helper))
+            self._pending.append(helper)
+
+
+def _code_behind(value: Any) -> list[FunctionType | type]:
+    """Returns the class of an object, and the functions and classes in a tuple."""
+    parts = value if issubclass(type(value), tuple) else ()
+    return [type(value), *(each for each in parts if issubclass(type(each), FunctionType | type))]
+
+
+def _names_in_body(cls: type) -> set[str]:
+    """The names that the class's fields and constants read. Those of its methods may be local."""
+    try:
+        nodes = ast.parse(_parsed_source(cls) or "").body
+    except SyntaxError:
+        return set()
+    fields = [
+        statement
+        for node in nodes
+        if isinstance(node, ast.ClassDef)
+        for statement in node.body
+        if isinstance(statement, ast.Assign | ast.AnnAssign)
+    ]
+    names = [node for field in fields for node in ast.walk(field) if isinstance(node, ast.Name)]
+    return {name.id for name in names if isinstance(name.ctx, ast.Load)}
 
 
 def _layers(value: Any) -> Iterator[Any]:

@@ -1,8 +1,9 @@
 """A checkpoint answers only for the code that has made its results."""
 
-import runpy
 import sqlite3
+import sys
 from contextlib import closing
+from importlib.util import module_from_spec, spec_from_file_location
 from itertools import count
 
 import pytest
@@ -13,7 +14,7 @@ from tests.support.waiting import TIMEOUT
 pytestmark = pytest.mark.threads
 
 SCRIPT = """
-import functools, re
+import functools, os, re
 from dataclasses import dataclass
 
 PROMPT = "summarize-this"
@@ -44,10 +45,34 @@ def scaled(factor):
 
 double = scaled(2)
 
+STYLE = "terse"
+
+class Part:
+    size: int
+
+class Settings:
+    parts: list[Part]
+    system = "be " + STYLE
+    region = os.environ.get("REGION_OF_TEST", "north")
+    uses = 0
+
+class Bot:
+    def answer(self):
+        Settings.uses += 1
+        return "yes"
+
+bot = Bot()
+
+def clean(text):
+    return text.strip()
+
+STAGES = (clean,)
+
 def ask(row, tone="dry"):
     global calls
     calls += 1  # a comment
     paid.append(row)
+    STAGES[0](bot.answer())
     used = [prompt_for(row), WORDS, PATTERN, Model, MODEL, double(row), OPTIONS, client, RUN_ID]
     return f"{row} {tone} {len(used)}"
 """
@@ -64,7 +89,7 @@ def paid():
 
 
 @pytest.fixture
-def load(manager, tmp_path, paid):
+def load(manager, tmp_path, paid, monkeypatch):
     """Returns the tasks and the task of the script, after an edit."""
     numbers = count()
 
@@ -72,8 +97,13 @@ def load(manager, tmp_path, paid):
         assert old in SCRIPT
         script = tmp_path / f"batch{next(numbers)}.py"
         script.write_text(SCRIPT.replace(old, new))
+        spec = spec_from_file_location("edited_batch", script)
+        module = module_from_spec(spec)
+        module.paid = paid
+        monkeypatch.setitem(sys.modules, spec.name, module)
+        spec.loader.exec_module(module)
         tasks = Tasks(manager, attempts=1)
-        return tasks, tasks.task(runpy.run_path(str(script), {"paid": paid})["ask"])
+        return tasks, tasks.task(module.ask)
 
     return load
 
@@ -102,6 +132,10 @@ def run(load, file):
         ('"small"', '"large"', "MODEL"),
         ("scaled(2)", "scaled(3)", "<lambda>.factor"),
         ('"dry"', '"warm"', "ask.tone, the function"),
+        ('"yes"', '"no"', "Bot"),
+        ("strip", "lstrip", "clean"),
+        ("size: int", "size: str", "Part"),
+        ("terse", "kind", "STYLE, Settings.system"),
     ],
 )
 def test_an_edit_raises_and_is_named(run, paid, old, new, name):
@@ -121,6 +155,7 @@ def test_an_edit_raises_and_is_named(run, paid, old, new, name):
         ('"seed": 1', '"seed": 2'),
         ("client = object()", "client = None"),
         ('"a", "b"', '"b", "a"'),
+        ("bot = Bot()", "bot = Bot(); bot.answer()"),
     ],
     ids=lambda edit: edit[0],
 )
@@ -209,3 +244,12 @@ def test_a_file_without_a_fingerprint_refuses_other_defaults_despite_a_version(r
     run(1)
     run(2, *more, version="2")
     assert paid == [0, 1]
+
+
+@pytest.mark.engine_independent
+def test_the_value_of_a_constant_in_a_class_counts(run, monkeypatch):
+    run(1)
+    monkeypatch.setenv("REGION_OF_TEST", "south")
+    with pytest.raises(ValidationError, match=r"What has changed: Settings\.region\."):
+        run(1)
+    run(1, ignore_changes=["region"])
