@@ -10,6 +10,8 @@ import ast
 import dataclasses
 import dis
 import inspect
+import linecache
+import os
 import re
 from collections.abc import Callable, Container, Iterator
 from contextlib import suppress
@@ -17,13 +19,14 @@ from datetime import date, time, timedelta
 from decimal import Decimal
 from enum import Enum
 from fractions import Fraction
-from functools import partial
+from functools import lru_cache, partial
 from hashlib import sha256
 from pathlib import PurePath
 from string import Template
 from types import CodeType, FunctionType, MethodType
 from typing import Any
 from uuid import UUID
+from weakref import WeakKeyDictionary
 
 from bunqueue_py._util.serialization.pydantic_models import is_model
 
@@ -35,6 +38,11 @@ _WITH_STABLE_TEXT = (date, time, timedelta, PurePath)
 _READS = ("LOAD_GLOBAL", "LOAD_NAME", "LOAD_FROM_DICT_OR_GLOBALS")
 _ASSIGNS = ("STORE_GLOBAL", "DELETE_GLOBAL")
 _ASSIGNS_IN_CLOSURE = ("STORE_DEREF", "DELETE_DEREF")
+
+#: The first source that was read for each function and class, since the file may be edited later.
+#: A function's is kept with its code, which a notebook's `%autoreload` replaces in place.
+_function_sources: WeakKeyDictionary[FunctionType, tuple[CodeType, str]] = WeakKeyDictionary()
+_class_sources: WeakKeyDictionary[type, str] = WeakKeyDictionary()
 
 
 class Fingerprint:
@@ -144,8 +152,8 @@ class Fingerprint:
         self._visit(cls)
         for method in methods:
             self._visit(method)
-        # A class in a notebook has no source, but its methods have.
-        return _parsed_source(cls) or "\n".join(map(_function_source, methods))
+        # A class in a notebook has no source, and only a method can be compared with its file.
+        return "\n".join([_class_text(cls), *map(_function_source, methods)])
 
     def _visit(self, helper: FunctionType | type) -> None:
         if id(helper) not in self._visited:
@@ -162,7 +170,7 @@ def _code_behind(value: Any) -> list[FunctionType | type]:
 def _names_in_body(cls: type) -> set[str]:
     """The names that the class's fields and constants read. Those of its methods may be local."""
     try:
-        nodes = ast.parse(_parsed_source(cls) or "").body
+        nodes = ast.parse(_class_text(cls)).body
     except SyntaxError:
         return set()
     fields = [
@@ -189,18 +197,61 @@ def _layers(value: Any) -> Iterator[Any]:
             return
 
 
-def _instructions(code: CodeType) -> Iterator[dis.Instruction]:
-    yield from dis.get_instructions(code)
+def _with_nested(code: CodeType) -> Iterator[CodeType]:
+    yield code
     for constant in code.co_consts:
         if isinstance(constant, CodeType):
-            yield from _instructions(constant)
+            yield from _with_nested(constant)
+
+
+def _instructions(code: CodeType) -> Iterator[dis.Instruction]:
+    for each in _with_nested(code):
+        yield from dis.get_instructions(each)
+
+
+def _bytecode(code: CodeType) -> str:
+    return " ".join(f"{step.opname} {_constant_text(step.argval)}" for step in _instructions(code))
+
+
+def _class_text(cls: type) -> str:
+    if cls not in _class_sources:
+        _class_sources[cls] = _parsed_source(cls) or ""
+    return _class_sources[cls]
 
 
 def _function_source(fn: FunctionType) -> str:
-    """Without a file, as in `python -c`, the bytecode stands in for the source."""
-    return _parsed_source(fn.__code__) or " ".join(
-        f"{step.opname} {_constant_text(step.argval)}" for step in _instructions(fn.__code__)
-    )
+    """The bytecode stands in for the source if there is no file, as in `python -c`, or if the
+    function in the file is no longer the one that runs."""
+    code, source = _function_sources.get(fn, (None, ""))
+    if code is not fn.__code__:
+        in_file = _as_in_file(fn.__code__)
+        source = (in_file and _parsed_source(in_file)) or _bytecode(fn.__code__)
+        _function_sources[fn] = fn.__code__, source
+    return source
+
+
+def _as_in_file(code: CodeType) -> CodeType | None:
+    """Returns the same code at its present lines, or `None` if an edit has changed it."""
+    path = code.co_filename
+    if not os.path.isfile(path):
+        return code  # Nobody can edit a notebook's cell that has run.
+    linecache.checkcache(path)
+    namesakes = [
+        each
+        for each in _compiled(path, "".join(linecache.getlines(path)))
+        if each.co_name == code.co_name
+    ]
+    namesakes.sort(key=lambda each: abs(each.co_firstlineno - code.co_firstlineno))
+    running = _bytecode(code)
+    return next((each for each in namesakes if _bytecode(each) == running), None)
+
+
+@lru_cache(maxsize=1)
+def _compiled(path: str, text: str) -> list[CodeType]:
+    try:
+        return list(_with_nested(compile(text, path, "exec", dont_inherit=True)))
+    except (SyntaxError, ValueError):
+        return []
 
 
 def _parsed_source(definition: CodeType | type) -> str | None:

@@ -5,6 +5,7 @@ import sys
 from contextlib import closing
 from importlib.util import module_from_spec, spec_from_file_location
 from itertools import count
+from pathlib import Path
 
 import pytest
 
@@ -253,3 +254,31 @@ def test_the_value_of_a_constant_in_a_class_counts(run, monkeypatch):
     with pytest.raises(ValidationError, match=r"What has changed: Settings\.region\."):
         run(1)
     run(1, ignore_changes=["region"])
+
+
+def edit_while_running(task, old, new):
+    script = Path(task.fn.__code__.co_filename)
+    script.write_text(script.read_text().replace(old, new))
+
+
+@pytest.mark.engine_independent
+@pytest.mark.parametrize("edit", [("{len(used)}", "{len(used)}!"), ('"yes"', '"never"')])
+def test_the_code_that_runs_counts_rather_than_its_edited_file(load, run, file, edit):
+    tasks, ask = load()
+    edit_while_running(ask, *edit)
+    with tasks.workers():
+        list(ask.map([0], checkpoint=file, timeout=TIMEOUT))
+    with pytest.raises(ValidationError, match="other code"):
+        run(2, *edit)
+
+
+@pytest.mark.engine_independent
+def test_an_edit_of_the_file_does_not_stop_a_running_script(load, run, file, paid):
+    run(1)
+    tasks, ask = load()
+    edits = [("import functools", "\n" * 9 + "import functools"), ("used)}", "used)}!"), (":", "")]
+    with tasks.workers():
+        for edit in edits:
+            edit_while_running(ask, *edit)
+            list(ask.map(range(2), checkpoint=file, timeout=TIMEOUT))
+    assert paid == [0, 1]
