@@ -9,8 +9,10 @@ from __future__ import annotations
 
 import inspect
 import os
+import threading
 from collections.abc import Callable
 from dataclasses import replace
+from math import inf
 from typing import TYPE_CHECKING, Any
 from weakref import WeakKeyDictionary
 
@@ -32,6 +34,8 @@ _PACE_MS = 4
 """A worker spaces the rows that it postpones by this time. However many there are, they then come
 back at a rate that costs little, and a single row comes back at once."""
 _MAX_DELAY_MS = 30_000
+_MAX_HOLD_MS = 250
+_YOUNG_MS = 5_000
 _ALIVE_FOR_MS = 500
 
 #: Tells this process from an earlier one with the same id, as in a restarted container.
@@ -80,33 +84,57 @@ class _Gate:
 
     def __init__(self, manager: BaseManager) -> None:
         self._manager = manager
-        self._next_ms = 0
+        #: when the last postponed row comes back, and when the last held row is let go
+        self._next_ms = self._turn_ms = 0
         #: the process that was last found to have a worker, and until when that is assumed
         self._alive = "", 0
 
     def wrap(self, handler: Callable[[Any], Any]) -> Callable[[Any], Any]:
         def call(job: Any) -> Any:
             # A batch handler gets a list. It is no task, so no map waits for its answers.
-            if job.__class__ is Job and job._row[OPTIONS].map_process is not None:
-                self._check(job)
+            if job.__class__ is Job and job._row[OPTIONS].map_process and not _is_own(job):
+                hold_ms = self._hold_ms(job)
+                if hold_ms is not None:
+                    never_free = threading.Lock()
+                    never_free.acquire()
+                    self._manager.backend.clock.wait(never_free, hold_ms)
+                    raise self._postponement()
             return handler(job)
 
         async def call_async(job: Any) -> Any:
             if job.__class__ is Job and job._row[OPTIONS].map_process and not _is_own(job):
-                await self._manager._call_async(lambda: self._check(job))
+                import asyncio
+
+                hold_ms = await self._manager._call_async(lambda: self._hold_ms(job))
+                if hold_ms is not None:
+                    await asyncio.sleep(hold_ms / 1000)
+                    raise self._postponement()
             return await handler(job)
 
         return call_async if is_function(inspect.iscoroutinefunction, handler) else call
 
-    def _check(self, job: Job) -> None:
-        if _is_own(job):
-            return
+    def _hold_ms(self, job: Job) -> int | None:
+        """How long to keep a foreign row before postponing it; `None` if this worker may run it.
+
+        Young rows are let go at the pace at which they come back. At full speed, an idle worker
+        would postpone a whole window, and the map's workers would have to wait for each row. An old
+        row shows that those workers are busy, so it makes way for other jobs at once."""
         now = self._manager.backend.clock.timeline_ms()
-        if self._is_served(job, now):
-            self._next_ms = min(max(now, self._next_ms) + _PACE_MS, now + _MAX_DELAY_MS)
-            raise ForeignRowError(max(_PACE_MS, self._next_ms - now))
-        if job._options.map_checkpoint is not None:
+        if not self._is_served(job, now):
+            if job._options.map_checkpoint is None:
+                return None
             raise ForeignRowError(PARKED_MS)
+        refused_ms = None if job._extras is None else job._extras.refused_ms
+        if refused_ms is not None and now - refused_ms >= _YOUNG_MS:
+            return 0
+        most_ms = min(_MAX_HOLD_MS, (job._options.timeout_ms or inf) / 4)
+        self._turn_ms = turn_ms = int(min(max(now, self._turn_ms) + _PACE_MS, now + most_ms))
+        return turn_ms - now
+
+    def _postponement(self) -> ForeignRowError:
+        now = self._manager.backend.clock.timeline_ms()
+        self._next_ms = min(max(now, self._next_ms) + _PACE_MS, now + _MAX_DELAY_MS)
+        return ForeignRowError(max(_PACE_MS, self._next_ms - now))
 
     def _is_served(self, job: Job, now: int) -> bool:
         process = job._options.map_process or ""

@@ -120,6 +120,26 @@ def test_only_the_workers_of_the_maps_process_answer(start, workers, call):
     assert answers == ["own"] * 30
 
 
+@pytest.mark.parametrize(("task", "queue"), [("ask", "q"), ("ask_async", "async")])
+def test_an_idle_worker_does_not_postpone_a_window_faster_than_it_comes_back(start, task, queue):
+    start("other", SERVE)
+    code = f"""
+import time
+def refusals():
+    jobs = tasks.manager.get_jobs({queue!r}, limit=200)
+    return [job._extras.refused_ms for job in jobs if job._extras and job._extras.refused_ms]
+with tasks.workers({queue!r}) as workers:
+    def rows():
+        for worker in workers: worker.pause()
+        yield from range(200)
+    threading.Thread(target=list, args=[{task}.map(rows())], daemon=True).start()
+    while len(times := refusals()) < 200: time.sleep(0.2)
+    show([max(times) - min(times)])
+    sys.stdin.read()"""
+    # A slow machine can only make this longer.
+    assert int(start("own", code)[1][0]) >= 200 * 3
+
+
 def test_any_worker_answers_a_map_without_workers_or_inside_a_job(start):
     start("other", SERVE)
     calls = "[*ask.map([1], timeout=60), *ask.map([1], timeout=60, checkpoint='answers.db')]"
