@@ -10,6 +10,8 @@ import ast
 import dataclasses
 import dis
 import inspect
+import linecache
+import os
 import re
 from collections.abc import Callable, Container, Iterator
 from contextlib import suppress
@@ -17,13 +19,14 @@ from datetime import date, time, timedelta
 from decimal import Decimal
 from enum import Enum
 from fractions import Fraction
-from functools import partial
+from functools import lru_cache, partial
 from hashlib import sha256
 from pathlib import PurePath
 from string import Template
 from types import CodeType, FunctionType, MethodType
 from typing import Any
 from uuid import UUID
+from weakref import WeakKeyDictionary
 
 from bunqueue_py._util.serialization.pydantic_models import is_model
 
@@ -35,6 +38,11 @@ _WITH_STABLE_TEXT = (date, time, timedelta, PurePath)
 _READS = ("LOAD_GLOBAL", "LOAD_NAME", "LOAD_FROM_DICT_OR_GLOBALS")
 _ASSIGNS = ("STORE_GLOBAL", "DELETE_GLOBAL")
 _ASSIGNS_IN_CLOSURE = ("STORE_DEREF", "DELETE_DEREF")
+
+#: The first source that was read for each function and class, since the file may be edited later.
+#: A function's is kept with its code, which a notebook's `%autoreload` replaces in place.
+_function_sources: WeakKeyDictionary[FunctionType, tuple[CodeType, str]] = WeakKeyDictionary()
+_class_sources: WeakKeyDictionary[type, str] = WeakKeyDictionary()
 
 
 class Fingerprint:
@@ -50,9 +58,10 @@ class Fingerprint:
         layers = list(_layers(fn))
         functions = [each for each in layers if isinstance(each, FunctionType)]
         self._globals = functions[-1].__globals__ if functions else {}
+        self.function_name = functions[-1].__name__ if functions else FUNCTION
         self._visited: set[int] = set()
-        self._pending: list[FunctionType] = []
-        #: the names of the globals, and the ids of the cells, that the code assigns
+        self._pending: list[FunctionType | type] = []
+        #: What the code assigns: the names of globals, the ids of cells, and `.name` for attributes
         self._assigned: set[str | int] = set()
         self._constants: list[tuple[str, str | int, str]] = []
         self.names: set[str] = set()
@@ -65,17 +74,32 @@ class Fingerprint:
             by_name.setdefault(name, set()).add(text)
         self.digests = {name: _digest(repr(sorted(each))) for name, each in by_name.items()}
 
-    def _helpers_of(self, fn: FunctionType) -> Iterator[tuple[str, str]]:
-        """Yields the name and source of each helper that `fn` uses, and notes its constants."""
-        for name, key, value in self._variables_of(fn):
+    def _helpers_of(self, user: FunctionType | type) -> Iterator[tuple[str, str]]:
+        """Yields the name and source of each helper that `user` uses, and notes its constants."""
+        used = self._attributes_of(user) if isinstance(user, type) else self._variables_of(user)
+        for name, key, value in used:
             variable = name.rpartition(".")[2]
             self.names.add(variable)
             if variable in self._ignored or variable.startswith("__"):
                 continue
             if (source := self._source_of(value)) is not None:
                 yield name, source
-            elif (text := _constant_text(value)) is not None:
+                continue
+            if (text := _constant_text(value)) is not None:
                 self._constants.append((name, key, text))
+            # These go by their own names, since the variable may be `None` in another run.
+            for helper in _code_behind(value):
+                if helper.__name__ not in self._ignored and (source := self._source_of(helper)):
+                    self.names.add(helper.__name__)
+                    yield helper.__name__, source
+
+    def _attributes_of(self, cls: type) -> Iterator[tuple[str, str | int, Any]]:
+        """Yields the globals that the class's body reads, and the class's constants."""
+        for name in _names_in_body(cls) & self._globals.keys():
+            yield name, name, self._globals[name]
+        for name, value in vars(cls).copy().items():
+            if not name.endswith("_") and _constant_text(value) is not None:
+                yield f"{cls.__name__}.{name}", f".{name}", value
 
     def _variables_of(self, fn: FunctionType) -> Iterator[tuple[str, str | int, Any]]:
         cells = dict(zip(fn.__code__.co_freevars, fn.__closure__ or (), strict=True))
@@ -84,6 +108,8 @@ class Fingerprint:
                 yield step.argval, step.argval, fn.__globals__[step.argval]
             elif step.opname in _ASSIGNS:
                 self._assigned.add(step.argval)
+            elif step.opname == "STORE_ATTR":
+                self._assigned.add(f".{step.argval}")
             elif step.opname in _ASSIGNS_IN_CLOSURE and step.argval in cells:
                 self._assigned.add(id(cells[step.argval]))
         for name, cell in cells.items():
@@ -123,15 +149,39 @@ class Fingerprint:
             # A dataclass generates methods, whose code differs between versions of Python.
             if layer.__code__.co_filename != "<string>"
         ]
+        self._visit(cls)
         for method in methods:
             self._visit(method)
-        # A class in a notebook has no source, but its methods have.
-        return _parsed_source(cls) or "\n".join(map(_function_source, methods))
+        # A class in a notebook has no source, and only a method can be compared with its file.
+        return "\n".join([_class_text(cls), *map(_function_source, methods)])
 
-    def _visit(self, fn: FunctionType) -> None:
-        if id(fn) not in self._visited:
-            self._visited.add(id(fn))
-            self._pending.append(fn)
+    def _visit(self, helper: FunctionType | type) -> None:
+        if id(helper) not in self._visited:
+            self._visited.add(id(helper))
+            self._pending.append(helper)
+
+
+def _code_behind(value: Any) -> list[FunctionType | type]:
+    """Returns the class of an object, and the functions and classes in a tuple."""
+    parts = value if issubclass(type(value), tuple) else ()
+    return [type(value), *(each for each in parts if issubclass(type(each), FunctionType | type))]
+
+
+def _names_in_body(cls: type) -> set[str]:
+    """The names that the class's fields and constants read. Those of its methods may be local."""
+    try:
+        nodes = ast.parse(_class_text(cls)).body
+    except SyntaxError:
+        return set()
+    fields = [
+        statement
+        for node in nodes
+        if isinstance(node, ast.ClassDef)
+        for statement in node.body
+        if isinstance(statement, ast.Assign | ast.AnnAssign)
+    ]
+    names = [node for field in fields for node in ast.walk(field) if isinstance(node, ast.Name)]
+    return {name.id for name in names if isinstance(name.ctx, ast.Load)}
 
 
 def _layers(value: Any) -> Iterator[Any]:
@@ -147,18 +197,61 @@ def _layers(value: Any) -> Iterator[Any]:
             return
 
 
-def _instructions(code: CodeType) -> Iterator[dis.Instruction]:
-    yield from dis.get_instructions(code)
+def _with_nested(code: CodeType) -> Iterator[CodeType]:
+    yield code
     for constant in code.co_consts:
         if isinstance(constant, CodeType):
-            yield from _instructions(constant)
+            yield from _with_nested(constant)
+
+
+def _instructions(code: CodeType) -> Iterator[dis.Instruction]:
+    for each in _with_nested(code):
+        yield from dis.get_instructions(each)
+
+
+def _bytecode(code: CodeType) -> str:
+    return " ".join(f"{step.opname} {_constant_text(step.argval)}" for step in _instructions(code))
+
+
+def _class_text(cls: type) -> str:
+    if cls not in _class_sources:
+        _class_sources[cls] = _parsed_source(cls) or ""
+    return _class_sources[cls]
 
 
 def _function_source(fn: FunctionType) -> str:
-    """Without a file, as in `python -c`, the bytecode stands in for the source."""
-    return _parsed_source(fn.__code__) or " ".join(
-        f"{step.opname} {_constant_text(step.argval)}" for step in _instructions(fn.__code__)
-    )
+    """The bytecode stands in for the source if there is no file, as in `python -c`, or if the
+    function in the file is no longer the one that runs."""
+    code, source = _function_sources.get(fn, (None, ""))
+    if code is not fn.__code__:
+        in_file = _as_in_file(fn.__code__)
+        source = (in_file and _parsed_source(in_file)) or _bytecode(fn.__code__)
+        _function_sources[fn] = fn.__code__, source
+    return source
+
+
+def _as_in_file(code: CodeType) -> CodeType | None:
+    """Returns the same code at its present lines, or `None` if an edit has changed it."""
+    path = code.co_filename
+    if not os.path.isfile(path):
+        return code  # Nobody can edit a notebook's cell that has run.
+    linecache.checkcache(path)
+    namesakes = [
+        each
+        for each in _compiled(path, "".join(linecache.getlines(path)))
+        if each.co_name == code.co_name
+    ]
+    namesakes.sort(key=lambda each: abs(each.co_firstlineno - code.co_firstlineno))
+    running = _bytecode(code)
+    return next((each for each in namesakes if _bytecode(each) == running), None)
+
+
+@lru_cache(maxsize=1)
+def _compiled(path: str, text: str) -> list[CodeType]:
+    try:
+        return list(_with_nested(compile(text, path, "exec", dont_inherit=True)))
+    except (SyntaxError, ValueError):
+        return []
 
 
 def _parsed_source(definition: CodeType | type) -> str | None:

@@ -1,9 +1,11 @@
 """A checkpoint answers only for the code that has made its results."""
 
-import runpy
 import sqlite3
+import sys
 from contextlib import closing
+from importlib.util import module_from_spec, spec_from_file_location
 from itertools import count
+from pathlib import Path
 
 import pytest
 
@@ -13,7 +15,7 @@ from tests.support.waiting import TIMEOUT
 pytestmark = pytest.mark.threads
 
 SCRIPT = """
-import functools, re
+import functools, os, re
 from dataclasses import dataclass
 
 PROMPT = "summarize-this"
@@ -44,10 +46,34 @@ def scaled(factor):
 
 double = scaled(2)
 
+STYLE = "terse"
+
+class Part:
+    size: int
+
+class Settings:
+    parts: list[Part]
+    system = "be " + STYLE
+    region = os.environ.get("REGION_OF_TEST", "north")
+    uses = 0
+
+class Bot:
+    def answer(self):
+        Settings.uses += 1
+        return "yes"
+
+bot = Bot()
+
+def clean(text):
+    return text.strip()
+
+STAGES = (clean,)
+
 def ask(row, tone="dry"):
     global calls
     calls += 1  # a comment
     paid.append(row)
+    STAGES[0](bot.answer())
     used = [prompt_for(row), WORDS, PATTERN, Model, MODEL, double(row), OPTIONS, client, RUN_ID]
     return f"{row} {tone} {len(used)}"
 """
@@ -64,7 +90,7 @@ def paid():
 
 
 @pytest.fixture
-def load(manager, tmp_path, paid):
+def load(manager, tmp_path, paid, monkeypatch):
     """Returns the tasks and the task of the script, after an edit."""
     numbers = count()
 
@@ -72,8 +98,13 @@ def load(manager, tmp_path, paid):
         assert old in SCRIPT
         script = tmp_path / f"batch{next(numbers)}.py"
         script.write_text(SCRIPT.replace(old, new))
+        spec = spec_from_file_location("edited_batch", script)
+        module = module_from_spec(spec)
+        module.paid = paid
+        monkeypatch.setitem(sys.modules, spec.name, module)
+        spec.loader.exec_module(module)
         tasks = Tasks(manager, attempts=1)
-        return tasks, tasks.task(runpy.run_path(str(script), {"paid": paid})["ask"])
+        return tasks, tasks.task(module.ask)
 
     return load
 
@@ -102,6 +133,10 @@ def run(load, file):
         ('"small"', '"large"', "MODEL"),
         ("scaled(2)", "scaled(3)", "<lambda>.factor"),
         ('"dry"', '"warm"', "ask.tone, the function"),
+        ('"yes"', '"no"', "Bot"),
+        ("strip", "lstrip", "clean"),
+        ("size: int", "size: str", "Part"),
+        ("terse", "kind", "STYLE, Settings.system"),
     ],
 )
 def test_an_edit_raises_and_is_named(run, paid, old, new, name):
@@ -121,6 +156,7 @@ def test_an_edit_raises_and_is_named(run, paid, old, new, name):
         ('"seed": 1', '"seed": 2'),
         ("client = object()", "client = None"),
         ('"a", "b"', '"b", "a"'),
+        ("bot = Bot()", "bot = Bot(); bot.answer()"),
     ],
     ids=lambda edit: edit[0],
 )
@@ -183,3 +219,66 @@ def test_a_map_raises_if_another_one_gives_the_file_other_code(load, run, file):
         list(load("summarize", "translate")[1].map([], checkpoint=file, version="2"))
         with pytest.raises(ValidationError, match="another map has opened"):
             list(results)
+
+
+@pytest.mark.engine_independent
+def test_a_default_counts_even_if_it_is_mutable(run, paid):
+    def with_seed(seed):
+        return 'def ask(row, tone="dry"', f'TONE = {{"seed": {seed}}}\ndef ask(row, tone=TONE'
+
+    first = run(1, *with_seed(1))
+    assert run(1, *with_seed(1)) == first
+    with pytest.raises(ValidationError, match=r"What has changed: ask\.tone\."):
+        run(1, *with_seed(2))
+    assert run(1, *with_seed(2), ignore_changes=["tone"]) == first
+    assert paid == [0]
+
+
+@pytest.mark.engine_independent
+def test_a_file_without_a_fingerprint_refuses_other_defaults_despite_a_version(run, file, paid):
+    run(1)
+    with closing(sqlite3.connect(file)) as connection:
+        connection.execute("DROP TABLE code")
+    more = '"dry"', '"dry", more=1'
+    with pytest.raises(ValidationError, match="once with the earlier defaults"):
+        run(2, *more, version="2")
+    run(1)
+    run(2, *more, version="2")
+    assert paid == [0, 1]
+
+
+@pytest.mark.engine_independent
+def test_the_value_of_a_constant_in_a_class_counts(run, monkeypatch):
+    run(1)
+    monkeypatch.setenv("REGION_OF_TEST", "south")
+    with pytest.raises(ValidationError, match=r"What has changed: Settings\.region\."):
+        run(1)
+    run(1, ignore_changes=["region"])
+
+
+def edit_while_running(task, old, new):
+    script = Path(task.fn.__code__.co_filename)
+    script.write_text(script.read_text().replace(old, new))
+
+
+@pytest.mark.engine_independent
+@pytest.mark.parametrize("edit", [("{len(used)}", "{len(used)}!"), ('"yes"', '"never"')])
+def test_the_code_that_runs_counts_rather_than_its_edited_file(load, run, file, edit):
+    tasks, ask = load()
+    edit_while_running(ask, *edit)
+    with tasks.workers():
+        list(ask.map([0], checkpoint=file, timeout=TIMEOUT))
+    with pytest.raises(ValidationError, match="other code"):
+        run(2, *edit)
+
+
+@pytest.mark.engine_independent
+def test_an_edit_of_the_file_does_not_stop_a_running_script(load, run, file, paid):
+    run(1)
+    tasks, ask = load()
+    edits = [("import functools", "\n" * 9 + "import functools"), ("used)}", "used)}!"), (":", "")]
+    with tasks.workers():
+        for edit in edits:
+            edit_while_running(ask, *edit)
+            list(ask.map(range(2), checkpoint=file, timeout=TIMEOUT))
+    assert paid == [0, 1]
