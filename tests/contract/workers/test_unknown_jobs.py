@@ -2,7 +2,7 @@
 
 import pytest
 
-from bunqueue_py import Queue, Worker
+from bunqueue_py import JobSpec, Queue, Worker
 from bunqueue_py.testing import Harness
 
 OLD = {"old": lambda job: None}
@@ -55,6 +55,35 @@ def test_an_attempt_restarts_the_five_minutes(h):
     assert state_of(h, job) == ("delayed", 1)
 
 
+@pytest.mark.parametrize("group", [None, "shop"])
+def test_a_refused_job_does_not_count_against_a_rate_limit(h, group):
+    queue = h.queue("q")
+    (queue.limits if group is None else queue.groups[group]).set_rate_limit(4, 3_600)
+    names = ["old", "new", "old", "new", "new", "old", "old", "old"]
+    jobs = queue.add_bulk([JobSpec(name, group=group) for name in names])
+    old_worker(h)
+    h.advance(seconds=10)
+    completed = [job for job in jobs if job.refresh().state == "completed"]
+    assert completed == [job for job in jobs if job.name == "old"][:4]
+
+
+def test_a_refused_start_leaves_the_later_starts_their_times(h):
+    queue = h.queue("q")
+    queue.limits.set_rate_limit(3, 100)
+    queue.add_bulk([("n", None)] * 6)
+    refused = h.manager.pull("q", lock_duration=3_600)
+    h.advance(seconds=10)
+    assert h.manager.pull("q")
+    assert h.manager.pull("q")
+    h.manager.backend.refuse_job(refused.id, refused.token, 3_600_000)
+    h.advance(seconds=10)
+    assert h.manager.pull("q")
+    h.advance(seconds=85)
+    assert h.manager.pull("q") is None
+    h.advance(seconds=10)
+    assert len(h.manager.pull_batch("q", 3)) == 2
+
+
 def test_a_refused_job_has_not_started_and_so_still_expires(h):
     job = h.queue("q").add("new", ttl=20)
     old_worker(h)
@@ -90,5 +119,5 @@ def test_the_first_refusal_is_stored(path):
         h.crash_and_restart()
         h.advance(seconds=300)
         old_worker(h)
-        h.advance(seconds=1)
+        h.advance(seconds=1, raise_errors=False)
         assert state_of(h, job) == ("failed", 1)

@@ -127,6 +127,24 @@ begin
   insert into lane_start select queue, name, _now(), starts - (counts->name)::int + 1, starts from counted;
 end $$;
 
+-- Takes back a start that the lane's rate limit has counted. The caller must hold `_lock_lanes`.
+create or replace function _forget_start(queue_name text, lane_name text, started bigint) returns void language plpgsql as $$
+declare
+  own bigint := (
+    select last from lane_start where queue = queue_name and lane = lane_name and at_ms >= started
+    order by at_ms, first limit 1);
+begin
+  if own is not null then
+    -- The later starts get new numbers. The sort ends all deletions before the first insertion.
+    with later as (
+      delete from lane_start where queue = queue_name and lane = lane_name and at_ms >= started returning *)
+    insert into lane_start select queue, lane, at_ms, first - (first > own)::int, last - 1 from later
+    where first <> own or last <> own order by first;
+    update lane set starts = starts - 1 where queue = queue_name and name = lane_name;
+    perform _note('ready', queue_name);
+  end if;
+end $$;
+
 -- Puts each of these groups into the round-robin if the group may start a job, and takes it out
 -- otherwise. Groups that join the round-robin, or that were just `served`, go to its end in the
 -- given order.
