@@ -164,7 +164,7 @@ class JobCalls(Operations):
         # The archived jobs have finished before all others.
         first = self._clean_archive(queue, until_ms, limit) if state == "completed" else []
         if requeued:
-            old = [job.id for job in self.get_many(requeued) if _was_ready_by(job, until_ms)]
+            old = self._old_among(requeued, scope, limit)
             any_age = scope._replace(until_ms=None)
             first = _in_pages(
                 old, lambda page: self.remove_jobs(page, any_age, quietly=True), limit
@@ -172,6 +172,18 @@ class JobCalls(Operations):
         limit -= len(first)
         ids = self._first_ids(scope, Order.OLDEST, limit, until_ms)
         return self._remove_all(ids, scope, "cleaned", limit, first)
+
+    def _old_among(self, requeued: Sequence[str], scope: Scope, limit: int) -> list[str]:
+        """Returns the requeued jobs that are among the `limit` oldest of the scope."""
+        assert scope.until_ms is not None
+        since_ms = {job.id: _ready_since_ms(job) for job in self.get_many(requeued)}
+        old = sorted((ms, job_id) for job_id, ms in since_ms.items() if ms <= scope.until_ms)
+        others = self._select_ids(scope, ALL_JOBS, Order.OLDEST, limit).ids
+        # Only the newest of the others compete with them for the last places.
+        safe = max(0, limit - len(old))
+        rivals = [(job._entered_ms, job.id) for job in self.get_many(others[safe:])]
+        places = limit - min(safe, len(others))
+        return [job_id for _, job_id in sorted(old + rivals)[:places] if job_id in since_ms]
 
     def _clean_archive(self, queue: str, until_ms: int, limit: int, /) -> list[str]:
         """Deletes up to `limit` completed jobs that `select` does not list, and returns their
@@ -288,10 +300,12 @@ class JobCalls(Operations):
             yield from (job_id for job_id in others if job_id not in tried)
 
 
-def _was_ready_by(job: Job, until_ms: int) -> bool:
-    """False for a job with dependencies, which does not record when they have finished."""
+def _ready_since_ms(job: Job) -> int:
+    """`NO_LIMIT` for a job that has run or has dependencies: it may have become ready just now."""
     links = None if job._extras is None else job._extras.links
-    return max(job._created_ms, job._run_at_ms) <= until_ms and not (links and links.edges)
+    if job._started_ms is not None or (links and links.edges):
+        return NO_LIMIT
+    return max(job._created_ms, job._run_at_ms)
 
 
 def _in_pages(

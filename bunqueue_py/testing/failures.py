@@ -3,16 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import suppress
 from enum import Enum
 from traceback import extract_tb
 from typing import TYPE_CHECKING, Any
 
-from bunqueue_py.errors import JobFailedError, StepFailedError
+from bunqueue_py.errors import JobFailedError, JobNotFoundError, StepFailedError
 from bunqueue_py.job import Job
 from bunqueue_py.model.failure import describe
-from bunqueue_py.model.links import FAIL, SKIPPED, WAIT, LinksRow, policy_of, status_of
+from bunqueue_py.model.links import FAIL, WAIT, LinksRow, policy_of
 from bunqueue_py.testing.event_loops import BlockedLoopError
-from bunqueue_py.types import FailureReason
+from bunqueue_py.types import FailureReason, JobState
 
 if TYPE_CHECKING:
     from bunqueue_py.testing.simulation import Simulation
@@ -41,6 +42,8 @@ class Failures:
         self._injected: set[str] = set()
         #: by job, to read its edges only once if many of its dependencies fail
         self._known_edges: dict[str, dict[str, int]] = {}
+        #: the jobs that an ignored failure fails in turn, until their events are checked
+        self._ignored_in_turn: set[str] = set()
         #: ends the test, whichever call is running
         self._interrupt: BaseException | None = None
         self._failed_assert: BaseException | None = None
@@ -64,9 +67,17 @@ class Failures:
                 self._failed_assert = _first(self._failed_assert, leaf)
 
     def _passes_on_injected(self, job: Job, error: BaseException) -> bool:
-        if issubclass(type(error), StepFailedError):
-            return not self._injected.isdisjoint(_edges(self._links_of(job.id)))
+        """Whether the error only reports that another job has failed by an injected error."""
+        if isinstance(error, StepFailedError):
+            return self._children_of_steps(job.id).get(error.name) in self._injected
         return isinstance(error, JobFailedError) and error.job_id in self._injected
+
+    def _children_of_steps(self, job_id: str) -> dict[str, str]:
+        """Returns the id of each child that the job has started, by the name of its step."""
+        with suppress(JobNotFoundError):
+            steps = self._simulation.manager.job_steps(job_id)
+            return {step.name: step.value for step in steps if step.kind == "start"}
+        return {}
 
     def listener_raised(self, error: BaseException) -> None:
         if any(map(_ends_test, _leaves(error))):
@@ -90,9 +101,11 @@ class Failures:
             # An add may also run the retry of an unrelated job.
             if details["attempt"] == 1:
                 raise self._cause(job_id, details, "")
-        elif details["terminal"] and not self._is_expected(job_id, details):
-            has_exception = self._exception_of(job_id, details) is not None
-            if has_exception or raising is Raising.PERMANENT:
+        elif details["terminal"] and not self._is_injected(job_id, details):
+            is_wanted = (
+                raising is Raising.PERMANENT or self._exception_of(job_id, details) is not None
+            )
+            if is_wanted and not self._is_ignored(job_id):
                 raise self._cause(job_id, details, _ADVICE)
 
     def _exception_of(self, job_id: str, details: dict[str, Any]) -> BaseException | None:
@@ -101,19 +114,25 @@ class Failures:
         is_same = error is not None and describe(error)[0] == str(details["error"])
         return error if is_same else None
 
-    def _is_expected(self, job_id: str, details: dict[str, Any]) -> bool:
-        """Whether the test has injected the failure, or the job's flow does without the job."""
+    def _is_injected(self, job_id: str, details: dict[str, Any]) -> bool:
+        """Whether the test has injected this permanent failure, or one that has caused it."""
         if details["reason"] == FailureReason.DEPENDENCY_FAILED:
-            if not self._injected.isdisjoint(_edges(self._links_of(job_id))):
-                self._injected.add(job_id)
-                return True
-        elif job_id in self._injected and self._exception_of(job_id, details) is not None:
-            return True
-        return self._is_ignored(job_id)
+            suspects = self._injected.intersection(_edges(self._links_of(job_id)))
+            states = map(self._simulation.engine.get_state, suspects)
+            is_injected = any(state in (JobState.FAILED, JobState.UNKNOWN) for state in states)
+        else:
+            is_injected = (
+                job_id in self._injected and self._exception_of(job_id, details) is not None
+            )
+        (self._injected.add if is_injected else self._injected.discard)(job_id)
+        return is_injected
 
     def _is_ignored(self, job_id: str) -> bool:
         """Whether each way from the job to the end of its flow has a job that goes on after the
         failure."""
+        if job_id in self._ignored_in_turn:
+            self._ignored_in_turn.remove(job_id)
+            return True
         above = self._simulation.engine.dependents_above(job_id)
         failing = [job_id]
         seen = {job_id}
@@ -124,28 +143,23 @@ class Failures:
             others = {other for other, policy in policies.items() if policy == FAIL} - seen
             seen |= others
             failing += others
+        self._ignored_in_turn.update(failing[1:])
         return True
 
-    def _policies(self, job_id: str, dependents: list[str]) -> dict[str, int | None]:
-        """Maps each job that needs this one to its policy. `None` stands for a parent whose step
-        gets the failure as an exception."""
+    def _policies(self, job_id: str, dependents: list[str]) -> dict[str, int]:
+        """Maps each job that needs this one to what it does if this one fails."""
         own = self._links_of(job_id)
         # A parent that has completed is not among the dependents.
-        policies: dict[str, int | None] = {}
-        if own is not None and own.parent_id is not None:
-            policies[own.parent_id] = own.on_failure
+        policies = {} if own is None or own.parent_id is None else {own.parent_id: own.on_failure}
         for other in dependents:
             if job_id not in self._known_edges.get(other, ()):
                 self._known_edges[other] = _edges(self._links_of(other))
             if job_id in self._known_edges[other]:
-                policy = policy_of(self._known_edges[other][job_id])
-                is_of_step = policy in (FAIL, WAIT) and self._is_step_of(other, job_id)
-                policies[other] = None if is_of_step else policy
+                policies[other] = policy_of(self._known_edges[other][job_id])
+        # Only the engine ignores the failure of a step's child, and not the application.
+        if own and own.parent_id and job_id in self._children_of_steps(own.parent_id).values():
+            policies[own.parent_id] = FAIL
         return policies
-
-    def _is_step_of(self, parent_id: str, child_id: str) -> bool:
-        code = _edges(self._links_of(parent_id)).get(child_id, 0)
-        return status_of(code) == SKIPPED and bool(self._simulation.engine.read_steps(parent_id))
 
     def _links_of(self, job_id: str) -> LinksRow | None:
         job = self._simulation.engine.get_job(job_id) or self._simulation.jobs.get(job_id)

@@ -5,7 +5,14 @@ from datetime import datetime, timedelta, timezone
 
 import pytest
 
-from bunqueue_py import DelayJob, JobFailedError, ManagerConfig, PickleSerializer, Tasks
+from bunqueue_py import (
+    DelayJob,
+    JobFailedError,
+    ManagerConfig,
+    PickleSerializer,
+    Tasks,
+    ValidationError,
+)
 from bunqueue_py.testing import Harness
 
 PICKLE = ManagerConfig(serializer=PickleSerializer(allow_unsafe=True))
@@ -53,6 +60,11 @@ def test_an_add_raises_a_timeout_that_leaves_attempts(tasks):
         with pytest.raises(JobFailedError, match="longer than its timeout") as caught:
             slow.delay()
         assert caught.value.reason == "timeout"
+
+
+def test_raise_errors_needs_immediate():
+    with pytest.raises(ValidationError, match="needs immediate=True"):
+        Harness(raise_errors=True)
 
 
 @pytest.mark.parametrize(("way", "lines"), [("fixed", 1), ("creeping", 1), ("virtual", 0)])

@@ -73,6 +73,17 @@ def test_a_lambda_as_a_backoff_is_refused_in_place_of_a_file(h, path, has_crashe
     assert not path.exists()
 
 
+def wait_a_second(attempt, error):
+    return 1
+
+
+def test_a_backoff_whose_name_the_test_has_patched_is_not_refused(h, path):
+    tasks = Tasks(path)
+    task = tasks.task(backoff=Backoff.custom(wait_a_second))(work)
+    with tasks.on(h.manager), patch(f"{__name__}.wait_a_second"):
+        assert task.delay().state == "waiting"
+
+
 def test_a_lambda_as_a_backoff_is_accepted_in_place_of_memory():
     with QueueManager() as real, Harness() as h:
         tasks = Tasks(real)

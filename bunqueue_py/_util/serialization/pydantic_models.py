@@ -63,6 +63,9 @@ def dump(model: Any) -> tuple[str, Unset] | None:
 def _zones_in(value: Any, path: str = "") -> Iterator[tuple[str, str]]:
     if isinstance(value, datetime) and (name := zone_key(value)):
         yield path, name
+    for place, key in enumerate(value if isinstance(value, dict) else ()):
+        if isinstance(key, datetime):
+            yield from _zones_in(key, f"{path}{{{place}}}")
     for key, part in parts_of(value).items():
         yield from _zones_in(part, path + _path_of((key,)))
 
@@ -71,6 +74,11 @@ def _with_zones(value: Any, zones: dict[str, str], path: str = "") -> Any:
     """Gives the datetimes in a newly loaded value their zones, in place where that is possible."""
     if isinstance(value, datetime) and value.tzinfo and path in zones:
         return value.astimezone(find_zone(zones[path]))
+    if isinstance(value, dict) and any(isinstance(key, datetime) for key in value):
+        keys = [_with_zones(key, zones, f"{path}{{{place}}}") for place, key in enumerate(value)]
+        items = list(zip(keys, value.values(), strict=True))
+        value.clear()
+        value.update(items)
     for key, old in list(parts_of(value).items()):
         new = _with_zones(old, zones, path + _path_of((key,)))
         if new is old:

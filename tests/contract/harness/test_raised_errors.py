@@ -13,8 +13,8 @@ from bunqueue_py import (
     FlowProducer,
     JobFailedError,
     QueueEvents,
-    StepFailedError,
     Tasks,
+    UnrecoverableError,
     steps,
 )
 from bunqueue_py.testing import Harness, hang
@@ -130,8 +130,8 @@ def test_a_failure_is_raised_if_only_one_of_two_dependents_ignores_it(h, other_p
         h.run_until_idle()
 
 
-@pytest.mark.parametrize("is_handled", [True, False])
-def test_the_parent_decides_on_the_failure_of_a_steps_child(h, is_handled):
+@pytest.mark.parametrize("is_read", [True, False])
+def test_the_error_of_a_steps_child_is_raised_unless_it_was_injected(h, is_read):
     tasks = Tasks(h.manager, attempts=1)
 
     @tasks.task
@@ -140,25 +140,48 @@ def test_the_parent_decides_on_the_failure_of_a_steps_child(h, is_handled):
 
     @tasks.task
     def order():
-        try:
-            return steps.start("charge", charge.result_of()).result()
-        except StepFailedError:
-            if not is_handled:
-                raise
-            return "refunded"
+        child = steps.start("charge", charge.node())
+        return child.result() if is_read else None
 
     with tasks.workers():
+        h.fail_next(charge, KeyError)
         job = order.delay()
-        if is_handled:
+        h.drain()
+        assert job.refresh().state == ("failed" if is_read else "completed")
+        order.delay()
+        with pytest.raises(ConnectionError):
             h.drain()
-            assert job.result() == "refunded"
-        else:
-            with pytest.raises(StepFailedError, match="the bank is down"):
-                h.drain()
-            h.fail_next(charge, ConnectionError)
-            job = order.delay()
+
+
+def test_an_injected_error_of_one_child_does_not_hide_the_failure_of_another_step(h):
+    tasks = Tasks(h.manager, attempts=2, backoff=0)
+
+    @tasks.task
+    def charge():
+        pass
+
+    @tasks.task
+    def order():
+        steps.start("charge", charge.node()).result()
+        steps.run("ship", Mock(side_effect=UnrecoverableError("no address")))
+
+    with tasks.workers():
+        h.fail_next(charge, ConnectionError)
+        order.delay()
+        with pytest.raises(UnrecoverableError, match="no address"):
             h.drain()
-            h.assert_failed(job)
+
+
+def test_a_failure_that_runs_down_a_chain_is_looked_up_once(h, monkeypatch):
+    h.worker("q", {"head": refuse, "*": lambda job: None})
+    last = h.queue("q").add("head", attempts=1)
+    for _ in range(20):
+        last = h.queue("q").add("link", depends_on=[last])
+    h.queue("q").add("report", depends_on=[last], on_dependency_failure="ignore")
+    engine = h._simulation.engine
+    monkeypatch.setattr(engine, "dependents_above", Mock(wraps=engine.dependents_above))
+    h.drain()
+    assert engine.dependents_above.call_count == 1
 
 
 @pytest.mark.parametrize("place", ["handler", "hook", "batch"])

@@ -243,6 +243,18 @@ class Visits(BaseModel):
 
 
 @pytest.mark.engine_independent
+def test_a_zone_survives_in_the_keys_of_a_models_dict(manager):
+    pydantic = pytest.importorskip("pydantic")
+    at = datetime(2030, 3, 30, 9, tzinfo=ZoneInfo("Europe/Rome"))
+
+    class Prices(pydantic.BaseModel):
+        by_hour: dict[datetime, float]
+
+    manager.backend.serializer.register(Prices)
+    [key] = manager.push("q", Prices(by_hour={at: 1.5})).refresh().data.by_hour
+    assert (key, key.tzinfo) == (at, at.tzinfo)
+
+
 def test_a_zone_survives_beside_a_value_that_only_pydantic_can_store(manager):
     at = datetime(2030, 10, 27, 2, 30, fold=1, tzinfo=ZoneInfo("Europe/Rome"))
 

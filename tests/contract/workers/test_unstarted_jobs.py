@@ -157,6 +157,31 @@ def test_clean_judges_a_prefetched_job_by_the_time_that_it_has_waited(h):
     assert ran == ["old", "new", "new"]
 
 
+def test_clean_deletes_older_jobs_before_the_prefetched_ones_that_have_overtaken_them(h):
+    queue = h.queue("q")
+    jobs = []
+    for _ in range(6):
+        jobs.append(queue.add("n", lifo=True))
+        h.advance(seconds=10)
+
+    def handle(job):
+        if job == jobs[5]:
+            assert set(queue.clean(5, state="waiting", limit=4)) == {each.id for each in jobs[:4]}
+
+    h.worker("q", handle, prefetch=3)
+    assert h.run_until_idle().completed == [jobs[5], jobs[4]]
+
+
+def test_clean_keeps_a_prefetched_job_that_has_just_been_released(h):
+    queue = h.queue("q")
+    jobs = queue.add_bulk([("n", n) for n in range(3)])
+    h.advance(minutes=10)
+    for job in h.manager.pull_batch("q", 3):
+        h.manager.release(job)
+    h.worker("q", lambda job: queue.clean(300, state="waiting"), prefetch=JOBS)
+    assert h.run_until_idle().completed == jobs
+
+
 def test_cleaning_finished_jobs_leaves_the_prefetched_jobs_alone(h):
     queue = h.queue("q")
     queue.add_bulk([("n", n) for n in range(JOBS)])
