@@ -375,3 +375,15 @@ def test_a_manager_in_memory_says_how_many_events_it_loses_at_its_close(
     assert "undelivered events of webhooks, which are lost since they were only in memory: 3" in (
         caplog.text
     )
+
+
+@pytest.mark.not_on("file shared postgres", reason="only memory loses them")
+@pytest.mark.parametrize("answer, tries", [(503, 5), ((429, "60"), 1)])
+def test_a_pause_does_not_make_a_manager_in_memory_lose_untried_events(
+    manager, hook, receiver, answer, tries
+):
+    receiver.answers(answer)
+    job_ids = push(manager, 5)
+    manager.run_pending()
+    manager.close()
+    assert receiver.job_ids() == job_ids[:tries]

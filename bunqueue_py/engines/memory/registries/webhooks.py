@@ -200,11 +200,14 @@ class WebhookRegistry:
             self._shard.dirty.delete(record.id, size, -1)
         del self.records[record.id]
 
-    def claim(self, per_webhook: int, now: int) -> JobRecord | int | None:
-        """See `Deliveries.claim`. The start is not saved, so after a kill the job is pending."""
+    def claim(self, per_webhook: int, now: int, *, is_last_chance: bool) -> JobRecord | int | None:
+        """See `Deliveries.claim`. The start is not saved, so after a kill the job is pending. With
+        `is_last_chance`, no back-off holds back an untried delivery."""
         times_ms = []
         for name, entry in list(self._turns.items()):
-            due_ms = self._due_ms(entry, per_webhook, now) if name in self.entries else None
+            backs_off = not (is_last_chance and len(entry.queue.ready))
+            exists = name in self.entries
+            due_ms = self._due_ms(entry, per_webhook, now, backs_off) if exists else None
             if due_ms is None:
                 del self._turns[name]
             elif due_ms > now:
@@ -214,7 +217,7 @@ class WebhookRegistry:
                 return self._start(entry.queue, now)
         return min(times_ms, default=None)
 
-    def _due_ms(self, entry: Entry, per_webhook: int, now: int) -> int | None:
+    def _due_ms(self, entry: Entry, per_webhook: int, now: int, backs_off: bool) -> int | None:
         """Returns when the webhook can start a request, or `None` if it has nothing to send.
         First requeues its deliveries whose leases have expired."""
         hook, queue = entry
@@ -229,8 +232,9 @@ class WebhookRegistry:
                 record.requeue(now, now, "released")
                 self._place(entry, record)
         next_ms = now if len(queue.ready) else queue.delayed.next_ms()
-        if next_ms is not None and len(queue.active) < (1 if hook.in_a_row else per_webhook):
-            return max(next_ms, hook.paused_until_ms, hook.asked_until_ms)
+        most = 1 if hook.in_a_row and backs_off else per_webhook
+        if next_ms is not None and len(queue.active) < most:
+            return max(next_ms, hook.paused_until_ms if backs_off else 0, hook.asked_until_ms)
         return min(times_ms, default=None)
 
     def _start(self, queue: QueueState, now: int) -> JobRecord:
