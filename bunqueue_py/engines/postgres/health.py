@@ -9,6 +9,7 @@ from bunqueue_py._util.durations import ms_to_datetime
 from bunqueue_py.engines.postgres.database import Outage, call_timeout
 from bunqueue_py.engines.postgres.metrics import infos_from
 from bunqueue_py.engines.postgres.ops.schedules import read_schedules, schedule_histories
+from bunqueue_py.engines.postgres.replies import WorkerRow
 from bunqueue_py.engines.postgres.webhooks import read_troubled_hooks
 from bunqueue_py.engines.rules.blocked_schedules import SEVERAL_RUNS, Blockage, blockage_of
 from bunqueue_py.engines.rules.health import (
@@ -127,11 +128,7 @@ def read_health(engine: PostgresEngine, behind_ms: int) -> Reading:
         overdue=overdue_runs(context, context.now(), lambda run: run.token in engine.runs),
         behind_ms=behind_ms,
         queues=[_load_of(row) for row in queues if row["ready"] or row["delayed"]],
-        slots=[
-            WorkerSlots(w["id"], w["name"], w["queue"], w["concurrency"], w["busy"], w["opens_ms"])
-            for w in workers
-            if not w["stale"]
-        ],
+        slots=[_slots_of(worker) for worker in workers if not worker["stale"]],
         blockages=blockages,
         others=[
             *failing,
@@ -140,6 +137,12 @@ def read_health(engine: PostgresEngine, behind_ms: int) -> Reading:
             *(many_dead_letters(row["name"]) for row in queues if row["crowded"]),
         ],
         is_complete=outage is None,
+    )
+
+
+def _slots_of(w: WorkerRow) -> WorkerSlots:
+    return WorkerSlots(
+        w["id"], w["name"], w["queue"], w["concurrency"], w["busy"], w["opens_ms"], w["fill_ms"]
     )
 
 

@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from bunqueue_py import ManagerConfig, Queue, QueueManager, RateLimit
+from bunqueue_py import BatchOptions, ManagerConfig, Queue, QueueManager, RateLimit
 from bunqueue_py.testing import VirtualClock, hang
 from tests.support.dashboard import client
 
@@ -60,6 +60,16 @@ def test_a_worker_that_waits_for_its_own_rate_limit_is_no_problem(h):
     h.manager.push_batch("q", [("n", 1), ("n", 2)])
     h.advance(minutes=30)
     assert (h.manager.counts("q").waiting, h.manager.health().problems) == (1, ())
+
+
+def test_a_batch_that_fills_is_a_problem_only_after_its_max_wait(h):
+    clock = h.manager._engine.clock  # The harness itself would start the batch at once.
+    h.worker("q", lambda jobs: None, batch=BatchOptions(100, max_wait=3_600))
+    h.manager.push("q")
+    clock.advance(minutes=64)
+    assert "queue_idle" not in dict(found(h.manager))
+    clock.advance(minutes=2)
+    assert ("queue_idle", "q") in found(h.manager)
 
 
 @pytest.mark.parametrize("timing", [{"every": 3_600}, {"cron": "0 * * * *"}], ids=str)

@@ -59,6 +59,7 @@ class _AttachedWorker:
             number=self.number,
             serial=next(self.serials),
             concurrency=status.concurrency,
+            fill_ms=status.fill_ms,
             active=status.active,
             busy=status.busy,
             processed=status.processed,

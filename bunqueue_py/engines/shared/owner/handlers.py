@@ -157,6 +157,7 @@ class RemoteWorker:
         self.hung = report.hung
         self.problem = report.problem
         self.concurrency = report.concurrency
+        self.fill_ms = report.fill_ms
         self.active = report.active
         self.busy = report.busy
         self.processed = report.processed
