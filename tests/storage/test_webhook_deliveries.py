@@ -2,6 +2,7 @@
 
 import sqlite3
 from contextlib import closing
+from types import SimpleNamespace
 
 import pytest
 
@@ -54,6 +55,24 @@ def test_deliveries_and_the_back_off_survive_a_restart(open_file, receiver, cloc
     with open_file() as manager:
         assert manager.webhooks.list()[0].pending == 0
         assert manager.verify().problems == ()
+
+
+def test_a_request_that_the_close_cuts_short_is_no_failure(open_file, receiver, clock, monkeypatch):
+    def time_out(post):
+        raise TimeoutError("the request took too long")
+
+    elapsed = SimpleNamespace(monotonic=lambda: 5 * len(receiver.posts))
+    monkeypatch.setattr("bunqueue_py.engines.runtime.webhook_sender.elapsed", elapsed)
+    receiver.answer = time_out
+    with open_file() as manager:
+        manager.webhooks.add(URL, "job.pushed")
+        manager.push("q").remove()
+    receiver.answers(200)
+    clock.advance(hours=1)
+    with open_file() as manager:
+        assert (manager.health().problems, manager.webhooks.list()[0].last_error) == ((), None)
+    cut_short, repeated = receiver.posts
+    assert cut_short.id == repeated.id
 
 
 def test_a_view_of_the_file_shows_no_deliveries(path, open_file, receiver):

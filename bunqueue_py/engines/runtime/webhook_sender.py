@@ -168,9 +168,12 @@ class Sender:
         check_no_lock_held()
         context = self._context
         hook_id = claim.hook.id
+        result = self._post(claim)
+        if result.status is None and not self._seconds_left():
+            return  # The close has cut the request short, which says nothing about the receiver.
         setback = setback_of(
             claim,
-            self._post(claim),
+            result,
             context.now(),
             context.ids.random(),
             disables_failing=context.config.disable_failing_webhooks,
