@@ -33,6 +33,8 @@ FIRST_PAUSE_MS = 2_000
 MAX_PAUSE_MS = 300_000
 MAX_RETRY_AFTER_MS = 86_400_000
 GIVE_UP_MS = 3 * 86_400_000
+FAILURES_TO_DISABLE = 10
+"""Time alone must not disable a webhook, since no process may have run for most of it."""
 FAILING_AFTER_MS = 300_000
 """A webhook is a problem for `health()` when it has failed for this long."""
 LOSING_FOR_MS = 60_000
@@ -195,7 +197,9 @@ def setback_of(
     if result.status == GONE:
         disable_after_ms = 0
     # A script that lacks `allow_private_webhooks` must not disable the webhook for the service.
-    elif disables_failing and not result.is_local:
+    elif (
+        disables_failing and not result.is_local and claim.hook.in_a_row + 1 >= FAILURES_TO_DISABLE
+    ):
         disable_after_ms = GIVE_UP_MS
     return Setback(result.error, pause_ms, asked_ms, delay_ms, disable_after_ms)
 

@@ -189,11 +189,24 @@ def test_only_three_days_without_a_success_disable_a_webhook(manager, hook, rece
     wait(minutes=5)
     receiver.answers(500)
     push(manager, 5)
-    wait(2, hours=35)
+    wait(14, hours=5)
     assert state_of(manager).enabled
     wait(hours=3)
     found = state_of(manager)
     assert (found.enabled, found.pending + found.dead) == (False, 6)
+
+
+def test_one_failure_before_a_long_downtime_and_one_after_it_disable_nothing(
+    manager, hook, receiver, wait
+):
+    receiver.answers(503)
+    push(manager, 2)
+    wait(days=7)
+    assert len(receiver.posts) == 2
+    receiver.answers(200)
+    (new,) = push(manager)
+    wait(minutes=1)
+    assert new in receiver.job_ids()
 
 
 @KEEPS_ENABLED
