@@ -21,6 +21,7 @@ from bunqueue_py import (
 )
 from bunqueue_py.engines.postgres.connection import Connection
 from tests.support.waiting import TIMEOUT, until
+from tests.support.webhook_server import URL, FakeReceiver
 
 
 @pytest.fixture
@@ -368,3 +369,24 @@ def test_the_server_does_not_compile_the_overview_by_task(storage, monkeypatch):
         assert manager.task_overview()[0].waiting == 1
         assert settings == [b"off"]
         assert manager.backend.db.value("current_setting('jit')") == "on"
+
+
+# -- webhooks --------------------------------------------------------------------------------------
+
+
+def test_webhooks_take_turns_and_a_claim_does_not_look_at_all(manager, sql, schema, monkeypatch):
+    receiver = FakeReceiver(monkeypatch)
+    for number in range(30):
+        manager.webhooks.add(f"{URL}{number}", "job.pushed")
+    sql(f"""
+        create sequence {schema}.looks;
+        alter function {schema}._next_delivery rename to _uncounted;
+        create function {schema}._next_delivery(
+          w {schema}.webhook, most int, out job_id text, out due bigint) language sql as $$
+          select nextval('{schema}.looks');
+          select job_id, due from {schema}._uncounted(w, most)
+        $$""")
+    manager.push_batch("q", [("job", 1), ("job", 2)])
+    manager.run_pending()
+    assert [post.path for post in receiver.posts] == [f"/{number}" for number in range(30)] * 2
+    assert sql(f"select last_value from {schema}.looks").fetchone()[0] <= 2 * len(receiver.posts)

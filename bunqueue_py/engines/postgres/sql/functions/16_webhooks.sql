@@ -137,12 +137,13 @@ create or replace function _is_delivery_lost(claimed_ms bigint, claim_token text
     select from session where id = split_part(claim_token, '.', 1) and seen_ms > _now() - 10000)
 $$;
 
--- The webhook's next delivery, when it is due, and the number of open requests. `job_id` is null if
--- there is no delivery, or no room for another request.
-create or replace function _next_delivery(w webhook, per_webhook int, out job_id text, out due bigint, out requests int)
+-- The webhook's next delivery, and when it is due. `job_id` is null if there is no delivery, or no room
+-- for another request.
+create or replace function _next_delivery(w webhook, per_webhook int, out job_id text, out due bigint)
 language plpgsql as $$
 declare
   queue_name text := _delivery_queue(w.id);
+  requests int;
 begin
   select count(*) filter (where not is_lost), min(id) filter (where is_lost) into requests, job_id
   from listed, _is_delivery_lost(beat_ms, token) is_lost where queue = queue_name and state = 'active';
@@ -162,20 +163,36 @@ begin
 end $$;
 
 -- See `Deliveries.claim`. Returns [id, webhook, tries, time of the event, data], or a time, or null.
-create or replace function claim_delivery(claim_token text, per_webhook int) returns jsonb language plpgsql as $$
+-- The webhooks take turns, beginning after `last_hook`.
+create or replace function claim_delivery(claim_token text, per_webhook int, last_hook text) returns jsonb language plpgsql as $$
 declare
+  last_number bigint := (select number from webhook where id = last_hook);
   w webhook;
-  best record;
+  turn record;
+  chosen text;
+  next_ms bigint;
+  earliest bigint;
   j job;
 begin
   perform _commit_lazily();
-  select hook.id, n.due into best from webhook hook, _next_delivery(hook, per_webhook) n
-  where hook.enabled and hook.undelivered > hook.dead and n.job_id is not null
-  order by greatest(n.due, _now()), n.requests, n.due, hook.number limit 1;
-  if not found or best.due > _now() then
-    return to_jsonb(best.due);
+  for turn in
+    select hook, greatest(paused_until_ms, asked_until_ms) opens_ms from webhook hook
+    where enabled and undelivered > dead order by number <= last_number, number
+  loop
+    next_ms := turn.opens_ms;
+    if next_ms <= _now() then
+      select due into next_ms from _next_delivery(turn.hook, per_webhook) where job_id is not null;
+    end if;
+    if next_ms <= _now() then
+      chosen := (turn.hook).id;
+      exit;
+    end if;
+    earliest := least(earliest, next_ms);
+  end loop;
+  if chosen is null then
+    return to_jsonb(earliest);
   end if;
-  select * into w from webhook where id = best.id and enabled for update;
+  select * into w from webhook where id = chosen and enabled for update;
   -- Another sender may have been faster, so look again under the lock.
   update job set state = 'active', token = claim_token, beat_ms = _now()
   where id = (select job_id from _next_delivery(w, per_webhook) where due <= _now()) returning * into j;
