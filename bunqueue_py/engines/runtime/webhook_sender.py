@@ -85,9 +85,14 @@ class Sender:
     def step(self) -> int:
         """Makes the tries that are due on the calling thread, and returns how many."""
         tries = 0
+        tried_hooks = set()
         while isinstance(claim := self._claim(), Claim):
             self._try(claim)
             tries += 1
+            # Slow requests can outlast the pauses of failing webhooks, so some try is always due.
+            if claim.hook.in_a_row and claim.hook.id in tried_hooks and self._end_s is None:
+                break
+            tried_hooks.add(claim.hook.id)
         return tries
 
     def close(self, timeout: float | None) -> bool:

@@ -75,6 +75,22 @@ def test_the_pauses_of_webhooks_that_fail_together_differ(manager, receiver, wai
     assert len({post.at_s for post in receiver.posts[10:]}) > 1
 
 
+def test_run_pending_returns_although_each_pause_ends_during_other_requests(
+    manager, receiver, clock
+):
+    def fail_slowly(post):
+        clock.advance(seconds=30)
+        return 504 if len(receiver.posts) < 100 else 200
+
+    receiver.answer = fail_slowly
+    for number in range(12):
+        manager.webhooks.add(f"{URL}{number}", "job.pushed")
+    push(manager)
+    manager.run_pending()
+    assert len({post.path for post in receiver.posts}) == 12
+    assert len(receiver.posts) <= 24
+
+
 def test_a_success_ends_the_back_off(manager, hook, receiver, wait):
     receiver.answers(503)
     job_ids = push(manager, 10)
