@@ -36,7 +36,8 @@ _IS_OPEN = "not l.paused and $.get_limits(l.queue, l.name)->>7 is null"
 """Whether neither a pause nor a timed limit holds back the jobs of the group `l`."""
 
 _READY_SINCE = f"""case when exists (
-    select from $.lane where queue = q.name and name <> '' and (paused or opens_ms is not null))
+    select from $.lane where queue = q.name and name <> ''
+      and (paused or cool_until_ms > $._now() or max_starts is not null))
   then least(
     (select min(entered_ms) from (
       (select entered_ms from $.job where queue = q.name and in_line order by seq limit 100)
@@ -55,7 +56,8 @@ _READY_SINCE = f"""case when exists (
         select from $.lane l where l.queue = q.name and l.name = due.grp and not ({_IS_OPEN}))))
   else $.ready_since(q.name) end"""
 """Since when a job of the queue `q` has been ready, apart from those that their groups hold back.
-If any group is held, this looks at only the first jobs, since no index has the others by age."""
+If any group may be held, this looks at only the first jobs, since no index has the others by
+age."""
 
 _LAST_RUN = """greatest(
   (select max(at_ms) from $.tally
