@@ -26,7 +26,7 @@ class RemoteWebhooks(Webhooks):
         headers: Mapping[str, str] | None = None,
     ) -> str:
         name = None if queue is None else name_of_queue(queue)
-        return self._calls.once(Request(Webhooks.add, url, events, name, secret, headers))
+        return self._calls.resent(Request(Webhooks.add, url, events, name, secret, headers))
 
     def list(self) -> list[Webhook]:
         return self._calls.repeatable(Request(Webhooks.list))
