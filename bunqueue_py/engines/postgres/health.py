@@ -9,6 +9,7 @@ from bunqueue_py._util.durations import ms_to_datetime
 from bunqueue_py.engines.postgres.database import Outage, call_timeout
 from bunqueue_py.engines.postgres.metrics import infos_from
 from bunqueue_py.engines.postgres.ops.schedules import read_schedules, schedule_histories
+from bunqueue_py.engines.postgres.replies import WorkerRow
 from bunqueue_py.engines.postgres.webhooks import read_troubled_hooks
 from bunqueue_py.engines.rules.blocked_schedules import SEVERAL_RUNS, Blockage, blockage_of
 from bunqueue_py.engines.rules.health import (
@@ -35,7 +36,8 @@ _IS_OPEN = "not l.paused and $.get_limits(l.queue, l.name)->>7 is null"
 """Whether neither a pause nor a timed limit holds back the jobs of the group `l`."""
 
 _READY_SINCE = f"""case when exists (
-    select from $.lane where queue = q.name and name <> '' and (paused or opens_ms is not null))
+    select from $.lane where queue = q.name and name <> ''
+      and (paused or cool_until_ms > $._now() or max_starts is not null))
   then least(
     (select min(entered_ms) from (
       (select entered_ms from $.job where queue = q.name and in_line order by seq limit 100)
@@ -54,7 +56,8 @@ _READY_SINCE = f"""case when exists (
         select from $.lane l where l.queue = q.name and l.name = due.grp and not ({_IS_OPEN}))))
   else $.ready_since(q.name) end"""
 """Since when a job of the queue `q` has been ready, apart from those that their groups hold back.
-If any group is held, this looks at only the first jobs, since no index has the others by age."""
+If any group may be held, this looks at only the first jobs, since no index has the others by
+age."""
 
 _LAST_RUN = """greatest(
   (select max(at_ms) from $.tally
@@ -127,11 +130,7 @@ def read_health(engine: PostgresEngine, behind_ms: int) -> Reading:
         overdue=overdue_runs(context, context.now(), lambda run: run.token in engine.runs),
         behind_ms=behind_ms,
         queues=[_load_of(row) for row in queues if row["ready"] or row["delayed"]],
-        slots=[
-            WorkerSlots(w["id"], w["name"], w["queue"], w["concurrency"], w["busy"], w["opens_ms"])
-            for w in workers
-            if not w["stale"]
-        ],
+        slots=[_slots_of(worker) for worker in workers if not worker["stale"]],
         blockages=blockages,
         others=[
             *failing,
@@ -140,6 +139,12 @@ def read_health(engine: PostgresEngine, behind_ms: int) -> Reading:
             *(many_dead_letters(row["name"]) for row in queues if row["crowded"]),
         ],
         is_complete=outage is None,
+    )
+
+
+def _slots_of(w: WorkerRow) -> WorkerSlots:
+    return WorkerSlots(
+        w["id"], w["name"], w["queue"], w["concurrency"], w["busy"], w["opens_ms"], w["fill_ms"]
     )
 
 

@@ -85,9 +85,14 @@ class Sender:
     def step(self) -> int:
         """Makes the tries that are due on the calling thread, and returns how many."""
         tries = 0
+        tried_hooks = set()
         while isinstance(claim := self._claim(), Claim):
             self._try(claim)
             tries += 1
+            # Slow requests can outlast the pauses of failing webhooks, so some try is always due.
+            if claim.hook.in_a_row and claim.hook.id in tried_hooks and self._end_s is None:
+                break
+            tried_hooks.add(claim.hook.id)
         return tries
 
     def close(self, timeout: float | None) -> bool:
@@ -168,9 +173,12 @@ class Sender:
         check_no_lock_held()
         context = self._context
         hook_id = claim.hook.id
+        result = self._post(claim)
+        if result.status is None and not self._seconds_left():
+            return  # The close has cut the request short, which says nothing about the receiver.
         setback = setback_of(
             claim,
-            self._post(claim),
+            result,
             context.now(),
             context.ids.random(),
             disables_failing=context.config.disable_failing_webhooks,

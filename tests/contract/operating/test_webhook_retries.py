@@ -75,6 +75,22 @@ def test_the_pauses_of_webhooks_that_fail_together_differ(manager, receiver, wai
     assert len({post.at_s for post in receiver.posts[10:]}) > 1
 
 
+def test_run_pending_returns_although_each_pause_ends_during_other_requests(
+    manager, receiver, clock
+):
+    def fail_slowly(post):
+        clock.advance(seconds=30)
+        return 504 if len(receiver.posts) < 100 else 200
+
+    receiver.answer = fail_slowly
+    for number in range(12):
+        manager.webhooks.add(f"{URL}{number}", "job.pushed")
+    push(manager)
+    manager.run_pending()
+    assert len({post.path for post in receiver.posts}) == 12
+    assert len(receiver.posts) <= 24
+
+
 def test_a_success_ends_the_back_off(manager, hook, receiver, wait):
     receiver.answers(503)
     job_ids = push(manager, 10)
@@ -189,11 +205,24 @@ def test_only_three_days_without_a_success_disable_a_webhook(manager, hook, rece
     wait(minutes=5)
     receiver.answers(500)
     push(manager, 5)
-    wait(2, hours=35)
+    wait(14, hours=5)
     assert state_of(manager).enabled
     wait(hours=3)
     found = state_of(manager)
     assert (found.enabled, found.pending + found.dead) == (False, 6)
+
+
+def test_one_failure_before_a_long_downtime_and_one_after_it_disable_nothing(
+    manager, hook, receiver, wait
+):
+    receiver.answers(503)
+    push(manager, 2)
+    wait(days=7)
+    assert len(receiver.posts) == 2
+    receiver.answers(200)
+    (new,) = push(manager)
+    wait(minutes=1)
+    assert new in receiver.job_ids()
 
 
 @KEEPS_ENABLED
@@ -375,3 +404,15 @@ def test_a_manager_in_memory_says_how_many_events_it_loses_at_its_close(
     assert "undelivered events of webhooks, which are lost since they were only in memory: 3" in (
         caplog.text
     )
+
+
+@pytest.mark.not_on("file shared postgres", reason="only memory loses them")
+@pytest.mark.parametrize("answer, tries", [(503, 5), ((429, "60"), 1)])
+def test_a_pause_does_not_make_a_manager_in_memory_lose_untried_events(
+    manager, hook, receiver, answer, tries
+):
+    receiver.answers(answer)
+    job_ids = push(manager, 5)
+    manager.run_pending()
+    manager.close()
+    assert receiver.job_ids() == job_ids[:tries]

@@ -266,7 +266,7 @@ def test_a_scheduled_job_that_no_worker_knows_fails_after_five_minutes(h):
     h.advance(seconds=290)
     (job,) = h.added("q", "added")
     assert h.manager.get_job(job.id).state == "delayed"
-    h.advance(seconds=60)
+    h.advance(seconds=60, raise_errors=False)
     assert h.manager.get_job(job.id).state == "failed"
 
 

@@ -201,7 +201,7 @@ def test_a_lost_worker_fails_its_job_but_not_the_prefetched_ones(h, tasks, pay, 
         h.run_until_idle()
         h.lose_worker(*workers)
         with tasks.workers():
-            h.advance(minutes=20)
+            h.advance(minutes=20, raise_errors=False)
     assert [job.refresh().state for job in jobs] == ["completed", "failed", *["completed"] * 2]
     assert (len(calls), len(failed)) == (4, 1)
 
@@ -211,11 +211,11 @@ def test_an_automatic_retry_is_still_recognized_after_a_crash(h, tasks, pay, cal
     h.queue("q").dlq.configure(auto_retry=True, retry_interval=1, max_retries=1)
     job = pay.delay()
     with tasks.workers():
-        h.run_until_idle()
+        h.run_until_idle(raise_errors=False)
     h.advance(seconds=10)
     h.crash_and_restart()
     assert job.refresh().state == "waiting"
     with tasks.workers():
-        h.run_until_idle()
+        h.run_until_idle(raise_errors=False)
     h.assert_failed(job)
     assert len(calls) == 1
