@@ -301,9 +301,10 @@ class JobCalls(Operations):
 
 
 def _ready_since_ms(job: Job) -> int:
-    """`NO_LIMIT` for a job that has run or has dependencies: it may have become ready just now."""
+    """`NO_LIMIT` for a job that was released or has dependencies: it may have become ready just
+    now. A retry has a `run_at` after its last start."""
     links = None if job._extras is None else job._extras.links
-    if job._started_ms is not None or (links and links.edges):
+    if job._run_at_ms <= (job._started_ms or -1) or (links and links.edges):
         return NO_LIMIT
     return max(job._created_ms, job._run_at_ms)
 

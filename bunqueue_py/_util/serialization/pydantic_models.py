@@ -63,10 +63,10 @@ def dump(model: Any) -> tuple[str, Unset] | None:
 def _zones_in(value: Any, path: str = "") -> Iterator[tuple[str, str]]:
     if isinstance(value, datetime) and (name := zone_key(value)):
         yield path, name
-    for place, key in enumerate(value if isinstance(value, dict) else ()):
+    for key in value if isinstance(value, dict | set | frozenset) else ():
         if isinstance(key, datetime):
-            yield from _zones_in(key, f"{path}{{{place}}}")
-    for key, part in parts_of(value).items():
+            yield from _zones_in(key, _path_of_key(path, key))
+    for key, part in _ordered_parts(value).items():
         yield from _zones_in(part, path + _path_of((key,)))
 
 
@@ -74,22 +74,33 @@ def _with_zones(value: Any, zones: dict[str, str], path: str = "") -> Any:
     """Gives the datetimes in a newly loaded value their zones, in place where that is possible."""
     if isinstance(value, datetime) and value.tzinfo and path in zones:
         return value.astimezone(find_zone(zones[path]))
-    if isinstance(value, dict) and any(isinstance(key, datetime) for key in value):
-        keys = [_with_zones(key, zones, f"{path}{{{place}}}") for place, key in enumerate(value)]
-        items = list(zip(keys, value.values(), strict=True))
+    if isinstance(value, dict | set | frozenset) and any(isinstance(k, datetime) for k in value):
+        keys = [_with_zones(key, zones, _path_of_key(path, key)) for key in value]
+        if not isinstance(value, dict):
+            return type(value)(keys)
+        items = dict(zip(keys, value.values(), strict=True))
         value.clear()
         value.update(items)
-    for key, old in list(parts_of(value).items()):
+    for key, old in list(_ordered_parts(value).items()):
         new = _with_zones(old, zones, path + _path_of((key,)))
         if new is old:
             continue
         if isinstance(value, tuple):
             value = tuple.__new__(type(value), (*value[:key], new, *value[key + 1 :]))
-        elif isinstance(value, (list, dict)):
+        elif isinstance(value, (list, dict, deque)):
             value[key] = new
         elif not is_model(type(value)) or key in _fields(value):
             object.__setattr__(value, key, new)  # The class may be frozen.
     return value
+
+
+def _path_of_key(path: str, key: object) -> str:
+    """The place of a datetime among the keys of a dict, or in a set."""
+    return f"{path}{{{key.isoformat() if isinstance(key, datetime) else ''}}}"
+
+
+def _ordered_parts(value: Any) -> dict[Any, Any]:
+    return dict(enumerate(value)) if isinstance(value, deque) else parts_of(value)
 
 
 def has_computed_state(value: Any) -> bool:

@@ -25,11 +25,11 @@ class AcceptedCode:
         self._digests = digests
         fingerprint = Fingerprint(task._fn, resuming.ignored)
         # A mutable default is an argument of the calls too, so its encoded value counts.
-        self._fingerprint = {
-            f"{fingerprint.function_name}.{name}": digest.hex()
-            for name, digest in digests.defaults.items()
-            if name not in resuming.ignored
-        } | fingerprint.digests
+        self._fingerprint = dict(fingerprint.digests)
+        for name, digest in digests.defaults.items():
+            if name not in resuming.ignored:
+                key = f"{fingerprint.function_name}.{name}"
+                self._fingerprint[key] = fingerprint.digests.get(key, "") + digest.hex()
         unknown = resuming.ignored - fingerprint.names
         if unknown and not unknown <= Fingerprint(task._fn).names:
             raise ValidationError(

@@ -88,10 +88,14 @@ class Fingerprint:
             if (text := _constant_text(value)) is not None:
                 self._constants.append((name, key, text))
             # These go by their own names, since the variable may be `None` in another run.
+            chosen = []
             for helper in _code_behind(value):
                 if helper.__name__ not in self._ignored and (source := self._source_of(helper)):
                     self.names.add(helper.__name__)
+                    chosen.append(helper.__qualname__)
                     yield helper.__name__, source
+            if chosen:
+                self._constants.append((f"the code in {name}", key, " ".join(chosen)))
 
     def _attributes_of(self, cls: type) -> Iterator[tuple[str, str | int, Any]]:
         """Yields the globals that the class's body reads, and the class's constants."""

@@ -1,6 +1,7 @@
 """Nothing mutable is shared between a caller, a handler and its listeners."""
 
 import asyncio
+from collections import Counter, deque
 from datetime import datetime, timedelta
 from unittest.mock import patch
 from zoneinfo import ZoneInfo
@@ -248,11 +249,16 @@ def test_a_zone_survives_in_the_keys_of_a_models_dict(manager):
     at = datetime(2030, 3, 30, 9, tzinfo=ZoneInfo("Europe/Rome"))
 
     class Prices(pydantic.BaseModel):
-        by_hour: dict[datetime, float]
+        by_hour: dict[datetime, set[datetime]]
+        visits: Counter[datetime]
+        recent: deque[datetime]
 
     manager.backend.serializer.register(Prices)
-    [key] = manager.push("q", Prices(by_hour={at: 1.5})).refresh().data.by_hour
-    assert (key, key.tzinfo) == (at, at.tzinfo)
+    prices = Prices(by_hour={at: {at}}, visits=Counter({at: 2}), recent=deque([at]))
+    stored = manager.push("q", prices).refresh().data
+    assert stored == prices
+    times = [*stored.by_hour, *stored.by_hour[at], *stored.visits, *stored.recent]
+    assert [each.tzinfo for each in times] == [at.tzinfo] * 4
 
 
 def test_a_zone_survives_beside_a_value_that_only_pydantic_can_store(manager):

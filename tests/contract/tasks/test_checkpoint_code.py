@@ -127,6 +127,8 @@ def run(load, file):
         ("summarize-this", "translate", "PROMPT"),
         ('"b"', '"c"', "WORDS"),
         ("x+", "x*", "PATTERN"),
+        ("(clean,)", "(clean, clean)", "STAGES, the code in STAGES"),
+        ("bot = Bot()", "bot = type('Rude', (Bot,), {})()", "the code in bot"),
         ('" for"', '" of"', "prompt_for"),
         ("upper", "lower", "Model"),
         ("LIMIT = 10", "LIMIT = 11", "LIMIT"),
@@ -222,9 +224,10 @@ def test_a_map_raises_if_another_one_gives_the_file_other_code(load, run, file):
 
 
 @pytest.mark.engine_independent
-def test_a_default_counts_even_if_it_is_mutable(run, paid):
+@pytest.mark.parametrize("form", ['{"seed": %d}', "([%d],)"])
+def test_a_default_counts_even_if_it_is_mutable(run, paid, form):
     def with_seed(seed):
-        return 'def ask(row, tone="dry"', f'TONE = {{"seed": {seed}}}\ndef ask(row, tone=TONE'
+        return 'def ask(row, tone="dry"', f"TONE = {form % seed}\ndef ask(row, tone=TONE"
 
     first = run(1, *with_seed(1))
     assert run(1, *with_seed(1)) == first

@@ -5,7 +5,7 @@ import threading
 
 import pytest
 
-from bunqueue_py import BatchOptions, JobSpec, Queue, Worker
+from bunqueue_py import Backoff, BatchOptions, JobSpec, Queue, Worker
 from tests.support.waiting import TIMEOUT, until
 
 HOUR = 3_600
@@ -180,6 +180,16 @@ def test_clean_keeps_a_prefetched_job_that_has_just_been_released(h):
         h.manager.release(job)
     h.worker("q", lambda job: queue.clean(300, state="waiting"), prefetch=JOBS)
     assert h.run_until_idle().completed == jobs
+
+
+def test_clean_deletes_a_prefetched_retry_that_has_waited_long(h):
+    queue = h.queue("q")
+    jobs = queue.add_bulk([JobSpec("n", n, backoff=Backoff.fixed(1)) for n in range(3)])
+    for job in h.manager.pull_batch("q", 3):
+        h.manager.fail(job, "no")
+    h.advance(minutes=10)
+    h.worker("q", lambda job: queue.clean(300, state="waiting"), prefetch=JOBS)
+    assert len(h.run_until_idle().completed) == len(jobs) - 2
 
 
 def test_cleaning_finished_jobs_leaves_the_prefetched_jobs_alone(h):

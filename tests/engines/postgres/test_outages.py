@@ -404,11 +404,13 @@ def test_a_batch_runs_if_an_outage_begins_while_it_fills(server, proxy, handler)
         worker = Worker("q", handler, manager=manager, batch=batch, lock_duration=NEVER)
         worker.on("error", errors.append)
         worker.start()
-        until(lambda: manager.workers.list()[0].active, "the batch has its first job")
+        until(lambda: manager.backend.runs._filling_since_ms, "the batch has begun to fill")
         proxy.is_down = True
         until(lambda: errors, "the next claim has failed")
+        assert job.refresh().state == "waiting"
         proxy.is_down = False
-        assert job.result(TIMEOUT) == 1
+        direct.push("q")
+        assert job.result(TIMEOUT) == 2
 
 
 def test_prefetched_jobs_are_requeued_after_a_pause_in_an_outage(server, proxy):

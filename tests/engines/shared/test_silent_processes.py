@@ -200,7 +200,7 @@ def test_a_claim_whose_reply_was_lost_is_requeued_without_an_attempt(sharers, wi
         assert worker.engine.ack_and_claim([], claim)[2] == []
     else:
         assert worker.claim(2) == []
-    run_for(sharers, 39, heard=True)
+    run_for(sharers, 19, heard=True)  # One heartbeat proves nothing, but a second one does.
     assert states(sharers, lost) == ["active", "active"]
     run_for(sharers, 1, heard=True)
     again = sharers.second.pull_batch("q", 3)

@@ -18,6 +18,9 @@ from bunqueue_py.model.cancel import Holder
 from bunqueue_py.model.failure import Failure
 from bunqueue_py.types import FailureReason
 
+UNLISTED_AT_TAKEOVER = -(1 << 62)
+"""The `unlisted_ms` of a run that its process did not list when it reconnected. The reply to its
+claim was probably lost with the earlier owner, so the job need not wait for a whole lease."""
 POLL_MS = 250
 """How often the owner checks whether a process that has not connected to it still lives."""
 
@@ -73,6 +76,8 @@ def requeue_unlisted(state: State, process: int, held: Container[str], running_m
             run.unlisted_ms = None
         elif (since_ms := getattr(run, "unlisted_ms", None)) is None:
             run.unlisted_ms = running_ms
+        elif since_ms == UNLISTED_AT_TAKEOVER:
+            run.unlisted_ms = running_ms - (run.lease_ms or 0)  # One more omission settles it.
         elif running_ms - since_ms >= (run.lease_ms or 0):
             requeue_run(state, run.record.queue, run.record, now, 0, started=False)
             requeued += 1

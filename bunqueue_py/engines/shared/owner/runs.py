@@ -250,10 +250,13 @@ class PeerRuns:
         notices that some of `runs` have ended, and the starts of the `started` tokens."""
         state = self._state
         starts = set(started)
+        listed = starts.union(run.token for run in runs)
         continuing = set()
 
         def resume(run: Delivery, now: int) -> None:
             continuing.add(run.token)
+            if run.token not in listed:
+                run.unlisted_ms = processes.UNLISTED_AT_TAKEOVER
             if isinstance(run.owner, Holder) and run.owner.number is not None:
                 run.owner = self._holder(run.owner.number, str(run.owner), wants_progress=True)
             # A job that runs alone starts with a call of its own, which is repeated if necessary.

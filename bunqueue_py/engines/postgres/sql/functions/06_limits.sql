@@ -131,8 +131,8 @@ end $$;
 create or replace function _forget_start(queue_name text, lane_name text, started bigint) returns void language plpgsql as $$
 declare
   own bigint := (
-    select last from lane_start where queue = queue_name and lane = lane_name and at_ms >= started
-    order by at_ms, first limit 1);
+    select last from lane_start where queue = queue_name and lane = lane_name and at_ms = started
+    order by first limit 1);
 begin
   if own is not null then
     -- The later starts get new numbers. The sort ends all deletions before the first insertion.
