@@ -12,6 +12,7 @@ import os
 import threading
 from collections.abc import Callable
 from dataclasses import replace
+from itertools import count
 from math import inf
 from typing import TYPE_CHECKING, Any
 from weakref import WeakKeyDictionary
@@ -40,9 +41,11 @@ _ALIVE_FOR_MS = 500
 
 #: Tells this process from an earlier one with the same id, as in a restarted container.
 _NONCE = new_secret()[:12]
-#: The process id and job prefix of each open map that has a checkpoint and workers of its own.
-#: These workers also run the rows that earlier maps of that checkpoint have left.
-open_checkpoints: WeakKeyDictionary[object, tuple[int, str]] = WeakKeyDictionary()
+#: Orders the creation of workers and the uses of maps.
+_moments = count()
+#: The process id, job prefix and last use of each open map that has a checkpoint and workers of its
+#: own. These workers also run the rows that earlier maps of that checkpoint have left.
+open_checkpoints: WeakKeyDictionary[object, tuple[int, str, int]] = WeakKeyDictionary()
 
 
 class ForeignRowError(Exception):
@@ -51,6 +54,12 @@ class ForeignRowError(Exception):
     def __init__(self, delay_ms: int) -> None:
         super().__init__("the row belongs to a map of another process")
         self.delay_ms = delay_ms
+
+
+def note_use(open_map: object, job_prefix: str) -> None:
+    """Lets the workers that exist now run the rows of the map's checkpoint. A later worker may have
+    other code, as in a notebook whose cell has abandoned the map and runs again."""
+    open_checkpoints[open_map] = os.getpid(), job_prefix, next(_moments)
 
 
 def this_process() -> str:
@@ -84,6 +93,7 @@ class _Gate:
 
     def __init__(self, manager: BaseManager) -> None:
         self._manager = manager
+        self._created = next(_moments)
         #: when the last postponed row comes back, and when the last held row is let go
         self._next_ms = self._turn_ms = 0
         #: the process that was last found to have a worker, and until when that is assumed
@@ -92,7 +102,7 @@ class _Gate:
     def wrap(self, handler: Callable[[Any], Any]) -> Callable[[Any], Any]:
         def call(job: Any) -> Any:
             # A batch handler gets a list. It is no task, so no map waits for its answers.
-            if job.__class__ is Job and job._row[OPTIONS].map_process and not _is_own(job):
+            if job.__class__ is Job and job._row[OPTIONS].map_process and not self._is_own(job):
                 hold_ms = self._hold_ms(job)
                 if hold_ms is not None:
                     never_free = threading.Lock()
@@ -102,7 +112,7 @@ class _Gate:
             return handler(job)
 
         async def call_async(job: Any) -> Any:
-            if job.__class__ is Job and job._row[OPTIONS].map_process and not _is_own(job):
+            if job.__class__ is Job and job._row[OPTIONS].map_process and not self._is_own(job):
                 import asyncio
 
                 hold_ms = await self._manager._call_async(lambda: self._hold_ms(job))
@@ -120,7 +130,7 @@ class _Gate:
         would postpone a whole window, and the map's workers would have to wait for each row. An old
         row shows that those workers are busy, so it makes way for other jobs at once."""
         now = self._manager.backend.clock.timeline_ms()
-        if not self._is_served(job, now):
+        if job._options.map_process == this_process() or not self._is_served(job, now):
             if job._options.map_checkpoint is None:
                 return None
             raise ForeignRowError(PARKED_MS)
@@ -148,12 +158,12 @@ class _Gate:
             self._alive = process, now + _ALIVE_FOR_MS
         return True
 
-
-def _is_own(job: Job) -> bool:
-    options = job._options
-    if options.map_process == this_process():
-        return True
-    # `keyrefs` is a copy, so other threads may start maps.
-    maps = (reference() for reference in open_checkpoints.keyrefs())
-    own = os.getpid(), options.map_checkpoint
-    return any(each is not None and open_checkpoints.get(each) == own for each in maps)
+    def _is_own(self, job: Job) -> bool:
+        options = job._options
+        if options.map_checkpoint is None:
+            return options.map_process == this_process()
+        # `keyrefs` is a copy, so other threads may start maps.
+        maps = (reference() for reference in open_checkpoints.keyrefs())
+        uses = filter(None, (open_checkpoints.get(each) for each in maps if each is not None))
+        own = os.getpid(), options.map_checkpoint
+        return any(use[:2] == own and use[2] > self._created for use in uses)

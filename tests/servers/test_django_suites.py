@@ -108,8 +108,8 @@ RECORDING = """
         def test_fail_next_takes_a_task_of_django(self):
             current_harness().fail_next(count_by_backend, OSError, times=100)
             count_by_backend.enqueue()
-            with self.assertRaises(OSError):
-                current_harness().drain()
+            [job] = current_harness().drain().failed
+            assert job.error.startswith("OSError")
 
         def test_subtests(self):
             for number in (1, 2):

@@ -45,7 +45,7 @@ from bunqueue_py.tasks.maps.digests import Digests
 from bunqueue_py.tasks.maps.jobs import MapJobs, has_worker
 from bunqueue_py.tasks.maps.leftovers import Leftovers, custom_id_of, is_parked
 from bunqueue_py.types import JobState
-from bunqueue_py.workers.map_rows import open_checkpoints
+from bunqueue_py.workers.map_rows import note_use, open_checkpoints
 
 if TYPE_CHECKING:
     from bunqueue_py.client.manager import QueueManager
@@ -158,6 +158,8 @@ class ResumableCalls:
         with self._lock:
             file = self._file
             assert file is not None
+            if self.jobs.is_private:
+                note_use(self, self._job_prefix)
             if self.jobs.added and self._now_ms() >= self._rescue_at_ms:
                 self._rescue()
             self._save_ended(file)
@@ -214,7 +216,7 @@ class ResumableCalls:
             self._job_prefix, results = self._code.store_in(file)
             self._leftovers.remove_unused()
             if self.jobs.is_private:
-                open_checkpoints[self] = os.getpid(), self._job_prefix
+                note_use(self, self._job_prefix)
             results += self._save_leftovers(file)
         if results:
             name = self._task.name
