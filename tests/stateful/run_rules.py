@@ -8,7 +8,17 @@ from typing import Any
 from hypothesis import strategies as st
 from hypothesis.stateful import invariant, precondition, rule
 
-from bunqueue_py import ANY, Ack, BulkAddError, GroupFullError, Job, JobSpec, LockError, Outcome
+from bunqueue_py import (
+    ANY,
+    Ack,
+    BulkAddError,
+    GroupFullError,
+    Job,
+    JobSpec,
+    KeepJobs,
+    LockError,
+    Outcome,
+)
 from tests.stateful.base import MOST, STATISTICS, Base, needs, seldom
 from tests.stateful.choices import (
     DELAY,
@@ -34,9 +44,15 @@ def has_room(self: Base) -> bool:
 
 
 class PushRules(Base):
-    def given(self, chosen: Chosen) -> dict[str, Any]:
-        """The options, with `run_at` converted from seconds to a datetime."""
-        options = options_of(chosen)
+    def given(self, queue: str, chosen: Chosen) -> dict[str, Any]:
+        """The options, with `run_at` converted from seconds to a datetime. Leaves out a
+        `remove_on_fail` that the queue would refuse, since it exceeds the dead letters' limits."""
+        options = dict(options_of(chosen))
+        keep, dlq = options.get("remove_on_fail"), self.model.queue(queue).dlq
+        if isinstance(keep, KeepJobs):
+            pairs = (keep.count, dlq.max_entries), (keep.age and keep.age * 1000, dlq.max_age)
+            if any(wanted and limit is not None and wanted > limit for wanted, limit in pairs):
+                del options["remove_on_fail"]
         if "run_at" not in options:
             return options
         wall = self.clock.now + timedelta(milliseconds=self.clock.wall_ms() - self.model.now)
@@ -68,7 +84,7 @@ class PushRules(Base):
     def push_one(self, queue: str, chosen: Chosen) -> None:
         self.tick()
         self.serial += 1
-        options = self.given(chosen)
+        options = self.given(queue, chosen)
         try:
             job = self.queues[queue].add("job", self.serial, **options)
         except GroupFullError:
@@ -88,7 +104,7 @@ class PushRules(Base):
         entries = []
         for chosen in batch:
             self.serial += 1
-            entries.append((self.serial, self.given(chosen)))
+            entries.append((self.serial, self.given(queue, chosen)))
         specs = [JobSpec("job", data, **options) for data, options in entries]
         full = False
         try:

@@ -45,7 +45,7 @@ stories = st.lists(st.one_of(add, add, move, move, plain), max_size=30)
 
 def play(story: list[dict[str, Any]], storage: Path | None, *, crashes: bool) -> list[Any]:
     """Runs the actions, checks the engine after each one, and returns the observations."""
-    with Harness(storage, seed=1) as h:
+    with Harness(storage, seed=1, raise_errors=False) as h:
         seen: list[Any] = []
 
         def handler(job: Any) -> Any:

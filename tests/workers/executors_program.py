@@ -250,12 +250,12 @@ def neutral(text, task, job):
 def exception_as_seen(error):
     if error is None:
         return None
-    innermost = traceback.extract_tb(error.__traceback__)[-1]
+    frames = traceback.extract_tb(error.__traceback__)  # The error of a timeout was never raised.
     return {
         "class": f"{type(error).__module__}.{type(error).__name__}",
         "message": str(error),
         "notes": getattr(error, "__notes__", []),
-        "raised at": [innermost.name, innermost.line],
+        "raised at": [frames[-1].name, frames[-1].line] if frames else None,
         "is unrecoverable": isinstance(error, UnrecoverableError),
         "cause": exception_as_seen(error.__cause__),
     }
@@ -295,7 +295,9 @@ def run_cases(executor, task, printed):
             tasks.manager.cancel(job)
 
     with ExitStack() as stack:
-        state["harness"] = stack.enter_context(Harness()) if "harness" in executor else None
+        state["harness"] = (
+            stack.enter_context(Harness(raise_errors=False)) if "harness" in executor else None
+        )
         harness = state["harness"]
         manager = harness.manager if harness else stack.enter_context(QueueManager())
         stack.enter_context(tasks.on(manager))

@@ -80,6 +80,9 @@ def test_a_close_requeues_a_batch_although_the_next_owner_refuses_one_token(path
         with Worker(queue, lambda jobs: list(map(gate, jobs)), batch=batch, **LONG_LOCK) as worker:
             gate.await_begun()
             owner.cancel(ended.id)
+            # Let the retry start beside the handler, as it would after one more lease.
+            overruns = owner.backend.state.queues["q"].overruns
+            owner.backend.end_overruns("q", list(overruns.by_token))
             owner.close()
             until(lambda: manager._sharing._owned, "the takeover")
             ended.retry()
@@ -98,8 +101,8 @@ def test_a_close_requeues_a_batch_although_the_next_owner_refuses_one_token(path
     ],
     ids=["threads", "async"],
 )
-def test_a_batch_is_requeued_if_a_claim_raises_while_it_fills(queue, fail_call, claim, handler):
-    has_failed = fail_call(queue.manager.backend, claim, 2, MemoryError())
+def test_a_job_uses_no_attempt_if_the_claim_for_its_batch_raises(queue, fail_call, claim, handler):
+    has_failed = fail_call(queue.manager.backend, claim, 1, MemoryError())
     job = queue.add("n", 1)
     batch = BatchOptions(2, max_wait=TIMEOUT)
     with Worker(queue, handler, batch=batch, **LONG_LOCK):
