@@ -132,7 +132,7 @@ def test_the_job_page_shows_steps_without_hidden_values_and_sends_a_signal(h):
     h.worker("q", handler)
     h.worker("parts", lambda job: int(job.data["iban"]))
     job = h.queue("q").add("n")
-    h.run_until_idle()
+    h.run_until_idle(raise_errors=False)
     web = client(h.manager, hide=["iban"])
     page = web.get(f"?page=job&id={job.id}").text
     assert ("184" in page, "secret" in page, "<x-evil>" in page) == (True, False, False)
