@@ -11,6 +11,11 @@ from tests.support.waiting import TIMEOUT, until
 pytestmark = [pytest.mark.threads, pytest.mark.not_on("postgres", reason="it reports by itself")]
 
 JOBS = 100
+MODULES_THAT_SCAN = (
+    "workers.executors.base",
+    "engines.shared.connected.workers",
+    "engines.memory.ops.queries.wait_reasons",
+)
 
 
 async def wait_for_other_jobs(queue):
@@ -26,13 +31,6 @@ async def wait_for_other_jobs(queue):
 @pytest.fixture
 def scans(queue, monkeypatch):
     """Fills a worker with jobs, and returns the list that notes each scan of them."""
-    for module in (
-        "workers.executors.base",
-        "engines.shared.connected.workers",
-        "engines.memory.ops.queries.wait_reasons",
-    ):
-        # With a long interval, the speed of the machine does not change the count.
-        monkeypatch.setattr(f"bunqueue_py.{module}.scan_interval_ms", lambda jobs: jobs * 60_000)
     started, scans = [], []
 
     async def handle(job):
@@ -48,6 +46,10 @@ def scans(queue, monkeypatch):
     queue.add_bulk([JobSpec("call") for _ in range(JOBS)])
     with Worker(queue, handle, concurrency=JOBS, lock_duration=3_600, close_timeout=0) as worker:
         until(lambda: len(started) == JOBS, "all jobs run")
+        until(lambda: len(queue.manager.workers.list()[0].job_ids) == JOBS, "they are reported")
+        for module in MODULES_THAT_SCAN:
+            # With a long interval, the speed of the machine does not change the count.
+            monkeypatch.setattr(f"bunqueue_py.{module}.scan_interval_ms", lambda n: n * 60_000)
         count(worker._executor.status, "running")
         count(worker._executor, "handlers_that_may_hang")
         count(worker._executor, "_held_jobs")
