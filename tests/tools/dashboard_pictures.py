@@ -33,7 +33,7 @@ def fill_shop(h: Harness) -> dict[str, str]:
     def run(queue, seconds=0.0, error=None):
         job = manager.pull(queue, owner=f"{queue}-1")
         job.log("calling the service")
-        h.advance(seconds=seconds)
+        h.advance(seconds=seconds, raise_errors=False)
         manager.fail(job, error) if error else manager.ack(job, {"ok": True})
         return job
 
@@ -57,7 +57,7 @@ def fill_shop(h: Harness) -> dict[str, str]:
                 payout = run(
                     "payouts", 3, GatewayTimeout("the bank did not answer") if minute > 44 else None
                 )
-        h.advance(seconds=60 - h.now.second)
+        h.advance(seconds=60 - h.now.second, raise_errors=False)
     manager.push("emails", {"to": "ada@example.com"}, name="reminder", delay=7200)
     manager.push("emails", name="spring offers", group="newsletter")
     pages = [FlowNode("documents", f"page {n}") for n in (1, 2, 3)]
@@ -70,7 +70,7 @@ def fill_shop(h: Harness) -> dict[str, str]:
         "orders", lambda job: [steps.run("charge", dict, id=7), steps.wait("approval", 86_400)]
     )
     order = manager.push("orders", name="fulfil")
-    h.advance(seconds=8)
+    h.advance(seconds=8, raise_errors=False)
     names = ("queues", "tasks", "jobs", "dead-letters", "flows", "schedules", "workers")
     return {
         **{name: f"?page={name}" for name in names},
@@ -89,7 +89,7 @@ def fill_flow(h: Harness) -> dict[str, str]:
     manager = h.manager
 
     def finish(jobs, seconds):
-        h.advance(seconds=seconds)
+        h.advance(seconds=seconds, raise_errors=False)
         for job in jobs:
             manager.ack(job)
 
@@ -102,7 +102,7 @@ def fill_flow(h: Harness) -> dict[str, str]:
     finish(others[2:], 9)
     manager.fail(broken, GatewayTimeout("the converter did not answer"))
     others[0].update_progress(60)
-    h.advance(seconds=3)
+    h.advance(seconds=3, raise_errors=False)
     return {
         "flow": "?page=flows",
         "needed": f"?page=job&id={broken.id}",
@@ -127,11 +127,11 @@ def fill_tasks(h: Harness, count: int = 7) -> dict[str, str]:
         for n in range(completed + dead):
             manager.push("default", name=name, attempts=1, tags=[f"customer:{n % 4}"])
             job = manager.pull("default")
-            h.advance(seconds=seconds * (0.7 + n % 7 / 10))
+            h.advance(seconds=seconds * (0.7 + n % 7 / 10), raise_errors=False)
             manager.fail(job, GatewayTimeout("no answer")) if n < dead else manager.ack(job)
     for name, *_, waiting in tasks:
         manager.push_batch("default", [(name, n) for n in range(waiting)])
-        h.advance(seconds=40)
+        h.advance(seconds=40, raise_errors=False)
     for _ in range(4):
         manager.pull("default")
         manager.push("default", name="billing.charge", delay=3600)
