@@ -3,6 +3,8 @@
 import sys
 from traceback import walk_stack
 
+DJANGO_TEST_MODULE = "django.test.utils"
+
 
 def level_of_application() -> int:
     """Returns the `stacklevel` of the nearest frame outside this package."""
@@ -22,7 +24,5 @@ def is_importing() -> bool:
 
 def in_django_test() -> bool:
     """Returns whether Django's test runner or pytest-django has set up its test environment."""
-    # `setup_test_environment` creates the outbox. So does the mail backend `locmem`, which is also
-    # used outside of tests.
-    modules = sys.modules
-    return "django.test.utils" in modules and hasattr(modules.get("django.core.mail"), "outbox")
+    # Only `setup_test_environment` sets this attribute. `mail.outbox` also exists in production.
+    return hasattr(getattr(sys.modules.get(DJANGO_TEST_MODULE), "_TestState", None), "saved_data")

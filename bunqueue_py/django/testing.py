@@ -7,15 +7,14 @@ from __future__ import annotations
 
 import sys
 import unittest
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, nullcontext
+from contextlib import ExitStack
 from typing import Any
 
-from django.conf import settings
 from django.test.runner import DiscoverRunner, ParallelTestSuite
 
-from bunqueue_py.testing.queue_redirection import redirecting_queues
-from bunqueue_py.testing.suite import Mode, Suite
+from bunqueue_py.testing.marker import is_marked
+from bunqueue_py.testing.scope import Mode
+from bunqueue_py.testing.suite import Suite, active_suite
 
 __all__ = ["EagerRaisingRunner", "EagerRunner", "RecordingRunner"]
 
@@ -39,8 +38,11 @@ class _Result:
 
     def startTest(self, test: unittest.TestCase) -> None:
         self._result.startTest(test)
+        method = getattr(test, test.id().rpartition(".")[2], None)
+        if is_marked(method):
+            self._test.enter_context(self._suite.allowing_real_storage())
         self._test.enter_context(self._suite.test())
-        self._suite.scope.before_call_of(getattr(test, test.id().rpartition(".")[2], None))
+        self._suite.scope.before_call_of(method)
 
     def stopTest(self, test: unittest.TestCase) -> None:
         try:
@@ -51,14 +53,15 @@ class _Result:
 
 
 class _RecordingTests(unittest.TestSuite):
-    """Runs its tests inside a `Suite` with the class's `mode`. The runner cannot do that, because
+    """Runs its tests with the class's `mode`. The runner cannot do that, because
     with `--parallel` only the tests and their `TestSuite` class reach the other processes."""
 
     mode = Mode.RECORDING
 
     def run(self, result: Any, debug: bool = False) -> Any:
-        suite = Suite(self.mode)
-        with suite.running():
+        suite = active_suite()
+        assert suite is not None, "the runner's setup_test_environment() must run first"
+        with suite.inner_scope(self.mode):
             super().run(_Result(result, suite), debug)  # type: ignore[arg-type]
         return result
 
@@ -71,19 +74,11 @@ class _EagerRaisingTests(_RecordingTests):
     mode = Mode.EAGER_RAISING
 
 
-@contextmanager
-def _around_tests() -> Iterator[None]:
-    # The option is a setting because a runner's attributes do not reach a spawned process.
-    has_option = getattr(settings, "BUNQUEUE_GLOBAL_QUEUES", False)
-    with redirecting_queues() if has_option else nullcontext(), Suite(Mode.RECORDING).running():
-        yield
-
-
 _until_exit = ExitStack()
 
 
 def _record_until_exit(*args: object) -> None:
-    _until_exit.enter_context(_around_tests())
+    _until_exit.enter_context(Suite(Mode.RECORDING).running())
 
 
 class _ParallelTests(ParallelTestSuite):
@@ -103,7 +98,7 @@ class RecordingRunner(DiscoverRunner):
         super().setup_test_environment(**kwargs)
         # Imports and migrations may add jobs too, which belong to no test.
         self._before_tests = ExitStack()
-        self._before_tests.enter_context(_around_tests())
+        self._before_tests.enter_context(Suite(Mode.RECORDING).running())
 
     def teardown_test_environment(self, **kwargs: Any) -> None:
         self._before_tests.close()

@@ -75,7 +75,7 @@ class Failures:
     def _children_of_steps(self, job_id: str) -> dict[str, str]:
         """Returns the id of each child that the job has started, by the name of its step."""
         with suppress(JobNotFoundError):
-            steps = self._simulation.manager.job_steps(job_id)
+            steps = self._simulation.manager_of(job_id).job_steps(job_id)
             return {step.name: step.value for step in steps if step.kind == "start"}
         return {}
 
@@ -118,7 +118,7 @@ class Failures:
         """Whether the test has injected this permanent failure, or one that has caused it."""
         if details["reason"] == FailureReason.DEPENDENCY_FAILED:
             suspects = self._injected.intersection(_edges(self._links_of(job_id)))
-            states = map(self._simulation.engine.get_state, suspects)
+            states = map(self._simulation.manager_of(job_id).get_state, suspects)
             is_injected = any(state in (JobState.FAILED, JobState.UNKNOWN) for state in states)
         else:
             is_injected = (
@@ -133,7 +133,7 @@ class Failures:
         if job_id in self._ignored_in_turn:
             self._ignored_in_turn.remove(job_id)
             return True
-        above = self._simulation.engine.dependents_above(job_id)
+        above = self._simulation.manager_of(job_id)._engine.dependents_above(job_id)
         failing = [job_id]
         seen = {job_id}
         for each in failing:
@@ -162,14 +162,14 @@ class Failures:
         return policies
 
     def _links_of(self, job_id: str) -> LinksRow | None:
-        job = self._simulation.engine.get_job(job_id) or self._simulation.jobs.get(job_id)
+        job = self._simulation.find_job(job_id)
         return None if job is None or job._extras is None else job._extras.links
 
     def _cause(self, job_id: str, details: dict[str, Any], advice: str) -> BaseException:
         """The exception with which a job has failed: its handler's own, if there is one."""
         error = self._exception_of(job_id, details)
         if error is None:
-            job = self._simulation.manager.get_job(job_id)
+            job = self._simulation.manager_of(job_id).get_job(job_id)
             stack = () if job is None else job.stacktrace
             # The event has a reason only if the failure is permanent.
             attempts = [] if job is None else job.failed_attempts

@@ -4,11 +4,11 @@ older entries are packed, which takes a fraction of the memory."""
 from __future__ import annotations
 
 import marshal
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from bunqueue_py.job import Job, RunManager
+from bunqueue_py.job import Job
 from bunqueue_py.model.events import JobEvent, RawEvent
 from bunqueue_py.model.rows import EXTRAS, ID, NAME, OPTIONS, QUEUE
 
@@ -200,8 +200,7 @@ class JobHistory:
     Packing saves about 270 bytes for each job, which is 140 MB in a year with a job a minute.
     """
 
-    def __init__(self, manager: Callable[[], RunManager]) -> None:
-        self._manager = manager
+    def __init__(self) -> None:
         self._unpacked_chunks: dict[str, dict[str, Job]] = {}
         self._packed: dict[str, bytes | dict[str, Job]] = {}
         self._later: dict[str, Job] = {}
@@ -246,9 +245,9 @@ class JobHistory:
         rows = []
         for job in jobs.values():
             row = job._row
-            shared = (row[QUEUE], row[NAME], row[OPTIONS], row[EXTRAS], job._state)
+            shared = (row[QUEUE], row[NAME], row[OPTIONS], row[EXTRAS], job._state, job._manager)
             # Options are compared by identity, because equality would confuse 1 with True.
-            key = (row[QUEUE], row[NAME], id(row[OPTIONS]), id(row[EXTRAS]), job._state)
+            key = (row[QUEUE], row[NAME], id(row[OPTIONS]), id(row[EXTRAS]), *shared[-2:])
             number = self._numbers.get(key)
             if number is None:
                 number = self._numbers[key] = len(self._shared)
@@ -267,9 +266,8 @@ class JobHistory:
         if isinstance(packed, dict):
             return packed
         jobs = {}
-        manager = self._manager()
         for number, token, duplicate, fields in marshal.loads(packed):
-            *shared, state = self._shared[number]
+            *shared, state, manager = self._shared[number]
             fields[QUEUE], fields[NAME], fields[OPTIONS], fields[EXTRAS] = shared
             jobs[fields[ID]] = Job.of(manager, tuple(fields), state, token, duplicate)
         return jobs

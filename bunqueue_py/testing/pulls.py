@@ -38,6 +38,7 @@ class PullingManager(QueueManager):
     """The pulls of a harness's manager, and of those that `Harness.join` returns."""
 
     _simulation: Simulation
+    _is_of_harness = True
     _waiting_pulls = 0
     _timeouts = 0
 
@@ -57,7 +58,7 @@ class PullingManager(QueueManager):
         try:
             jobs = pull()
         except EndlessWaitError:
-            raise hints.no_job_error(simulation, name_of_queue(queue)) from None
+            raise hints.no_job_error(simulation.home_of(self), name_of_queue(queue)) from None
         if jobs:
             self._timeouts = 0
         return jobs
@@ -94,7 +95,7 @@ class PullingManager(QueueManager):
         if not (timeout and simulation.is_called_by_test()):
             return self._pull(queue, timeout, pull)
         name = name_of_queue(queue)
-        has_job = partial(simulation.engine.has_job, name)
+        has_job = partial(simulation.home_of(self)._engine.has_job, name)
         if not (has_job() or simulation.off_loop.callers_loops):
             simulation.run_while_waiting(has_job)  # Plain handlers expect the test's thread.
         if has_job() and (jobs := self.pull_batch(queue, max_jobs, 0, **options)):

@@ -37,7 +37,7 @@ from bunqueue_py import (
 )
 from bunqueue_py.django import Backend
 from bunqueue_py.django.arguments import args_in
-from bunqueue_py.testing import Harness
+from bunqueue_py.testing import Harness, current_harness
 from tests.support.dashboard import client, crawl
 from tests.support.waiting import until
 
@@ -656,10 +656,7 @@ class WithTimeout(TestCase):
 
 
 class OnTheRealQueue(TestCase):
-    def test_a_warning_names_the_setting(self):
-        with (
-            override_settings(USE_TZ=True),
-            warnings_as_errors(),
-            pytest.raises(RuntimeWarning, match=r"TASKS\['default'\]"),
-        ):
-            echo.enqueue()
+    def test_the_job_goes_to_a_harness(self):
+        with override_settings(USE_TZ=True):
+            result = echo.enqueue()
+        assert current_harness().added(echo)[-1].id == result.id

@@ -517,8 +517,8 @@ class Simple(SimpleTestCase):
 
 def test_a_test_run_without_a_test_database_does_not_reach_the_real_queue(project, server):
     project.write("checks.py", TESTS + WITHOUT_DATABASE)
-    output = project.run("manage.py", "test", "checks.Simple", code=1)
-    assert "'shop' is not a test database" in output
+    output = project.run("manage.py", "test", "checks.Simple")
+    assert "\nOK\n" in output
     assert real_schemas(server) == []
 
 
@@ -543,12 +543,12 @@ def test_tests_do_not_reach_the_real_queue_while_pytest_collects_them(project, s
     assert real_schemas(server) == []
 
 
-def test_a_manager_that_was_opened_on_the_real_database_causes_a_warning(project):
+def test_a_manager_that_was_opened_on_the_real_database_leaves_it(project):
     project.write("early/apps.py", EARLY_APP)
     project.write("settings.py", "INSTALLED_APPS += ['early']")
     project.write("checks.py", TESTS + WITHOUT_DATABASE)
-    output = project.run("manage.py", "test", "checks.Simple", code=1)
-    assert "RuntimeWarning: a test adds a job to the real queue of jobs:tasks" in output
+    assert "\nOK\n" in project.run("manage.py", "test", "checks.Simple")
+    project.shell("from jobs import tasks\nassert tasks.manager.counts().total == 0")
 
 
 def test_the_mail_backend_of_tests_does_not_keep_a_deployment_from_adding_jobs(project):

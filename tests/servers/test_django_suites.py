@@ -94,8 +94,9 @@ RECORDING = """
 
         def test_both_have_a_queue_named_default(self):
             job, result = count.delay(), count_by_backend.enqueue()
-            assert current_harness(tasks).drain().completed == [job]
-            assert len(current_harness(default_task_backend).drain().completed) == 1
+            assert current_harness(tasks).added("default") == [job]
+            assert len(current_harness(default_task_backend).added("default")) == 1
+            assert len(current_harness().drain().completed) == 2
             result.refresh()
             assert result.return_value == 1
 
@@ -310,45 +311,3 @@ def test_a_harness_in_memory_joins_the_transactions_of_postgres(project, address
     database = {"ENGINE": "django.db.backends.postgresql", "NAME": options.pop("dbname")}
     database.update(OPTIONS=options, TEST={"NAME": schema})
     python(project(JOINING, f"DATABASES['default'] = {database}\n"), "manage.py", "test")
-
-
-EARLY_QUEUE = """
-from django_tasks import default_task_backend
-from bunqueue_py import Queue
-
-mails = Queue("mails", default_task_backend.manager)
-"""
-
-
-def test_a_queue_that_an_app_imports_warns_when_a_test_adds_a_job(project):
-    tests = """
-    from shop.models import mails
-
-    class Mails(TestCase):
-        def test_add(self):
-            with self.assertWarnsRegex(RuntimeWarning, "real queue"):
-                mails.add("welcome")
-    """
-    settings = 'INSTALLED_APPS += ["shop"]\nTASKS["default"]["OPTIONS"]["path"] = "jobs.db"\n'
-    folder = project(tests, settings + runner("RecordingRunner"))
-    (folder / "shop").mkdir()
-    (folder / "shop" / "models.py").write_text(EARLY_QUEUE)
-    python(folder, "manage.py", "test")
-
-
-@pytest.mark.parametrize("arguments", [(), ("--parallel=2", "spawn")])
-def test_a_global_queue_can_follow_the_harness(project, arguments):
-    tests = """
-    from bunqueue_py import Queue
-
-    mails = Queue("mails", tasks.manager)
-
-    class First(TestCase):
-        def test_sees_only_its_own_job(self):
-            assert [mails.add("welcome")] == current_harness(tasks).added("mails")
-
-    class Second(First):
-        pass
-    """
-    settings = runner("RecordingRunner") + "BUNQUEUE_GLOBAL_QUEUES = True"
-    python(project(tests, settings), "manage.py", "test", *arguments)

@@ -41,11 +41,19 @@ def _managers() -> list[QueueManager]:
     return [manager for each in _opened.keyrefs() if (manager := each()) is not None]
 
 
+def open_managers() -> list[QueueManager]:
+    return [manager for manager in _managers() if manager._closed is None]
+
+
+def forget(manager: QueueManager) -> None:
+    """Leaves a closed manager out of all later checks."""
+    _opened.pop(manager, None)
+
+
 def any_open_manager() -> QueueManager | None:
     """Returns a manager that the program has open, unless it only has those of test tools."""
-    for manager in _managers():
-        is_real = manager._storage_location is not None and not manager._current_engine.is_harness
-        if is_real and manager._closed is None:
+    for manager in open_managers():
+        if manager._storage_location is not None and not manager._current_engine.is_harness:
             return manager
     return None
 
