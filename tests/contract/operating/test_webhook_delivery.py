@@ -337,7 +337,8 @@ def test_tls_is_checked_against_the_known_certificates(
         assert len(server.requests) == 1
 
 
-def test_a_closing_manager_sends_its_last_events(server: HookServer) -> None:
+def test_a_closing_manager_sends_its_last_events(server: HookServer, monkeypatch) -> None:
+    monkeypatch.setattr("bunqueue_py.engines.runtime.webhook_sender.CLOSE_S", TIMEOUT)
     with QueueManager(config=PRIVATE) as manager:
         manager.webhooks.add(server.url("/ok"), "job.pushed")
         manager.push_batch("q", [("job", n) for n in range(20)])
