@@ -6,6 +6,7 @@ from unittest.mock import Mock
 import pytest
 
 from bunqueue_py import JobNotFoundError, JobSpec, WaitTimeoutError, Worker
+from tests.support.internals import memory_engine
 from tests.support.waiting import TIMEOUT, until
 
 pytestmark = [pytest.mark.threads, pytest.mark.not_on("postgres", reason="it reports by itself")]
@@ -46,7 +47,9 @@ def scans(queue, monkeypatch):
     queue.add_bulk([JobSpec("call") for _ in range(JOBS)])
     with Worker(queue, handle, concurrency=JOBS, lock_duration=3_600, close_timeout=0) as worker:
         until(lambda: len(started) == JOBS, "all jobs run")
-        until(lambda: len(queue.manager.workers.list()[0].job_ids) == JOBS, "they are reported")
+        # `workers.list()` would show the jobs that the owner has handed out, even before a report.
+        (entry,) = memory_engine(queue.manager).state.workers.entries()
+        until(lambda: entry.status.busy == JOBS, "they are reported")
         for module in MODULES_THAT_SCAN:
             # With a long interval, the speed of the machine does not change the count.
             monkeypatch.setattr(f"bunqueue_py.{module}.scan_interval_ms", lambda n: n * 60_000)
