@@ -34,9 +34,10 @@ def test_a_file_above_the_limit_opens_with_a_warning(path, caplog):
         "engines.memory.ops.persistence.restore.record_from",
     ],
 )
-def test_a_memory_error_becomes_an_error_with_the_size_of_the_file(path, monkeypatch, step):
+@pytest.mark.parametrize("error", [MemoryError, SystemError("error return without exception set")])
+def test_a_memory_error_becomes_an_error_with_the_size_of_the_file(path, monkeypatch, step, error):
     def run_out_of_memory(*args):
-        raise MemoryError
+        raise error
 
     before = path.read_bytes()
     with monkeypatch.context() as patch:
@@ -46,6 +47,15 @@ def test_a_memory_error_becomes_an_error_with_the_size_of_the_file(path, monkeyp
     assert path.read_bytes() == before
     with open_file(path) as manager:
         assert manager.counts().waiting == 3
+
+
+def test_another_system_error_is_not_taken_for_a_lack_of_memory(path, monkeypatch):
+    def fail(*args):
+        raise SystemError("bad argument to internal function")
+
+    monkeypatch.setattr("bunqueue_py.storage.sqlite.storage.stored_metadata", fail)
+    with pytest.raises(SystemError):
+        open_file(path)
 
 
 OPEN_WITH_LITTLE_MEMORY = """
