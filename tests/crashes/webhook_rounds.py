@@ -23,10 +23,12 @@ def short_pauses():
     return patch.multiple("bunqueue_py.model.deliveries", FIRST_PAUSE_MS=2, MAX_PAUSE_MS=20)
 
 
-def open_manager(kind, place, schema):
+def open_manager(kind, place, schema, *, background=True):
     if kind == "postgres":
-        return QueueManager(PostgresStorage(place, schema=schema), config=CONFIG)
-    return QueueManager(place, config=CONFIG, share=kind == "shared")
+        storage = PostgresStorage(place, schema=schema)
+        return QueueManager(storage, config=CONFIG, background=background)
+    is_shared = kind == "shared" and background
+    return QueueManager(place, config=CONFIG, share=is_shared, background=background)
 
 
 class Receiver(ThreadingHTTPServer):
@@ -82,6 +84,9 @@ def play(kind, place, schema, rounds, seed):
             until(lambda: not manager.webhooks.list()[0].pending, "all are delivered", 120)
             (hook,) = manager.webhooks.list()
             assert (hook.dead, hook.lost, manager.verify().problems) == (0, 0, ())
+        # Maintenance tasks requeue the jobs of the killed processes, and `iter_jobs` may miss a job
+        # whose state changes. So read the jobs with a manager that runs no such tasks.
+        with open_manager(kind, place, schema, background=False) as manager:
             caused = [("job.pushed", job.id, None) for job in manager.iter_jobs("q")]
             for job in manager.iter_jobs("q", "completed"):
                 caused.append(("job.completed", job.id, job.result(0)))
@@ -98,14 +103,12 @@ def _run_and_kill(command, processes, chance):
     with ExitStack() as stack:
         children = []
         for _ in range(processes):
-            child = subprocess.Popen(
-                command, cwd=ROOT, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True
-            )
+            child = subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE, text=True)
             children.append(stack.enter_context(child))
             stack.callback(child.kill)
         for child in children:
             lines += [child.stdout.readline() for _ in range(chance.randrange(1, 25))]
-            assert child.poll() is None
+            assert child.poll() is None, "a process has crashed; see the captured stderr"
             threading.Event().wait(chance.random() / 100)
             child.kill()
             lines += child.stdout.readlines()
