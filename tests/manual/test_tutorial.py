@@ -19,6 +19,8 @@ pytestmark = [
     pytest.mark.posix,  # the commands are written for a POSIX shell
 ]
 
+BLOCKS = blocks_of((ROOT / "docs" / "quickstart.md").read_text(encoding="utf-8"))
+
 
 def shell(command):
     done = subprocess.run(command, shell=True, capture_output=True, text=True, timeout=TIMEOUT)
@@ -36,23 +38,29 @@ def service(command):
             process.send_signal(signal.SIGTERM)
 
 
+def files_of_the_tutorial() -> dict[str, str]:
+    """Returns the reader's files after the last step, by name."""
+    program, with_file, retried, periodic, conftest, tests = (
+        block.code for block in BLOCKS if block.language == "python"
+    )
+    program = program.replace("tasks = Tasks()", with_file)
+    program = re.sub(r"@tasks.task\n.*\n.*", f"{retried}\n\n\n{periodic}", program)
+    return {"shop.py": program, "conftest.py": conftest, "test_shop.py": tests}
+
+
 def test_the_tutorial_works_step_by_step(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)
-    blocks = blocks_of((ROOT / "docs" / "quickstart.md").read_text(encoding="utf-8"))
-    program, with_file, retried, periodic, conftest, tests = (
-        block.code for block in blocks if block.language == "python"
-    )
-    transcripts = "\n".join(block.code for block in blocks if block.language == "console")
+    files = files_of_the_tutorial()
+    transcripts = "\n".join(block.code for block in BLOCKS if block.language == "console")
     steps = [step.strip().partition("\n")[::2] for step in transcripts.split("$ ")[2:]]
     (first, receipt), (run, _), (add, second_receipt), (status, _), (by_task, _), (web, _) = steps
     shop = Path("shop.py")
 
-    shop.write_text(program)
+    shop.write_text(next(block.code for block in BLOCKS if block.language == "python"))
     assert shell(first).stdout.strip() == receipt
 
-    program = program.replace("tasks = Tasks()", with_file)
-    shop.write_text(re.sub(r"@tasks.task\n.*\n.*", f"{retried}\n\n\n{periodic}", program))
+    shop.write_text(files.pop("shop.py"))
     done = shell(first)
     assert done.stdout.strip() == receipt
     assert "the mail server is busy" in done.stderr
@@ -68,6 +76,6 @@ def test_the_tutorial_works_step_by_step(tmp_path, monkeypatch):
             with browser.open(link, timeout=TIMEOUT) as page:
                 assert "2 completed" in page.read().decode()
 
-    Path("conftest.py").write_text(conftest)
-    Path("test_shop.py").write_text(tests)
+    for name, code in files.items():
+        Path(name).write_text(code)
     assert "2 passed" in shell("pytest -q -p no:cacheprovider").stdout
