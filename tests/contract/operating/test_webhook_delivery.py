@@ -46,6 +46,17 @@ def run_one(manager: QueueManager, **options: Any) -> str:
     return job.id
 
 
+def shorten_the_wait_for_a_response(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Shortens a request's deadline once it is sent. A short timeout could end it before that."""
+    getresponse = HTTPConnection.getresponse
+
+    def get_response_soon(connection: HTTPConnection) -> Any:
+        connection.sock.deadline._end_ns -= int((TIMEOUT - 0.15) * 1e9)
+        return getresponse(connection)
+
+    monkeypatch.setattr(HTTPConnection, "getresponse", get_response_soon)
+
+
 def test_the_events_of_a_job_are_sent_signed_and_as_json(
     manager: QueueManager, server: HookServer
 ) -> None:
@@ -134,7 +145,7 @@ def test_each_answer_of_a_server_is_handled_as_documented(
 ) -> None:
     monkeypatch.setattr("bunqueue_py.model.deliveries.FIRST_PAUSE_MS", 300_000)
     if error == "Timeout":
-        monkeypatch.setattr("bunqueue_py.engines.runtime.webhook_requests.TIMEOUT", 0.15)
+        shorten_the_wait_for_a_response(monkeypatch)
     manager.webhooks.add(server.url(path), "job.completed")
     run_one(manager)
 

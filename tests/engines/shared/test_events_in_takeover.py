@@ -25,6 +25,12 @@ with QueueManager(path, share=True, config=config):
 """
 
 
+@pytest.fixture(autouse=True)
+def patient_close(monkeypatch):
+    """A closing manager sends all its deliveries, however slow the machine is."""
+    monkeypatch.setattr("bunqueue_py.engines.runtime.webhook_sender.CLOSE_S", TIMEOUT)
+
+
 def listen(sharers, *types):
     """Subscribes in the process that reports last. Returns a function that returns its events."""
     events = []
@@ -126,8 +132,7 @@ def test_a_listener_hears_of_a_change_that_the_owner_is_making_when_it_closes(pa
 
 
 @pytest.mark.threads
-def test_a_closing_owner_serves_the_others_while_it_waits_for_a_receiver(path, monkeypatch):
-    monkeypatch.setattr("bunqueue_py.engines.runtime.webhook_sender.CLOSE_S", TIMEOUT)
+def test_a_closing_owner_serves_the_others_while_it_waits_for_a_receiver(path):
     with (
         HookServer() as receiver,
         QueueManager(path, share=True, config=CONFIG) as owner,
