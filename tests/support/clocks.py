@@ -1,6 +1,14 @@
 """Clocks for tests that need real threads, and must not depend on how quickly they run."""
 
+from bunqueue_py import QueueManager
 from bunqueue_py.clock import SystemClock
+from tests.support.internals import postgres_engine
+
+
+def short_timeout(manager: QueueManager) -> float:
+    """Returns a job timeout that does not expire before the handler starts, if the manager has a
+    `StandingClock`. PostgreSQL goes by the server's clock, and so needs a margin."""
+    return 3 if postgres_engine(manager) else 0.2
 
 
 class StandingClock(SystemClock):
@@ -9,11 +17,17 @@ class StandingClock(SystemClock):
 
     def __init__(self) -> None:
         super().__init__()
-        self._now_ms = self.timeline_ms()
-        self.timeline_ms = lambda: self._now_ms
+        self._real_ms = self.timeline_ms
+        self._now_ms = self._real_ms()
+        self._is_frozen = True
+        self.timeline_ms = lambda: self._now_ms if self._is_frozen else self._real_ms()
 
     def advance(self, seconds: float) -> None:
         self._now_ms += round(seconds * 1000)
+
+    def resume(self) -> None:
+        """Makes the timeline show the real time from now on. Do not combine it with `advance`."""
+        self._is_frozen = False
 
 
 class WallClock(SystemClock):

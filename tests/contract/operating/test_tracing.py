@@ -36,6 +36,7 @@ from bunqueue_py import (
 )
 from bunqueue_py.testing import VirtualClock
 from tests.support import process_handlers
+from tests.support.clocks import short_timeout
 from tests.support.waiting import until
 
 
@@ -51,8 +52,8 @@ def provider(exporter: InMemorySpanExporter) -> TracerProvider:
     return provider
 
 
-def traced(provider: TracerProvider, storage: Any = None) -> QueueManager:
-    return QueueManager(storage, config=ManagerConfig(tracing=provider))
+def traced(provider: TracerProvider, storage: Any = None, **options: Any) -> QueueManager:
+    return QueueManager(storage, config=ManagerConfig(tracing=provider), **options)
 
 
 def tree(exporter: InMemorySpanExporter) -> str:
@@ -536,20 +537,23 @@ def test_all_jobs_of_a_pipeline_are_in_one_trace(
 
 @pytest.mark.parametrize("kind", ["hangs", "returns", "coroutine"])
 def test_the_span_of_a_run_ends_with_an_error_when_the_run_times_out(
-    provider: TracerProvider, exporter: InMemorySpanExporter, kind: str
+    provider: TracerProvider, exporter: InMemorySpanExporter, standing_clock: Any, kind: str
 ) -> None:
-    release = threading.Event()
+    has_begun, release = threading.Event(), threading.Event()
+
+    def wait(job: Job) -> None:
+        has_begun.set()
+        (release if kind == "hangs" else job.cancelled).wait(60)
 
     async def sleep(job: Job) -> None:
+        has_begun.set()
         await asyncio.sleep(60)
 
-    handlers: dict[str, Any] = {
-        "hangs": lambda job: release.wait(60),
-        "returns": lambda job: job.cancelled.wait(60),
-        "coroutine": sleep,
-    }
-    with traced(provider) as manager, Worker(Queue("q", manager), handlers[kind]):
-        manager.push("q", timeout=0.2, attempts=1)
+    handler = sleep if kind == "coroutine" else wait
+    with traced(provider, clock=standing_clock) as manager, Worker(Queue("q", manager), handler):
+        manager.push("q", timeout=short_timeout(manager), attempts=1)
+        assert has_begun.wait(60)
+        standing_clock.resume()
         try:
             until(lambda: named(exporter, "process q"), "the span's end")
         finally:

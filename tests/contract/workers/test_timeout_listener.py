@@ -8,6 +8,8 @@ import pytest
 
 from bunqueue_py import Deduplication, Worker
 from bunqueue_py.testing import Harness, hang
+from tests.support.clocks import short_timeout
+from tests.support.waiting import TIMEOUT
 
 
 def test_the_listener_hears_each_timeout_and_whether_a_retry_follows():
@@ -36,16 +38,23 @@ def test_the_timeout_of_a_replaced_job_promises_no_retry():
 
 @pytest.mark.threads
 @pytest.mark.parametrize("kind", ["thread", "coroutine"])
-def test_a_timeout_is_heard_once_without_waiting_for_the_handler(queue, kind):
-    may_return, heard = threading.Event(), SimpleQueue()
+def test_a_timeout_is_heard_once_without_waiting_for_the_handler(queue, standing_clock, kind):
+    has_begun, may_return, heard = threading.Event(), threading.Event(), SimpleQueue()
+
+    def wait(job):
+        has_begun.set()
+        may_return.wait(2 * TIMEOUT)
 
     async def sleep(job):
-        await asyncio.sleep(30)
+        has_begun.set()
+        await asyncio.sleep(2 * TIMEOUT)
 
-    worker = Worker(queue, sleep if kind == "coroutine" else lambda job: may_return.wait(30))
+    worker = Worker(queue, sleep if kind == "coroutine" else wait)
     worker.on("failed", lambda job, error, will_retry: heard.put((type(error), will_retry)))
     with worker:
-        queue.add("letter", timeout=0.2, attempts=1)
-        assert heard.get(timeout=20) == (TimeoutError, False)
+        queue.add("letter", timeout=short_timeout(queue.manager), attempts=1)
+        assert has_begun.wait(TIMEOUT)
+        standing_clock.resume()
+        assert heard.get(timeout=TIMEOUT) == (TimeoutError, False)
         may_return.set()
     assert heard.empty()
