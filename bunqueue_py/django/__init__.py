@@ -2,10 +2,12 @@
 
 from typing import TYPE_CHECKING, Any
 
+from bunqueue_py.client.joining import ignoring_atomic
+
 if TYPE_CHECKING:
     from bunqueue_py.django.backend import Backend
 
-__all__ = ["Backend"]
+__all__ = ["Backend", "ignoring_atomic"]
 
 
 def __getattr__(name: str) -> Any:

@@ -1,6 +1,7 @@
 # Django ships no types.
 # mypy: allow-subclassing-any, disable-error-code="import-untyped,import-not-found"
-"""Names the app, which Django would otherwise call "django", and registers its checks."""
+"""Names the app, which Django would otherwise call "django", registers its checks, and makes adds
+heed `atomic`."""
 
 from typing import Any
 
@@ -11,6 +12,7 @@ from django.core import checks
 
 from bunqueue_py._util.locations import is_postgres_address
 from bunqueue_py._util.loggers import enable_loggers
+from bunqueue_py.django.atomic_blocks import follow_atomic_blocks
 
 
 class BunqueueConfig(AppConfig):
@@ -19,6 +21,7 @@ class BunqueueConfig(AppConfig):
 
     def ready(self) -> None:
         enable_loggers()  # Django has just applied the project's `LOGGING`.
+        follow_atomic_blocks()
         if django.VERSION >= (5, 1):  # Earlier versions have no `transaction_mode`.
             checks.register(check_sqlite_transactions)
         # Django checks task backends only after their package is imported. Without this import,

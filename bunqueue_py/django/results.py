@@ -6,9 +6,10 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from dataclasses import replace
+from dataclasses import fields, replace
 from datetime import datetime
-from typing import Any
+from functools import cache
+from typing import Any, NoReturn
 
 from django.conf import settings
 from django.utils import timezone
@@ -16,8 +17,10 @@ from django.utils.module_loading import import_string
 
 from bunqueue_py._util.display import with_error_type
 from bunqueue_py._util.serialization.numpy_scalars import from_numpy
+from bunqueue_py.client.held_adds import HeldJob
 from bunqueue_py.django.arguments import args_in, is_call
 from bunqueue_py.django.packages import MAIN, InvalidTask, package_of
+from bunqueue_py.errors import JobStateError
 from bunqueue_py.job import Job
 from bunqueue_py.model.failure import type_of_error
 from bunqueue_py.model.tracebacks import application_traceback, as_text
@@ -105,12 +108,13 @@ def result_of(job: Job, alias: str, worker: str = "") -> TaskResult:
     return _with_value(result, job.return_value)
 
 
-def held_result(task: Task, job_id: str, data: dict[str, Any], alias: str) -> TaskResult:
-    """Returns the result of a task whose job is not added until a transaction commits."""
+def held_result(task: Task, job: HeldJob, data: dict[str, Any], alias: str) -> TaskResult:
+    """Returns the result of a task whose job is not added until a transaction commits. If the job
+    may turn out to be a duplicate, reading the result's id raises until `update` is called."""
     types = package_of(task).types
-    return types.TaskResult(
+    result = types.TaskResult(
         task=task,
-        id=job_id,
+        id=job._id,  # noqa: SLF001
         status=types.TaskResultStatus.READY,
         args=args_in(data),
         kwargs=data["kwargs"],
@@ -119,6 +123,34 @@ def held_result(task: Task, job_id: str, data: dict[str, Any], alias: str) -> Ta
         worker_ids=[],
         **dict.fromkeys(("enqueued_at", "started_at", "last_attempted_at", "finished_at")),
     )
+    if not job.is_id_known:
+        object.__setattr__(result, "__class__", _without_id(types.TaskResult))
+    return result
+
+
+@cache
+def _without_id(result_class: Any) -> type:
+    """Returns a subclass of `TaskResult` whose `id` cannot be read."""
+
+    def refuse(result: TaskResult) -> NoReturn:
+        raise JobStateError(
+            f"{result.task.module_path} was enqueued inside atomic() with a custom id or "
+            "deduplication key, so it may be a duplicate: its id is known only after the commit"
+        )
+
+    def describe(result: TaskResult) -> str:
+        return f"<TaskResult of {result.task.module_path}, not committed>"
+
+    members = {"__slots__": (), "id": property(refuse), "__repr__": describe}
+    return type(result_class.__name__, (result_class,), members)
+
+
+def update(held: TaskResult, added: TaskResult) -> TaskResult:
+    """Makes the result from `held_result` equal to that of the added job, and returns it."""
+    object.__setattr__(held, "__class__", type(added))
+    for field in fields(added):
+        object.__setattr__(held, field.name, getattr(added, field.name))
+    return held
 
 
 def finished(

@@ -445,19 +445,14 @@ class OnTheHarness(TestCase):
         h.advance(seconds=5)
         assert h.manager.get_job(foreign.id).state == "delayed"
 
-    def test_on_commit_adds_one_job_under_nested_captures(self):
-        h = self.start(on_commit=True)
-        capture = self.captureOnCommitCallbacks
-        with capture(execute=True), capture(execute=True):
-            result = echo.enqueue()
-        assert [job.id for job in h.added("default")] == [result.id]
-
-    def test_the_old_key_for_on_commit_is_an_error(self):
-        entry = {"BACKEND": "bunqueue_py.django.Backend", "OPTIONS": {"path": "jobs.db"}}
-        with override_settings(TASKS={"default": {**entry, "ENQUEUE_ON_COMMIT": True}}):
-            (problem,) = checks.run_checks()
-        assert problem.id == "bunqueue.E001"
-        assert 'set "on_commit" in OPTIONS' in problem.msg
+    def test_on_commit_can_only_be_true(self):
+        self.start(on_commit=True)
+        assert checks.run_checks() == []
+        self.start(on_commit=False)
+        (problem,) = checks.run_checks()
+        assert "ignoring_atomic" in problem.msg
+        with pytest.raises(ValidationError, match="ignoring_atomic"):
+            echo.enqueue()
 
     def test_an_option_beside_options_is_an_error(self):
         entry = {"BACKEND": "bunqueue_py.django.Backend", "OPTIONS": {"path": "jobs.db"}}
@@ -492,14 +487,11 @@ class WithTwoDatabases(TestCase):
 
     def test_a_held_job_does_not_wait_for_a_database_that_only_the_test_holds(self):
         h = self.enterContext(Harness())
-        self.enterContext(configured(manager=h.manager, on_commit=True))
-        with self.captureOnCommitCallbacks(execute=True):
-            echo.enqueue()
-            assert h.added("default") == []
+        self.enterContext(configured(manager=h.manager))
+        echo.enqueue()
         assert len(h.added("default")) == 1
-        with self.captureOnCommitCallbacks(using="other", execute=True):
-            with transaction.atomic("other"):
-                echo.enqueue()
+        with transaction.atomic("other"):
+            echo.enqueue()
             assert len(h.added("default")) == 1
         assert len(h.added("default")) == 2
 
@@ -554,7 +546,7 @@ class OnCommit(TransactionTestCase):
 
     def start(self, **options):
         manager = self.enterContext(QueueManager())
-        self.enterContext(configured(manager=manager, **{"on_commit": True, **options}))
+        self.enterContext(configured(manager=manager, **options))
         return manager
 
     def test_a_job_is_added_only_when_the_transaction_commits(self):
@@ -574,7 +566,7 @@ class OnCommit(TransactionTestCase):
         self.addCleanup(task_enqueued.disconnect, note)
         for share in (True, "join"):
             manager, enqueued = self.enterContext(QueueManager("held.db", share=share)), []
-            with configured(manager=manager, on_commit=True), backend.workers():
+            with configured(manager=manager), backend.workers():
                 with transaction.atomic():
                     names = ["ada"]
                     result = echo.enqueue(names)
@@ -623,11 +615,9 @@ class OnCommit(TransactionTestCase):
             first, second = echo.enqueue(), echo.enqueue()
         assert first.id == second.id
 
-    def test_nothing_is_held_outside_a_transaction_or_by_default(self):
+    def test_nothing_is_held_outside_a_transaction(self):
         manager = self.start()
         assert manager.get_job(echo.enqueue().id)
-        with configured(manager=manager), transaction.atomic():
-            assert manager.get_job(echo.enqueue().id)
 
     def test_inside_joining_the_job_is_written_in_the_transaction(self):
         manager = self.start()

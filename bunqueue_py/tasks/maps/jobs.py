@@ -10,6 +10,7 @@ from math import inf
 from typing import TYPE_CHECKING, Any, cast
 
 from bunqueue_py._util.concurrency import forks
+from bunqueue_py.client.joining import ignoring_atomic
 from bunqueue_py.errors import BacklogFullError, BunqueueError, SerializationError, ValidationError
 from bunqueue_py.job import Job
 from bunqueue_py.model.events import RawEvent
@@ -168,7 +169,8 @@ class MapJobs:
             return
 
     def _push(self, specs: dict[int, RowSpec]) -> None:
-        with self.tracking(specs) as jobs:
+        # A map waits for its jobs, so they cannot wait for a commit.
+        with self.tracking(specs) as jobs, ignoring_atomic():
             try:
                 accepted = self._manager.push_batch(self._task.queue, list(specs.values()))
             except BunqueueError as error:

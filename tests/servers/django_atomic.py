@@ -1,0 +1,519 @@
+"""Adds inside Django's `atomic`, on the storage that `setup.json` names.
+
+`unittest` runs these cases without Django's test environment, so the storages are real.
+"""
+
+import asyncio
+import contextvars
+import json
+import os
+import sys
+from contextlib import ExitStack, contextmanager, suppress
+from importlib import import_module
+from itertools import count
+from pathlib import Path
+from unittest import mock, skipIf, skipUnless
+
+import django
+import pytest
+from asgiref.sync import async_to_sync
+from django.conf import settings
+from django.db import DatabaseError, connection, transaction
+from django.http import HttpResponse
+from django.test import TestCase, TransactionTestCase, override_settings
+from django.urls import path
+
+from bunqueue_py import (
+    BulkAddError,
+    Deduplication,
+    FlowError,
+    FlowNode,
+    FlowProducer,
+    GroupFullError,
+    JobSpec,
+    JobStateError,
+    ManagerClosedError,
+    PostgresStorage,
+    Queue,
+    QueueManager,
+    SerializationError,
+    Tasks,
+    ValidationError,
+)
+from bunqueue_py.django import ignoring_atomic
+from bunqueue_py.testing import Harness, handler_context
+
+SETUP = json.loads(Path("setup.json").read_text("utf-8"))
+STORAGE = SETUP["storage"]
+JOINS = STORAGE in ("own", "own by address")
+IS_OWN = JOINS or STORAGE == "harness for own"
+ON_HARNESS = STORAGE.startswith("harness")
+ON_POSTGRES = SETUP["address"] is not None
+TIMEOUT = 60
+
+settings.configure(
+    SECRET_KEY="for this test",
+    ALLOWED_HOSTS=["testserver"],
+    ROOT_URLCONF=__name__,
+    INSTALLED_APPS=["bunqueue_py.django"],
+    DATABASES={
+        "default": {**SETUP["database"], "ATOMIC_REQUESTS": True},
+        "other": {"ENGINE": "django.db.backends.sqlite3", "NAME": "other.db"},
+    },
+    TASKS={"default": {"BACKEND": "bunqueue_py.django.Backend"}},
+)
+django.setup()
+PACKAGE = "django.tasks" if django.VERSION >= (6,) else "django_tasks"
+task_enqueued = import_module(f"{PACKAGE}.signals").task_enqueued
+
+tasks = Tasks(PostgresStorage.from_django() if STORAGE == "harness for own" else None)
+numbers = count()
+
+
+@tasks.task
+def double(n: int) -> int:
+    return 2 * n
+
+
+@tasks.task
+def add_in_block(commits: bool) -> None:
+    with transaction.atomic():
+        tasks.manager.push("inner")
+        assert tasks.manager.counts("inner").total == 0
+        transaction.set_rollback(not commits)
+
+
+@tasks.task
+def add_without_block(n: int) -> int:
+    return tasks.manager.push("inner").refresh().attempt
+
+
+@import_module(PACKAGE).task
+def of_django(*args):
+    return args
+
+
+def view(request):
+    double.delay(1)
+    if "fail" in request.GET:
+        raise LookupError
+    return HttpResponse()
+
+
+urlpatterns = [path("", view)]
+
+
+def open_manager(stack):
+    name = f"jobs{next(numbers)}"
+    if ON_HARNESS:
+        harness = stack.enter_context(Harness())
+        harness.waits_run_jobs = True
+        return harness.manager
+    if STORAGE == "shared":
+        stack.enter_context(QueueManager(f"{name}.db", share=True))
+        return stack.enter_context(QueueManager(f"{name}.db", share="join"))
+    if not ON_POSTGRES:
+        return stack.enter_context(QueueManager(f"{name}.db" if STORAGE == "file" else None))
+    storage = PostgresStorage.from_django() if STORAGE == "own" else SETUP["address"]
+    manager = stack.enter_context(QueueManager(storage))
+    for queue in manager.queues():  # A new schema for each test would take much longer.
+        Queue(queue, manager).obliterate(force=True)
+    return manager
+
+
+@contextmanager
+def rolled_back(using=None):
+    with suppress(LookupError), transaction.atomic(using):
+        yield
+        raise LookupError
+
+
+def fail():
+    raise ZeroDivisionError
+
+
+class WithManager:
+    databases = "__all__"
+
+    def setUp(self):
+        self.stack = ExitStack()
+        self.addCleanup(self.stack.close)
+        self.manager = open_manager(self.stack)
+        self.stack.enter_context(tasks.on(self.manager))
+        self.queue = Queue("default", self.manager)
+        self.configure()
+
+    def configure(self, **options):
+        options = {"manager": self.manager, **options}
+        entry = {"BACKEND": "bunqueue_py.django.Backend", "OPTIONS": options}
+        self.stack.enter_context(override_settings(TASKS={"default": entry}))
+
+    def total(self):
+        return self.manager.counts().total
+
+    def add_in_every_way(self):
+        """Returns the ids of 15 new jobs, except for that of the pipeline's input."""
+        flows = FlowProducer(self.manager)
+        tree = flows.add(FlowNode("default", "parent", children=[double.node(1)]))
+
+        async def add():
+            return [
+                await double.aio.delay(1),
+                await self.queue.aio.add("one"),
+                *await self.queue.aio.add_bulk([("one", 1)]),
+                await of_django.aenqueue(),
+            ]
+
+        jobs = [
+            of_django.enqueue(),
+            double.delay(1),
+            double.delay(double.result_of(1)),
+            self.queue.add("one"),
+            *self.queue.add_bulk([JobSpec("one", 1)]),
+            *flows.chain([double.node(1), double.node(2)]),
+            *[node.job for node in tree.walk()],
+            *async_to_sync(add)(),
+            asyncio.run(double.aio.delay(1)),
+        ]
+        return [job.id for job in jobs]
+
+
+class InEveryTest(WithManager):
+    """What holds both with real commits and inside a `TestCase`."""
+
+    def test_jobs_exist_only_after_the_block_under_the_ids_that_were_returned(self):
+        with transaction.atomic():
+            ids = self.add_in_every_way()
+            assert self.total() == 0
+        assert self.total() == 15
+        assert all(map(self.manager.get_job, ids))
+
+    def test_a_rollback_drops_the_jobs(self):
+        with rolled_back():
+            self.add_in_every_way()
+            job = double.delay(1)
+        with transaction.atomic():
+            double.delay(1)
+            transaction.set_rollback(True)
+        with transaction.atomic():
+            pass
+        assert self.total() == 0
+        with pytest.raises(JobStateError):
+            job.refresh()
+
+    def test_outside_a_block_jobs_are_added_at_once(self):
+        self.add_in_every_way()
+        assert self.total() == 15
+
+    def test_a_savepoint_drops_only_its_own_jobs(self):
+        with transaction.atomic():
+            kept = [double.delay(1)]
+            with rolled_back(), transaction.atomic():
+                double.delay(2)
+            with transaction.atomic(savepoint=False):
+                kept.append(double.delay(3))
+            kept.append(double.delay(4))
+            assert self.total() == 0
+        assert self.manager.pull_batch("default", 10) == kept
+
+    def test_a_block_without_a_savepoint_counts(self):
+        with transaction.atomic(savepoint=False):
+            double.delay(1)
+            assert self.total() == 0
+        assert self.total() == 1
+
+    def test_a_job_waits_for_all_databases(self):
+        for outer, inner in [("default", "other"), ("other", "default")]:
+            with rolled_back(outer), transaction.atomic(inner):
+                double.delay(1)
+            with transaction.atomic(outer), rolled_back(inner):
+                double.delay(1)
+        with transaction.atomic("other"):
+            with transaction.atomic():
+                double.delay(1)
+            assert self.total() == 0
+        assert self.total() == 1
+
+    def test_atomic_requests(self):
+        with pytest.raises(LookupError), self.assertLogs("django.request"):
+            self.client.get("/?fail")
+        assert self.total() == 0
+        self.client.get("/")
+        assert self.total() == 1
+
+    def test_the_opt_out_survives_a_rollback(self):
+        with rolled_back():
+            with ignoring_atomic(), transaction.atomic():
+                self.add_in_every_way()
+                self.queue.add("audit", durable=True)
+                assert self.total() == 16
+            double.delay(1)
+        assert self.total() == 16
+
+    def test_the_result_cannot_be_awaited_in_the_block(self):
+        with tasks.workers():
+            with transaction.atomic():
+                job = double.delay(double.result_of(1))
+                with pytest.raises(JobStateError, match="atomic"):
+                    job.result()
+            assert job.result(TIMEOUT) == 4
+
+    def test_durable_is_accepted_only_in_the_own_database(self):
+        if IS_OWN:
+            with transaction.atomic():
+                self.queue.add("one", durable=True)
+            assert self.total() == 1
+            return
+        remedy = "ignoring_atomic" if ON_POSTGRES else "joining"
+        with transaction.atomic():
+            for add in [
+                lambda: self.queue.add("one", durable=True),
+                lambda: self.queue.add_bulk([("one", 1), JobSpec("two", durable=True)]),
+                lambda: FlowProducer(self.manager).add(FlowNode("default", "one", durable=True)),
+            ]:
+                with pytest.raises(ValidationError, match=remedy):
+                    add()
+        assert self.total() == 0
+
+
+class InTestCase(InEveryTest, TestCase):
+    def test_captured_callbacks_add_no_second_job(self):
+        capture = self.captureOnCommitCallbacks
+        with capture(execute=True), capture(execute=True) as callbacks:
+            with transaction.atomic():
+                double.delay(1)
+                transaction.on_commit(list)
+            assert self.total() == 1
+        assert (self.total(), callbacks) == (1, [list])
+
+    def test_captured_callbacks_do_not_add_the_job_of_a_block_that_is_rolled_back(self):
+        with rolled_back(), self.captureOnCommitCallbacks(execute=True):
+            double.delay(1)
+        assert self.total() == 0
+
+
+class WithCommits(InEveryTest, TransactionTestCase):
+    def test_bad_jobs_are_refused_at_the_call(self):
+        with transaction.atomic():
+            with pytest.raises(SerializationError):
+                self.queue.add("one", object())
+            with pytest.raises(ValidationError):
+                self.queue.add("one", attempts=0)
+            with pytest.raises(ValidationError):
+                self.manager.push("")
+            with pytest.raises(ValidationError, match=r"jobs\[1\]"):
+                self.queue.add_bulk([("one", 1), JobSpec("two", priority="high")])
+            with pytest.raises(SerializationError):
+                FlowProducer(self.manager).add(FlowNode("default", "one", object()))
+        assert self.total() == 0
+
+    def test_later_changes_of_the_arguments_have_no_effect(self):
+        data, tags = ["first"], ["first"]
+        with transaction.atomic():
+            self.queue.add("one", data, tags=tags)
+            self.queue.add_bulk([JobSpec("one", data, tags=tags)] * 10)
+            FlowProducer(self.manager).add(FlowNode("default", "one", data, tags=tags))
+            data[0] = tags[0] = "second"
+        jobs = self.manager.pull_batch("default", 20)
+        assert [(job.data, job.tags) for job in jobs] == [(["first"], ("first",))] * 12
+
+    def test_jobs_are_added_before_any_callback_runs_or_raises(self):
+        totals = []
+        with pytest.raises(ZeroDivisionError), transaction.atomic():
+            transaction.on_commit(lambda: totals.append(self.total()))
+            transaction.on_commit(lambda: double.delay(2).refresh())
+            transaction.on_commit(fail)
+            double.delay(1)
+        assert (totals, self.total()) == ([1], 2)
+
+    def test_a_commit_that_fails_adds_nothing(self):
+        failing = mock.patch.object(transaction.get_connection(), "_commit")
+        with failing as commit, pytest.raises(DatabaseError), transaction.atomic():
+            commit.side_effect = DatabaseError
+            double.delay(1)
+        assert self.total() == 0
+
+    @skipUnless(ON_POSTGRES, "SQLite does not abort a transaction")
+    def test_a_transaction_that_postgres_has_aborted_adds_nothing(self):
+        with transaction.atomic(), connection.cursor() as cursor:
+            double.delay(1)
+            with pytest.raises(DatabaseError):
+                cursor.execute("select 1 / 0")
+        assert self.total() == 0
+
+    @skipIf(JOINS, "the call itself is refused")
+    def test_a_failed_add_is_logged_and_raised_and_stops_nothing(self):
+        full = {"group": "full", "group_limit": 1}
+        self.queue.add("first", **full)
+        called = []
+        with (
+            self.assertLogs("bunqueue_py.jobs", "ERROR") as logs,
+            pytest.raises(GroupFullError),
+            transaction.atomic(),
+        ):
+            lost = self.queue.add("lost", **full)
+            last = JobSpec("last")
+            batch = [JobSpec("a", depends_on=[last]), ("b", 1), JobSpec("lost too", **full), last]
+            waiting, _, lost_too, kept = self.queue.add_bulk(batch)
+            double.delay(1)
+            transaction.on_commit(lambda: called.append(True))
+        assert (self.total(), called) == (5, [True])
+        assert waiting.refresh().depends_on == (kept.id,)
+        assert lost.id in logs.output[0]
+        assert lost_too.id in logs.output[1]
+        assert kept.id not in logs.output[1]
+        with pytest.raises(JobStateError):
+            lost.refresh()
+
+    @skipIf(JOINS, "the call itself is refused")
+    def test_a_flow_with_a_taken_custom_id_makes_the_block_raise(self):
+        self.queue.add("first", custom_id="one")
+        with self.assertLogs("bunqueue_py"), pytest.raises(FlowError), transaction.atomic():
+            FlowProducer(self.manager).add(FlowNode("default", "second", custom_id="one"))
+
+    @skipUnless(JOINS, "only a joined job is judged at the call")
+    def test_in_the_own_database_the_job_is_a_row_of_the_transaction(self):
+        schema = self.manager.backend.storage.schema
+        full = {"group": "full", "group_limit": 1}
+        with transaction.atomic(), connection.cursor() as cursor:
+            first = self.queue.add("one", custom_id="one")
+            second = self.queue.add("one", custom_id="one")
+            assert (second.id, second.duplicate) == (first.id, True)
+            cursor.execute(f"select count(*) from {schema}.job")
+            assert cursor.fetchone() == (1,)
+            with pytest.raises(BulkAddError) as refused:
+                self.queue.add_bulk([JobSpec("two", **full), JobSpec("three", **full)])
+        assert refused.value.accepted[0].refresh().name == "two"
+
+    def test_an_id_that_can_be_read_is_that_of_the_job_that_does_the_work(self):
+        key = Deduplication("one")
+        self.configure(job={"deduplication": key})
+        existing = of_django.enqueue("first")
+        with transaction.atomic():
+            job, result = self.queue.add("two", deduplication=key), of_django.enqueue("second")
+            waiting = self.queue.add("three", depends_on=[job])
+            for each in (job, result):
+                assert repr(each)
+                if JOINS:
+                    assert each.id == existing.id
+                else:
+                    with pytest.raises(JobStateError):
+                        _ = each.id
+        assert job.id == result.id == existing.id
+        assert (job.duplicate, result.args, type(result)) == (True, ["first"], type(existing))
+        assert waiting.refresh().depends_on == (existing.id,)
+
+    def test_the_signal_is_sent_when_the_job_exists(self):
+        found = []
+
+        def receiver(task_result, **rest):
+            found.append(self.manager.get_job(task_result.id).id)
+
+        task_enqueued.connect(receiver)
+        self.addCleanup(task_enqueued.disconnect, receiver)
+        with rolled_back():
+            of_django.enqueue()
+        with transaction.atomic():
+            result = of_django.enqueue()
+        assert found == [result.id]
+
+    def test_map_signal_and_add_child_act_at_once(self):
+        parent = self.manager.push("parents")
+        with tasks.workers(), rolled_back():
+            assert list(double.map([1, 2], timeout=TIMEOUT)) == [2, 4]
+            assert parent.signal("go")
+            assert parent.add_child(FlowNode("children", "child")).refresh()
+            assert handler_context("one").state == "active"
+
+    def test_a_handler_has_its_own_blocks(self):
+        with tasks.workers():
+            add_in_block.delay(False).result(TIMEOUT)
+            assert self.manager.counts("inner").total == 0
+            add_in_block.delay(True).result(TIMEOUT)
+            assert self.manager.counts("inner").total == 1
+
+    def test_a_handler_is_not_in_the_blocks_of_the_code_that_waits_for_it(self):
+        with tasks.workers(), rolled_back():
+            assert list(add_without_block.map([1], timeout=TIMEOUT)) == [1]
+        Queue("inner", self.manager).drain()
+        with tasks.workers(), ignoring_atomic():
+            add_in_block.delay(False).result(TIMEOUT)
+        assert self.manager.counts("inner").total == 0
+
+    @skipIf(STORAGE == "another", "joining needs the same database")
+    def test_joining_wins_over_the_opt_out_and_over_other_databases(self):
+        with rolled_back(), self.manager.joining(connection), ignoring_atomic():
+            self.queue.add("dropped")
+        with rolled_back("other"), transaction.atomic(), self.manager.joining(connection):
+            kept = self.queue.add("kept", durable=True)
+        assert kept.refresh()
+        assert self.total() == 1
+
+    def test_a_context_that_outlives_its_block_adds_at_once(self):
+        with transaction.atomic():
+            context = contextvars.copy_context()
+        with rolled_back():
+            context.run(double.delay, 1)
+        assert self.total() == 1
+
+    def test_a_job_is_not_lost_if_the_block_ends_during_the_call(self):
+        """That can happen to a coroutine, whose block another thread ends."""
+        block = transaction.atomic("other")
+
+        class EndsBlock(JobSpec):
+            @property
+            def name(self):
+                if transaction.get_connection("other").in_atomic_block:
+                    block.__exit__(None, None, None)
+                return "one"
+
+            @name.setter
+            def name(self, name): ...
+
+        block.__enter__()
+        (job,) = self.queue.add_bulk([EndsBlock("one")])
+        assert job.refresh()
+
+    def test_without_autocommit_a_job_joins_or_is_refused(self):
+        transaction.set_autocommit(False)
+        self.addCleanup(transaction.set_autocommit, True)
+        with transaction.atomic():
+            if JOINS:
+                double.delay(1)
+            else:
+                with pytest.raises(ValidationError, match="autocommit"):
+                    double.delay(1)
+        assert self.total() == 0
+        transaction.commit()
+        assert self.total() == JOINS
+
+
+@skipUnless(STORAGE == "memory", "these cases open their own managers")
+class OnOwnManagers(TransactionTestCase):
+    def test_a_closed_manager_raises_at_the_call(self):
+        with QueueManager() as manager:
+            pass
+        with transaction.atomic(), pytest.raises(ManagerClosedError):
+            manager.push("default")
+
+    def test_an_eager_harness_runs_the_job_after_the_block(self):
+        with Harness(immediate=True) as harness, tasks.on(harness.manager), tasks.workers():
+            with rolled_back():
+                double.delay(1)
+            with transaction.atomic():
+                job = double.delay(2)
+                assert harness.added("default") == []
+            assert harness.added("default") == [job]
+            assert job.refresh().state == "completed"
+
+    @skipIf(sys.platform != "linux", "needs a safe fork")
+    def test_a_forked_child_is_not_in_the_block(self):
+        with transaction.atomic():
+            if (child := os.fork()) == 0:
+                try:
+                    manager = QueueManager(background=False)
+                    manager.push("default")
+                    os._exit(1 - manager.counts().total)
+                finally:
+                    os._exit(2)
+            assert os.waitpid(child, 0)[1] == 0
