@@ -13,12 +13,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.manual.test_docs import pages
-from tests.manual.test_tutorial import files_of_the_tutorial
-from tests.servers.test_django_project import use_backport
+from tests.servers.programs import use_backport
 from tests.support import ROOT
 from tests.support.broken_handlers import Trial, read_trials
-from tests.support.manual import TIMEOUT, blocks_of, script_of
+from tests.support.manual import TIMEOUT, blocks_of, files_of_the_tutorial, pages, script_of
 
 pytestmark = [pytest.mark.slow, pytest.mark.posix]  # The rounds are forked.
 

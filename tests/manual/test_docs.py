@@ -10,12 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.support import ROOT
-from tests.support.manual import blocks_of, run_page
-
-
-def pages() -> list[str]:
-    paths = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))]
-    return [path.relative_to(ROOT).as_posix() for path in paths if path.exists()]
+from tests.support.manual import blocks_of, pages, run_page
 
 
 @pytest.mark.slow

@@ -12,14 +12,12 @@ from urllib.request import HTTPCookieProcessor, ProxyHandler, build_opener
 import pytest
 
 from tests.support import ROOT
-from tests.support.manual import TIMEOUT, blocks_of
+from tests.support.manual import TIMEOUT, blocks_of, files_of_the_tutorial
 
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.posix,  # the commands are written for a POSIX shell
 ]
-
-BLOCKS = blocks_of((ROOT / "docs" / "quickstart.md").read_text(encoding="utf-8"))
 
 
 def shell(command):
@@ -38,26 +36,17 @@ def service(command):
             process.send_signal(signal.SIGTERM)
 
 
-def files_of_the_tutorial() -> dict[str, str]:
-    """Returns the reader's files after the last step, by name."""
-    program, with_file, retried, periodic, conftest, tests = (
-        block.code for block in BLOCKS if block.language == "python"
-    )
-    program = program.replace("tasks = Tasks()", with_file)
-    program = re.sub(r"@tasks.task\n.*\n.*", f"{retried}\n\n\n{periodic}", program)
-    return {"shop.py": program, "conftest.py": conftest, "test_shop.py": tests}
-
-
 def test_the_tutorial_works_step_by_step(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("PATH", str(Path(sys.executable).parent), prepend=os.pathsep)
+    blocks = blocks_of((ROOT / "docs" / "quickstart.md").read_text(encoding="utf-8"))
     files = files_of_the_tutorial()
-    transcripts = "\n".join(block.code for block in BLOCKS if block.language == "console")
+    transcripts = "\n".join(block.code for block in blocks if block.language == "console")
     steps = [step.strip().partition("\n")[::2] for step in transcripts.split("$ ")[2:]]
     (first, receipt), (run, _), (add, second_receipt), (status, _), (by_task, _), (web, _) = steps
     shop = Path("shop.py")
 
-    shop.write_text(next(block.code for block in BLOCKS if block.language == "python"))
+    shop.write_text(next(block.code for block in blocks if block.language == "python"))
     assert shell(first).stdout.strip() == receipt
 
     shop.write_text(files.pop("shop.py"))

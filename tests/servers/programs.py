@@ -31,6 +31,12 @@ def write_page(manual: Path, name: str, folder: Path) -> None:
                 file.write(block.code + "\n")
 
 
+def use_backport(project: Path) -> None:
+    for path in project.rglob("*.py"):
+        code = path.read_text("utf-8").replace("from django.tasks", "from django_tasks")
+        path.write_text(re.sub(r"InvalidTask\b", "InvalidTaskError", code), "utf-8")
+
+
 def python(folder: Path, *arguments: str) -> str:
     """Runs Python there, without the user's settings of Sentry and others. Returns its stdout."""
     foreign = ("SENTRY_", "OTEL_", "DJANGO_")
