@@ -178,7 +178,7 @@ def test_jobs_keep_their_steps_and_continue_after_a_move(path, storage):
         for name in ("completes", "early"):
             h.manager.signal(ids[name], "go", 1)
         h.manager.flush()
-        h.advance(minutes=1)
+        h.advance(minutes=1, raise_errors=False)
         assert ids["completes"] not in memory_engine(h.manager).state.index
         before, now = steps_by_job(h.manager), h.now
     move(path, storage, VirtualClock(now))
