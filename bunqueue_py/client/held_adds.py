@@ -9,7 +9,8 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Sequence
 from copy import copy
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from itertools import groupby
+from typing import TYPE_CHECKING, Any, cast
 
 from bunqueue_py._util.loggers import get_logger
 from bunqueue_py.engines.interface import Transaction
@@ -20,7 +21,7 @@ from bunqueue_py.engines.rules.uncommitted import (
     drafted_job,
     uncommitted_job,
 )
-from bunqueue_py.errors import BulkAddError, JobStateError
+from bunqueue_py.errors import BulkAddError, JobStateError, ManagerClosedError
 from bunqueue_py.job import Job, UncommittedJob
 from bunqueue_py.model.checks import list_one_past_limit
 from bunqueue_py.model.encoded import Encoded
@@ -30,6 +31,7 @@ from bunqueue_py.model.rows import DATA, ID, UNREAD, JobRow
 
 if TYPE_CHECKING:
     from bunqueue_py.client.base_manager import BaseManager
+    from bunqueue_py.client.manager import QueueManager
 
 _log = get_logger("bunqueue_py.jobs")
 
@@ -118,16 +120,46 @@ def release(adds: Sequence[HeldAdd]) -> Exception | None:
     """
     errors: list[Exception] = []
     callbacks: list[Callable[[], object]] = []
-    for add in adds:
+    for manager, adds_of_manager in groupby(adds, lambda add: add.manager):
+        writer = _Writer(manager)
+        for add in adds_of_manager:
+            try:
+                writer.write(add)
+            except Exception as error:
+                add.log_lost_jobs(error)
+                errors.append(error)
+            else:
+                callbacks += add.callbacks
+            callbacks.append(partial(manager._added_at_commit, list(add.added.values())))
+        errors += _errors_of([writer.close])
+    return next(iter([*errors, *_errors_of(callbacks)]), None)
+
+
+class _Writer:
+    """Writes the adds of one manager. If the application has closed that manager before the commit,
+    as at the end of `with QueueManager(path):`, this opens its storage once more."""
+
+    def __init__(self, manager: BaseManager) -> None:
+        self._manager = manager
+        self._reopened: QueueManager | None = None
+
+    def write(self, add: HeldAdd) -> None:
         try:
             add.write()
-        except Exception as error:
-            add.log_lost_jobs(error)
-            errors.append(error)
-        else:
-            callbacks += add.callbacks
-        callbacks.append(partial(add.manager._added_at_commit, list(add.added.values())))
-    return next(iter([*errors, *_errors_of(callbacks)]), None)
+            return
+        except ManagerClosedError:
+            self._reopened = self._reopened or cast("QueueManager", self._manager)._reopen()
+            if self._reopened is None or add.added:
+                raise
+        add.manager = self._reopened
+        try:
+            add.write()
+        finally:
+            add.manager = self._manager
+
+    def close(self) -> None:
+        if self._reopened is not None:
+            self._reopened.close()
 
 
 def _errors_of(calls: Iterable[Callable[[], object]]) -> list[Exception]:

@@ -37,6 +37,7 @@ from bunqueue_py import (
     Queue,
     QueueManager,
     SerializationError,
+    StorageError,
     Tasks,
     ValidationError,
 )
@@ -495,6 +496,33 @@ class OnOwnManagers(TransactionTestCase):
             pass
         with transaction.atomic(), pytest.raises(ManagerClosedError):
             manager.push("default")
+
+    def test_a_manager_that_is_closed_before_the_commit_keeps_its_jobs(self):
+        with transaction.atomic():
+            for _ in range(2):
+                with QueueManager("closed.db") as manager:
+                    first = manager.push("default")
+                    manager.push_batch("default", [JobSpec("second", depends_on=[first])])
+                    FlowProducer(manager).add(FlowNode("default", "third"))
+        with QueueManager("closed.db") as manager:
+            assert manager.counts().total == 6
+            assert manager.get_job(first.id)
+
+    def test_a_manager_in_memory_that_is_closed_before_the_commit_makes_the_block_raise(self):
+        with (
+            self.assertLogs("bunqueue_py.jobs", "ERROR"),
+            pytest.raises(ManagerClosedError),
+            transaction.atomic(),
+            QueueManager() as manager,
+        ):
+            manager.push("default")
+
+    def test_a_view_that_only_reads_raises_at_the_call(self):
+        QueueManager("read.db").close()
+        with QueueManager.open_readonly("read.db") as view, transaction.atomic():
+            with pytest.raises(StorageError):
+                view.push("default")
+            assert view.counts().total == 0
 
     def test_an_eager_harness_runs_the_job_after_the_block(self):
         with Harness(immediate=True) as harness, tasks.on(harness.manager), tasks.workers():
