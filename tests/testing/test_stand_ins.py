@@ -6,7 +6,7 @@ from textwrap import dedent
 
 import pytest
 
-from bunqueue_py import QueueManager
+from bunqueue_py import PostgresStorage, QueueManager
 from tests.servers.programs import needs, python
 
 pytestmark = pytest.mark.slow
@@ -434,3 +434,29 @@ def test_only_djangos_test_environment_counts_as_a_test(django_project, first_ca
     folder = django_project("")
     python(folder, "-c", dedent(program))
     assert stored_jobs(folder) == ["after", "audit", "before"]
+
+
+@pytest.mark.posix
+@needs("django")
+def test_a_manager_on_djangos_real_database_leaves_it(tmp_path, address, schema):
+    program = f"""
+    import sys, django
+    from django.conf import settings
+    from django.db import connection
+    from django.test.utils import setup_test_environment
+    from psycopg.conninfo import conninfo_to_dict
+    from bunqueue_py import PostgresStorage, QueueManager
+
+    options = conninfo_to_dict(sys.argv[1])
+    database = dict(NAME=options.pop("dbname"), OPTIONS=options, TEST=dict(NAME="for_tests"))
+    database["ENGINE"] = "django.db.backends.postgresql"
+    settings.configure(DATABASES=dict(default=database))
+    django.setup()
+    manager = QueueManager(PostgresStorage.from_django(schema={schema!r}))
+    setup_test_environment()
+    connection.settings_dict["NAME"] = "for_tests"  # as the runner does
+    manager.push("q")
+    """
+    python(tmp_path, "-c", dedent(program), address)
+    with QueueManager(PostgresStorage(address, schema=schema)) as manager:
+        assert manager.counts().total == 0
