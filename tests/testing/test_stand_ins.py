@@ -237,6 +237,30 @@ def test_an_eager_suite_runs_the_jobs_of_stand_ins(run_pytest):
         assert mails.add("welcome", "ada").result() == "ADA"
     """
     assert run_pytest(tests, plugin="eager") == []
+AT_EXIT = """
+    import atexit
+    atexit.register(audit.delay, "tea")
+    atexit.register(in_a_script, 1)
+
+    class Nothing(unittest.TestCase):
+        def test_nothing(self): ...
+"""
+
+
+def test_exit_hooks_do_not_reach_the_real_storage(run_pytest):
+    assert run_pytest(AT_EXIT) == []
+
+
+def test_a_program_that_goes_on_after_its_tests_keeps_the_jobs_of_its_exit(run_pytest, tmp_path):
+    run_pytest("def test_nothing(): ...")
+    program = """
+    import atexit, pytest, shop
+    assert pytest.main(["-q"]) == 0
+    shop.audit.delay("tea")
+    atexit.register(shop.in_a_script, 1)
+    """
+    python(tmp_path, "-c", dedent(program))
+    assert stored_jobs(tmp_path) == ["audit", "default"]
 
 
 def test_an_older_temporary_folder_is_the_applications(run_pytest, tmp_path, monkeypatch):
@@ -396,6 +420,13 @@ def test_djangos_runners_replace_real_storage(django_project, settings, argument
     folder = django_project(DJANGO, settings)
     python(folder, "manage.py", "test", *arguments)
     assert stored_jobs(folder) == ["audit", "method"]
+
+
+@needs("django", "django_tasks")
+def test_exit_hooks_do_not_reach_the_real_storage_after_djangos_runner(django_project):
+    folder = django_project(AT_EXIT)
+    python(folder, "manage.py", "test")
+    assert stored_jobs(folder) == []
 
 
 @needs("pytest_django", "django_tasks")
