@@ -430,7 +430,22 @@ def test_exit_hooks_do_not_reach_the_real_storage_after_djangos_runner(django_pr
 
 
 @needs("pytest_django", "django_tasks")
-def test_pytest_django_alone_replaces_real_storage(django_project):
+def test_a_handler_in_memory_can_make_the_first_call_of_djangos_tests(django_project):
+    tests = """
+    in_memory = Queue("q", QueueManager())
+    Worker(in_memory, lambda job: [audit.delay("tea").id, orders.add("a").id]).start()
+
+    def test_it():
+        in_memory.add("a").result(60)
+    """
+    folder = django_project(tests)
+    python(folder, "-m", "pytest", "--ds=settings")
+    assert stored_jobs(folder) == []
+
+
+@needs("pytest_django", "django_tasks")
+@pytest.mark.parametrize("processes", ["-n0", "-n1"])
+def test_pytest_django_alone_replaces_real_storage(django_project, processes):
     tests = """
     def test_tmp_path(tmp_path):
         QueueManager(tmp_path / "a.db").close()
