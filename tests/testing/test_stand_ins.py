@@ -237,6 +237,17 @@ def test_an_eager_suite_runs_the_jobs_of_stand_ins(run_pytest):
         assert mails.add("welcome", "ada").result() == "ADA"
     """
     assert run_pytest(tests, plugin="eager") == []
+def test_joining_refuses_a_connection_to_the_real_file(run_pytest, tmp_path):
+    tests = """
+    def test_it():
+        connection = __import__("sqlite3").connect("shop.db")
+        with pytest.raises(ValidationError, match="own file"), connection:
+            with manager.joining(connection):
+                orders.add("a")
+    """
+    assert run_pytest(tests) == []
+
+
 AT_EXIT = """
     import atexit
     atexit.register(audit.delay, "tea")
