@@ -29,13 +29,17 @@ _GRACE = 1.0
 def bunqueue() -> Iterator[Harness]:
     """A `Harness` on memory. Fails the test if it leaves a thread of bunqueue_py running. In a
     suite that gives each test a harness, it is `current_harness()`."""
-    # The suite closes its harness itself, after the other fixtures, which may still use it.
     suite = active_suite()
-    in_suite = suite is not None and suite.scope.is_of_test
-    # The suite also closes the real managers that it has opened for a test with the marker.
+    # The suite itself closes the real managers that it has opened for a test with the marker.
     checking = nullcontext() if suite is not None and suite.storages.marked else no_thread_left()
-    with checking, nullcontext(current_harness()) if in_suite else Harness() as harness:
-        yield harness
+    if suite is not None and suite.scope.is_of_test:
+        # The suite closes its harness after the other fixtures, which may still use it. The
+        # harness has threads until then, so the check must come later.
+        suite.scope.after_close.enter_context(checking)
+        yield current_harness()
+    else:
+        with checking, Harness() as harness:
+            yield harness
 
 
 @pytest.fixture

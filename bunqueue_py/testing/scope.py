@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Hashable
+from contextlib import ExitStack
 from enum import Enum
 from itertools import count
 from typing import Any, cast
@@ -107,6 +108,8 @@ class Scope:
         self._assigning = threading.RLock()
         self.managers: dict[Hashable, SteppedManager] = {}
         self._stand_ins: dict[Hashable, StandIn] = {}
+        #: what ends after the harness has closed
+        self.after_close = ExitStack()
         self._awaits_decorators = True
         self._is_asked_for = False
         self._harness = _LazyHarness(
@@ -121,8 +124,9 @@ class Scope:
         return self
 
     def __exit__(self, *error: Any) -> None:
-        if self._harness._has_started:
-            self._harness.__exit__(*error)
+        with self.after_close:
+            if self._harness._has_started:
+                self._harness.__exit__(*error)
 
     @property
     def harness(self) -> Harness:

@@ -189,6 +189,13 @@ STAND_INS = """
             orders.add_bulk([("a", 1)])
         assert on_object.called and on_class.called and len(orders) == 0
 
+    def test_the_threads_of_the_harness_are_not_left_by_the_test(bunqueue):
+        async def serve():
+            async with Worker(orders, lambda job: None):
+                pass
+
+        asyncio.run(serve())
+
     def test_an_address_is_not_opened(bunqueue):
         with QueueManager("postgresql:///shop?host=/no/such/folder") as remote:
             assert [remote.push("remote")] == bunqueue.added("remote")
@@ -237,6 +244,17 @@ def test_an_eager_suite_runs_the_jobs_of_stand_ins(run_pytest):
         assert mails.add("welcome", "ada").result() == "ADA"
     """
     assert run_pytest(tests, plugin="eager") == []
+
+
+def test_a_thread_that_a_test_leaves_still_fails_it(run_pytest):
+    tests = """
+    def test_it(bunqueue):
+        Worker("q", print, manager=QueueManager()).start()
+    """
+    with pytest.raises(AssertionError, match="the test leaves"):
+        run_pytest(tests)
+
+
 def test_joining_refuses_a_connection_to_the_real_file(run_pytest, tmp_path):
     tests = """
     def test_it():
