@@ -69,11 +69,12 @@ class RealStorages:
 
 
 def _temporary_folder(file: Path) -> Path | None:
-    """Returns the outermost temporary folder that holds the file. That is a child of the system's
-    temporary folder, or of the folder in which pytest keeps the base folders of its runs."""
+    """Returns the temporary folder that holds the file. That is the nearest child of the system's
+    temporary folder, of the folder in which pytest keeps the base folders of its runs, or of the
+    base folder of a process of pytest-xdist, which starts after the run's folder was made."""
     root = Path(os.path.realpath(tempfile.gettempdir()))
     for folder in file.parents[:-1]:
-        if folder.parent == root or folder.parent.name.startswith("pytest-of-"):
+        if folder.parent == root or folder.parent.name.startswith(("pytest-of-", "popen-gw")):
             return folder
     return None
 

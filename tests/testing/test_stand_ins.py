@@ -481,7 +481,7 @@ def test_pytest_django_alone_replaces_real_storage(django_project, processes):
         assert (tmp_path / "a.db").exists()
     """
     folder = django_project(DJANGO + tests)
-    python(folder, "-m", "pytest", "--ds=settings")
+    python(folder, "-m", "pytest", "--ds=settings", processes)
     assert stored_jobs(folder) == ["audit", "method"]
 
 
