@@ -60,7 +60,7 @@ def in_a_script(data):
 
 def in_a_worker_process(job):
     with QueueManager("shop.db", config=config, share="join") as own:
-        return own.push("orders").state
+        return own.push("orders").state.value
 """
 IMPORTS = """
 import asyncio, tempfile, threading, unittest
@@ -442,8 +442,18 @@ def django_project(tmp_path):
         ("", ["--parallel=2", "spawn"]),
         pytest.param(EARLY, ["--parallel=2", "fork"], marks=pytest.mark.posix),
         (OUR_RUNNER, ["--parallel=2", "spawn"]),
+        pytest.param(OUR_RUNNER, ["--parallel=2", "fork"], marks=pytest.mark.posix),
     ],
-    ids=["own", "own, early", "ours", "ours, early", "own, spawn", "own, fork", "ours, spawn"],
+    ids=[
+        "own",
+        "own, early",
+        "ours",
+        "ours, early",
+        "own, spawn",
+        "own, fork",
+        "ours, spawn",
+        "ours, fork",
+    ],
 )
 def test_djangos_runners_replace_real_storage(django_project, settings, arguments):
     folder = django_project(DJANGO, settings)
