@@ -37,7 +37,7 @@ _MAX_LOGGED = 100
 """How many lost jobs of one call the log names."""
 
 
-class HeldJob(UncommittedJob[Any]):
+class HeldJob(UncommittedJob):
     """The `Job` that a call returns if its add takes effect at a later commit."""
 
     __slots__ = ("_add",)

@@ -1,4 +1,4 @@
-"""Finds the enums, dataclasses and models in the type hints of a function."""
+"""Finds the enums, dataclasses and models in the type hints of a function or a queue."""
 
 from __future__ import annotations
 
@@ -48,14 +48,28 @@ def classes_of_callable(fn: Any) -> list[type]:
     return _classes_by_function[fn]
 
 
+class DeclaredTypes:
+    """The type arguments of `alias`, such as `Queue[Order, Receipt]`. Quoted names among them are
+    looked up in `module`, which is `None` if it is unknown."""
+
+    def __init__(self, alias: object, module: str | None) -> None:
+        self.key = f"{module}:{alias!r}"
+        self._hints = [(hint, _globals_of(module)) for hint in get_args(alias)]
+
+    def classes(self) -> list[type]:
+        """Returns the enums, dataclasses and models in these types. A later call can find more,
+        since a hint may name a class that is not defined yet."""
+        return classes_in(self._hints.copy())
+
+
 def classes_in(pending: list[_Hint]) -> list[type]:
     found: list[type] = []
-    seen: dict[object, Any] = {}  # it keeps each hint alive, so that no id is used twice
+    seen: dict[object, Any] = {}  # it keeps its values alive, so that no id is used twice
     while pending:
         hint, names = pending.pop()
         key = (hint, id(names)) if isinstance(hint, str) else id(hint)
         if key not in seen:
-            seen[key] = hint
+            seen[key] = hint, names
             with suppress(Exception):  # a hint can be any expression
                 pending += parts_of(hint, names)
                 if isinstance(hint, type) and get_origin(hint) is None and _is_storable(hint):
@@ -87,8 +101,17 @@ def parts_of(hint: Any, names: dict[str, Any]) -> list[_Hint]:
     elif not isinstance(hint, type):  # a NewType, or an alias from a `type` statement
         parts = [getattr(hint, "__supertype__", None), getattr(hint, "__value__", None)]
     elif dataclasses.is_dataclass(hint) or hasattr(hint, "__total__"):  # or a TypedDict
-        return [h for base in hint.__mro__ for h in _hints_of(base, _globals_of(base.__module__))]
+        return [h for base in hint.__mro__ for h in _hints_of_class(base)]
     return [(part, names) for part in parts]
+
+
+def _hints_of_class(cls: type) -> list[_Hint]:
+    """Returns the hints of the class's own fields, and the type arguments of its bases."""
+    names = _globals_of(cls.__module__)
+    if nested := {name: value for name, value in vars(cls).items() if isinstance(value, type)}:
+        names = {**nested, **names}
+    arguments = [hint for base in vars(cls).get("__orig_bases__", ()) for hint in get_args(base)]
+    return [*_hints_of(cls, names), *((hint, names) for hint in arguments)]
 
 
 def _globals_of(module: str | None) -> dict[str, Any]:

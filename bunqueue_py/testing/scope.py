@@ -11,7 +11,6 @@ from typing import Any, cast
 from bunqueue_py._util.durations import ms_to_datetime
 from bunqueue_py.clock import SystemClock, is_date_set_by_test
 from bunqueue_py.engines.memory.engine import MemoryEngine
-from bunqueue_py.serializers import JsonSerializer
 from bunqueue_py.testing.harness import Harness
 from bunqueue_py.testing.manager import SteppedManager
 from bunqueue_py.testing.stand_in import StandIn
@@ -151,9 +150,7 @@ class Scope:
             if stand_in._key not in self.managers:
                 self._assign(stand_in)
         manager = self.managers[stand_in._key]
-        serializer, given = manager._config.serializer, stand_in._config.serializer
-        if isinstance(serializer, JsonSerializer) and isinstance(given, JsonSerializer):
-            serializer._adopt(given)  # Several callers may open the storage, each with its classes.
+        stand_in._share_classes_with(manager)
         return manager
 
     def _assign(self, stand_in: StandIn) -> None:

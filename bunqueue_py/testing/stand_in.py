@@ -13,6 +13,8 @@ from bunqueue_py.client.lifecycle import harness_override
 from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.config import ManagerConfig
 from bunqueue_py.errors import ManagerClosedError
+from bunqueue_py.model.type_hints import DeclaredTypes
+from bunqueue_py.serializers import JsonSerializer
 from bunqueue_py.storage.choice import storage_key
 from bunqueue_py.types import Duration
 from bunqueue_py.workers.worker import Worker
@@ -38,6 +40,18 @@ class StandIn(QueueManager):
         if name.startswith("__"):  # Tools such as pytest and `copy` probe for such names.
             raise AttributeError(name)
         return getattr(self._actual, name)
+
+    def _declare_types(self, types: DeclaredTypes) -> None:
+        """Keeps a queue's types in the application's own serializer, which outlives the test."""
+        super()._declare_types(types)
+        self._share_classes_with(self._actual)
+
+    def _share_classes_with(self, manager: QueueManager) -> None:
+        """Lets the actual manager store the classes of this stand-in. Several callers may open the
+        storage, each with its own classes."""
+        serializer, given = manager._config.serializer, self._config.serializer
+        if isinstance(serializer, JsonSerializer) and isinstance(given, JsonSerializer):
+            serializer._adopt(given)
 
     def __repr__(self) -> str:
         return "<QueueManager, a stand-in for tests>"

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Literal, TypeAlias, TypeVar, overload
 
 from bunqueue_py.client.listeners import Emitter
+from bunqueue_py.client.queue import Data, Queue, Result
 from bunqueue_py.job import Job
 from bunqueue_py.model.handler_options import CommonWorkerOptions
 
@@ -13,6 +14,25 @@ JobHandler: TypeAlias = Callable[[Job], Any]
 # The handler's type when `batch=` is passed. A handler for single jobs is accepted too, because the
 # value of `batch` may be `None` at run time.
 BatchOrJobHandler: TypeAlias = Callable[[list[Job]], Any] | JobHandler
+
+# The handlers of a `Queue[Data, Result]`.
+TypedHandler: TypeAlias = Callable[[Job[Data, Result]], Result | Awaitable[Result]]
+_Results: TypeAlias = Sequence[Result | BaseException] | Mapping[Any, Result | BaseException] | None
+TypedBatchHandler: TypeAlias = Callable[
+    [list[Job[Data, Result]]], _Results[Result] | Awaitable[_Results[Result]]
+]
+
+
+class _DataOfHandler: ...
+
+
+class _ResultOfHandler: ...
+
+
+# A queue without types: only `Any` matches these two classes. The overloads for such a queue come
+# first, so that pyright leaves a lambda's parameter untyped. mypy quotes the first overload if a
+# handler does not fit a typed queue, so the classes are named for that message.
+UntypedQueue: TypeAlias = Queue[_DataOfHandler, _ResultOfHandler] | str
 
 
 class WorkerKeywords(CommonWorkerOptions, total=False):

@@ -104,8 +104,8 @@ def sweep(*folders: str, deep: bool = False, **more: int) -> None: ...
 def wrapped() -> None: ...
 
 sweep.delay("a", deep=True)
-assert_type(tidy.delay(days=1), Job[int])
-assert_type(poll.delay(), Job[str])
+assert_type(tidy.delay(days=1), Job[Any, int])
+assert_type(poll.delay(), Job[Any, str])
 tasks.periodic(every=60, name="a")(lambda: 1)
 tasks.periodic(every=60, name="b")(partial(of_data, {}))
 tidy.delay(days="1")  # error

@@ -54,6 +54,17 @@ class Counting(QueueManager):
 
 counting = Counting("counting.db")
 
+@dataclass
+class Refund:
+    order: "Parcel"
+
+refunds = Queue[Refund]("refunds", QueueManager("typed.db"))
+default_refunds = Queue[Refund]("refunds")
+
+@dataclass
+class Parcel:
+    item: str
+
 def in_a_script(data):
     with QueueManager("script.db") as own:
         return own.push("scripts", data)
@@ -69,7 +80,7 @@ import pytest
 from bunqueue_py.testing import current_harness, real_storage
 from shop import *
 """
-FILES = ("shop.db", "tasks.db", "default.db", "counting.db", "script.db")
+FILES = ("shop.db", "tasks.db", "default.db", "counting.db", "script.db", "typed.db")
 
 
 def stored_jobs(folder):
@@ -123,6 +134,23 @@ STAND_INS = """
     def test_a_later_caller_adds_its_classes():
         in_a_script(1)
         QueueManager("script.db", config=config).push("scripts", Order("tea"))
+
+    @pytest.mark.parametrize("queue", 2 * [refunds, default_refunds])
+    @pytest.mark.parametrize("is_harness_first", [False, True])
+    def test_a_typed_queue_keeps_its_classes(bunqueue, queue, is_harness_first):
+        if is_harness_first:  # The harness then keeps a serializer of its own.
+            bunqueue.queue("other").add("a")
+        bunqueue.worker(queue, lambda job: job.data.order)
+        job = queue.add("refund", Refund(Parcel("tea")))
+        bunqueue.drain()
+        assert job.result() == Parcel("tea")
+        with pytest.raises(SerializationError):
+            in_a_script(Parcel("tea"))
+
+    def test_a_later_caller_declares_its_types(bunqueue):
+        in_a_script(1)
+        Queue[Parcel]("parcels", QueueManager("script.db"))
+        assert bunqueue.manager.push("parcels", Parcel("tea")).refresh().data == Parcel("tea")
 
     def test_what_a_file_refuses_is_refused():
         with pytest.raises(ValidationError):
@@ -271,6 +299,7 @@ MARKED = """
             TestMarked.kept = opened
 
     def test_between(bunqueue):
+        TestMarked.other = QueueManager("shop.db", share=True)
         assert [orders.add("never"), TestMarked.kept.push("orders")] == bunqueue.added("orders")
 
     @real_storage
@@ -278,6 +307,12 @@ MARKED = """
         orders.add("global")
         audit.delay("tea")
         assert not bunqueue.added("orders")
+
+    @real_storage
+    def test_types_on_a_storage_that_is_open_already():
+        orders.counts()
+        parcels = Queue[Parcel]("parcels", TestMarked.other)
+        assert parcels.add("a", Parcel("tea")).remove()
 """
 
 

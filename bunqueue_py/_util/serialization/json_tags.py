@@ -117,12 +117,14 @@ class _OpenContainer:
 class Tags:
     """Encodes and decodes tagged JSON. Knows the classes that were registered with a serializer."""
 
-    __slots__ = ("_classes", "_names", "_reported")
+    __slots__ = ("_classes", "_names", "_reported", "finders")
 
     def __init__(self) -> None:
         self._classes: dict[str, type] = {}
         self._names: dict[type, str] = {}
         self._reported: set[str] = set()
+        #: for each declaration of a queue's types, a function that returns the classes in them
+        self.finders: dict[str, Callable[[], list[type]]] = {}
 
     def declare(self, cls: type, *, may_replace: bool = False) -> None:
         """Allows instances of `cls`, which are stored with its module and qualified name. With
@@ -145,6 +147,10 @@ class Tags:
         if isinstance(_loaded_class(cls.__module__, cls.__qualname__), type):
             self._classes[f"{cls.__module__}.{cls.__qualname__}"] = cls
         self.declare(cls, may_replace=True)
+
+    def classes_of_queues(self) -> list[type]:
+        """Returns the classes that the types of queues name at this time."""
+        return [cls for find in list(self.finders.values()) for cls in find()]
 
     def parts_of(self, value: Any) -> Collection[Any]:
         """The values directly inside a container or a registered dataclass."""
@@ -305,22 +311,23 @@ class Tags:
     def _declare_if_implied(self, cls: type) -> bool:
         """Tries to allow an unregistered class, and returns whether it is allowed now. A class
         qualifies if it has replaced an allowed one, as when its notebook cell ran again, or if a
-        field of an allowed model names it."""
+        queue's types or a field of an allowed model name it."""
         if _kind_of(cls) is None:
             return False
         if f"{cls.__module__}.{cls.__qualname__}" in self._classes:
             with suppress(ValidationError):
                 self.declare(cls, may_replace=True)
         else:
-            self._declare_classes_in_models()
+            self._declare_implied_classes()
         return cls in self._names
 
-    def _declare_classes_in_models(self) -> None:
-        """Allows the classes that the fields of the allowed models name. Runs only when a class is
-        missing, because those classes may be defined after the model was declared."""
-        for cls in pydantic_models.classes_in_fields(
-            [c for c in list(self._names) if pydantic_models.is_model(c)]
-        ):
+    def _declare_implied_classes(self) -> None:
+        """Allows the classes that the types of queues and the fields of the allowed models name.
+        Runs only when a class is missing, because those classes may be defined after the queue or
+        the model was declared."""
+        declared = self.classes_of_queues()
+        models = [c for c in [*self._names, *declared] if pydantic_models.is_model(c)]
+        for cls in [*declared, *pydantic_models.classes_in_fields(models)]:
             kind = _kind_of(cls)
             # A dataclass with a `__new__` of its own may hold data outside of its fields.
             if (
@@ -404,12 +411,13 @@ class Tags:
     def _class(self, name: str, tag: str) -> type:
         cls = self._classes.get(name) or self._moved_class(name)
         if cls is None:
-            self._declare_classes_in_models()
+            self._declare_implied_classes()
             cls = self._classes.get(name) or self._moved_class(name)
         if cls is None:
             raise SerializationError(
                 f"The payload holds {brief(str(name))}, which is not registered. Name the class in "
-                "a task's type hints, or declare it with serializer.register before reading."
+                "a task's type hints or in the call Queue[Data, Result](...), or declare it with "
+                "serializer.register before reading."
             )
         newest = _loaded_class(cls.__module__, cls.__qualname__)
         if isinstance(newest, type) and newest not in self._names and _replaces(newest, cls):
@@ -583,7 +591,8 @@ def _advice(kind: type) -> str:
     if _kind_of(kind) is not None:
         start = "Pass its .value instead. Or name" if issubclass(kind, Enum) else "Name"
         return (
-            f"{start} exactly this class in the task's type hints. Or create a JsonSerializer, "
+            f"{start} exactly this class in the task's type hints, or without quotes in the call "
+            "Queue[Data, Result](...). Or create a JsonSerializer, "
             f"call serializer.register({kind.__name__}), and open the manager with "
             "config=ManagerConfig(serializer=serializer)."
         )
@@ -715,8 +724,11 @@ def _member(cls: Any, key: Any) -> Any:
 def _stored_fields(value: Any) -> Iterator[tuple[str, Any]]:
     names = [field.name for field in dataclasses.fields(value)]
     for extra in getattr(value, "__dict__", {}):
-        if extra not in names and not isinstance(
-            getattr_static(type(value), extra, None), cached_property
+        # `typing` sets `__orig_class__` on an object that is created as `Box[int](...)`.
+        if (
+            extra not in names
+            and extra != "__orig_class__"
+            and not isinstance(getattr_static(type(value), extra, None), cached_property)
         ):
             raise _Refusal(f"its attribute {extra!a} is not a field and would be lost.")
     try:

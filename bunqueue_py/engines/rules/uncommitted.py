@@ -20,7 +20,7 @@ from bunqueue_py.types import JobState
 
 Drafted = tuple[JobRow, PerJobOptions]
 
-_Job = TypeVar("_Job", bound=UncommittedJob[Any])
+_Job = TypeVar("_Job", bound=UncommittedJob)
 
 
 def drafted_job(

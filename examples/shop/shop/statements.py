@@ -1,5 +1,7 @@
 """A pipeline: one job for each month, and a last job that gets their results."""
 
+from typing import Any
+
 from bunqueue_py import Job, current_job
 from shop import mail
 from shop.jobs import tasks
@@ -18,7 +20,7 @@ def send_statement(year: int, sums: list[int]) -> str:
     return "sent"
 
 
-def start_statement(year: int) -> Job[str]:
+def start_statement(year: int) -> Job[Any, str]:
     """Enqueues all 13 jobs, or none of them. Returns the last one."""
     sums = [sum_month.result_of(year, month) for month in range(1, 13)]
     return send_statement.delay(year, sums)
