@@ -8,10 +8,12 @@ the handler's run has also lost its lock, so checking the lock detects the probl
 from __future__ import annotations
 
 from collections.abc import Callable, Container
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
-from bunqueue_py.errors import LockError
-from bunqueue_py.job import Job, id_of_job
+from bunqueue_py._util.reprs import shown
+from bunqueue_py.errors import FlowError, JobStateError, LockError
+from bunqueue_py.job import Job, id_of_job, not_found_error
+from bunqueue_py.model.bulk import batches
 from bunqueue_py.model.dependency_status import edges_of, retried_error
 from bunqueue_py.model.links import MET
 from bunqueue_py.model.rows import CURRENT_JOB
@@ -21,6 +23,8 @@ if TYPE_CHECKING:
     from bunqueue_py.client.base_manager import BaseManager
 
 T = TypeVar("T")
+
+_BY_ID = "use children_values(), which has the results by id"
 
 
 def checked_read(manager: BaseManager, job: Job | str, read: Callable[[str], T]) -> T:
@@ -93,6 +97,35 @@ def require_results(
     for other, _ in edges_of(manager.get_job(run.id) or run, page):
         if other in missing:
             raise retried_error(run.id, other)
+
+
+def result_by_name(manager: BaseManager, job: Job | str, name: str) -> Any:
+    """Returns the result of the job's one child or dependency of that name."""
+    job_id = id_of_job(job)
+    parent = manager.get_job(job_id)
+    if parent is None:
+        raise not_found_error(job_id)
+    ids = [other for other, _ in edges_of(parent)]
+    names = {each.id: each.name for page in batches(ids) for each in manager._engine.get_many(page)}
+    places = [place for place, other in enumerate(ids) if names.get(other) == name]
+    if len(places) > 1:
+        raise FlowError(f"job {job_id} has {len(places)} children named {name!r}: {_BY_ID}")
+    if len(names) < len(ids):
+        raise FlowError(
+            f"a child of job {job_id} was deleted, as by remove_on_complete, so the names of its "
+            f"children are unknown: {_BY_ID}"
+        )
+    if not places:
+        known = shown(sorted(set(names.values())))
+        raise FlowError(f"job {job_id} has no child named {name!r}, but {known}")
+    child_id = ids[places[0]]
+    results = manager.children_values(job, places[0], 1)
+    if child_id not in results:  # A dependency may have been removed meanwhile.
+        results = manager.children_values(job)
+    if child_id not in results:
+        text = f"child {name!r} of job {job_id} has no result: it is {manager.get_state(child_id)}"
+        raise JobStateError(text, job_id=child_id)
+    return results[child_id]
 
 
 def _run_of(manager: BaseManager, job: Job | str) -> Job | None:

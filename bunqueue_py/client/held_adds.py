@@ -7,11 +7,11 @@ The call checks and encodes its jobs, gives them ids, and returns them as `HeldJ
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from copy import copy
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from bunqueue_py._util.loggers import get_logger
+from bunqueue_py.client.repeated_flows import add_unless_repeated
 from bunqueue_py.engines.interface import Transaction
 from bunqueue_py.engines.rules.drafts import places_of
 from bunqueue_py.engines.rules.uncommitted import (
@@ -24,7 +24,7 @@ from bunqueue_py.errors import BulkAddError, JobStateError
 from bunqueue_py.job import Job, UncommittedJob
 from bunqueue_py.model.checks import list_one_past_limit
 from bunqueue_py.model.encoded import Encoded
-from bunqueue_py.model.flow_node import FlowNode, FlowPlan
+from bunqueue_py.model.flow_node import FlowPlan
 from bunqueue_py.model.options import MAX_BATCH, RESERVED_ID, JobSpec, copied_options
 from bunqueue_py.model.rows import DATA, ID, UNREAD, JobRow
 
@@ -171,9 +171,10 @@ class HoldingTransaction:
 
     def add_flows(self, plan: FlowPlan, *, chain: bool) -> list[Job]:
         add = HeldAdd(self._manager)
+        may_exist = bool(plan.keyed_ends(chain))
         for row, _ in drafted_flow(self._context, plan, chain=chain):
-            add.hold(row, is_id_final=True)  # A flow has only new jobs, or is refused.
-        add.write = partial(_write_flow, add, _fixed_plan(plan, add.jobs), chain)
+            add.hold(row, is_id_final=not may_exist)
+        add.write = partial(_write_flow, add, plan.with_data(map(_data, add.jobs)), chain)
         self._keep(add)
         return list(add.jobs)
 
@@ -188,17 +189,6 @@ def _options_of_batch(entries: list[Any], jobs: list[HeldJob]) -> list[dict[str,
             jobs[places[id(each)]] if id(each) in places else each for each in options["depends_on"]
         ]
     return copies
-
-
-def _fixed_plan(plan: FlowPlan, jobs: list[HeldJob]) -> FlowPlan:
-    """Returns a copy of the plan that later changes of the caller's nodes do not affect."""
-    fixed = copy(plan)
-    fixed.nodes = []
-    for i, (node, job) in enumerate(zip(plan.nodes, jobs, strict=True)):
-        children = [fixed.nodes[child] for child in plan.children.get(i, ())]
-        fixed.nodes.append(FlowNode(node.queue, node.name, _data(job), children, node.on_failure))
-        fixed.nodes[i].options = copied_options(node.options)
-    return fixed
 
 
 def _data(job: HeldJob) -> Encoded:
@@ -245,7 +235,9 @@ def _write_batch(
 def _write_flow(add: HeldAdd, plan: FlowPlan, chain: bool) -> None:
     for node, job in zip(plan.nodes, add.jobs, strict=True):
         node.options = _final_options(job, node.options, {})
-    add.note_added(add.jobs, add.manager.backend.add_flows(plan, chain=chain))
+    engine = add.manager.backend
+    write = partial(engine.add_flows, chain=chain)
+    add.note_added(add.jobs, add_unless_repeated(engine, plan, chain, write))
 
 
 class JoinedTransaction:

@@ -221,6 +221,19 @@ class JobCalls(Operations):
         return removed
 
     @once
+    def cancel_matching(self, queue: str, wanted: JobFilter, why: str | None, /) -> int:
+        """Cancels the matching unfinished jobs, and returns how many."""
+        scope = Scope(queue, UNFINISHED)
+        found = self._select_ids(scope, wanted, Order.OLDEST)
+        running = self._select_ids(Scope(queue, [JobState.ACTIVE]), wanted, Order.OLDEST).ids
+        dependencies = {job_id: each.dependencies for job_id, each in found.linked.items()}
+        return bulk.cancel_all(
+            lambda page: self.cancel_jobs(page, scope, cancellation(why)),
+            found.ids,
+            bulk.Unfinished(dependencies, set(running)),
+        )
+
+    @once
     def promote_all(self, queue: str, limit: int | None, /) -> int:
         """Makes up to `limit` delayed jobs ready, soonest first, and returns how many. A job that
         is delayed again during the call keeps its delay."""

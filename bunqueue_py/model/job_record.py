@@ -540,6 +540,8 @@ class JobExtras:
     attempts: tuple[AttemptRow, ...] = ()
     common: ExtrasRow | None = None
     dlq_retries: int = 0
+    #: whether the job has a custom id and was added as the last job of a flow
+    ends_flow: bool = False
     #: in a job that calls `on_failure`: the row of the failed job, as the JSON of `row_parts`
     failed_job: str | None = None
     failure: Failure | None = None
@@ -604,6 +606,7 @@ class ExtrasRow(NamedTuple):
     failed_job: str | None = None
     refused_ms: int | None = None
     is_replaced: bool = False
+    ends_flow: bool = False
     last_run: tuple[str, bool] | None = None
     run_lock: RunLock | None = None
     unknown: tuple[tuple[str, Any], ...] = ()
@@ -641,6 +644,7 @@ def extras_row(extras: JobExtras, *, anew: bool = False) -> ExtrasRow:
             extras.failed_job,
             extras.refused_ms,
             extras.is_replaced,
+            extras.ends_flow,
             extras.retired[-1] if extras.retired else None,
             None,
             extras.unknown,
@@ -680,6 +684,7 @@ def extras_from(row: ExtrasRow, max_timeline: int) -> JobExtras:
         extras.failed_job,
         extras.refused_ms,
         extras.is_replaced,
+        extras.ends_flow,
         last_run,
         _,
         extras.unknown,

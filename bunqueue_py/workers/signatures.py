@@ -19,6 +19,7 @@ class WorkerKeywords(CommonWorkerOptions, total=False):
     """The options of `Worker`, except `manager` and `batch`."""
 
     executor: Literal["thread", "process"]
+    on_failure: Callable[[Job], object] | None
 
 
 WorkerEvent = Literal[

@@ -365,6 +365,17 @@ class WithCommits(InEveryTest, TransactionTestCase):
         with pytest.raises(JobStateError):
             lost.refresh()
 
+    def test_a_repeated_request_gets_the_existing_flow(self):
+        def add():
+            child = FlowNode("default", "charge")
+            node = FlowNode("default", "ship", children=[child], custom_id="one")
+            with transaction.atomic():
+                return FlowProducer(self.manager).add(node)
+
+        first, again = add(), add()
+        assert [each.job.id for each in again.walk()] == [each.job.id for each in first.walk()]
+        assert (again.job.duplicate, self.total()) == (True, 2)
+
     @skipIf(JOINS, "the call itself is refused")
     def test_a_flow_with_a_taken_custom_id_makes_the_block_raise(self):
         self.queue.add("first", custom_id="one")

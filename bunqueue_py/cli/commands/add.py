@@ -20,7 +20,7 @@ from bunqueue_py.job import Job
 from bunqueue_py.model.failure import describe
 from bunqueue_py.model.options import MAX_BATCH, JobSpec, merged_options
 from bunqueue_py.tasks import Task
-from bunqueue_py.tasks.on_failure import with_failure_tag
+from bunqueue_py.workers.on_failure import with_failure_tag
 
 
 def add_jobs(args: Namespace) -> int:

@@ -421,6 +421,7 @@ def _settings(queue: QueueState, now: int) -> Row:
     return {
         "name": queue.name,
         "paused_ms": (queue.paused_ms or now) if queue.paused else None,
+        "takes_failure_calls": queue.takes_failure_calls or None,
         "limited": queue.limits is not None,
         "stalls": None if queue.stalls == StallSettings() else queue.stalls._asdict(),
         "dlq": None if queue.dead.settings == DlqSettings() else queue.dead.settings._asdict(),

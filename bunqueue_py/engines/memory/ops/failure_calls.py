@@ -1,4 +1,4 @@
-"""Adds the job that calls the `on_failure` function of a task; see `model/failure_calls.py`."""
+"""Adds the jobs that call `on_failure` functions; see `model/failure_calls.py`."""
 
 from __future__ import annotations
 
@@ -10,19 +10,43 @@ from bunqueue_py.engines.memory.shard.queue_state import QueueState, unfinished_
 from bunqueue_py.engines.memory.shard.records import JobRecord
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.model.codec import encode, row_parts
-from bunqueue_py.model.failure_calls import ON_FAILURE_TAG, name_of_failure_call
+from bunqueue_py.model.failure_calls import (
+    ON_FAILURE_TAG,
+    name_of_failure_call,
+    queue_of_failure_calls,
+)
 from bunqueue_py.model.options import MAX_PRIORITY
 from bunqueue_py.model.payloads import OnDisk
 from bunqueue_py.model.rows import STARTED, row_of
 from bunqueue_py.types import JobState
 
 
-def add_failure_call(state: State, failed: JobRecord, call_id: str, now: int) -> None:
-    """Adds the job that calls the `on_failure` function for `failed`, which has just failed
-    permanently. Called under the shard's lock."""
-    queue = failed.queue
+def planned_failure_calls(state: State, record: JobRecord) -> dict[str, QueueState]:
+    """Returns the ids and queues of the calls that the job's permanent failure will cause."""
+    calls = {}
+    if record.extras and ON_FAILURE_TAG in record.extras.tags:
+        calls[state.new_id()] = record.queue
+    of_workers = state.queues.get(queue_of_failure_calls(record.queue.name))
+    if of_workers is not None and of_workers.takes_failure_calls:
+        calls[state.new_id()] = of_workers
+    return calls
+
+
+def add_failure_calls(
+    state: State, failed: JobRecord, calls: dict[str, QueueState], now: int
+) -> None:
+    """Adds those of the planned calls that do not exist yet. `failed` has just failed permanently.
+    Called under the shard's lock."""
+    for call_id, queue in calls.items():
+        if call_id not in state.index:
+            _add_failure_call(state, failed, call_id, queue, now)
+
+
+def _add_failure_call(
+    state: State, failed: JobRecord, call_id: str, queue: QueueState, now: int
+) -> None:
     options, *_ = state.options.resolve({"remove_on_complete": True}, state.wall)
-    name = name_of_failure_call(failed.name)
+    name = name_of_failure_call(failed.name) if queue is failed.queue else failed.name
     # The highest priority keeps the `on_failure` call from waiting behind the queue's other jobs.
     call = JobRecord(call_id, queue, name, options, MAX_PRIORITY, failed.data)
     if isinstance(failed.data, OnDisk):

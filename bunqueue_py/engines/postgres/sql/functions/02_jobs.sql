@@ -238,10 +238,10 @@ begin
   return j;
 end $$;
 
--- Adds the job that calls the `on_failure` function of a task; see `model/failure_calls.py`.
+-- Adds the job that calls the `on_failure` function of a task or a worker; see `model/failure_calls.py`.
 -- `failed_job` has the form of `row_parts` in `model/codec.py`, where 4 is the state `failed`.
 -- With `free_start`, the call does not count against the rate limit.
-create or replace function _add_failure_call(j job) returns void language plpgsql as $$
+create or replace function _add_failure_call(j job, queue_name text, call_name text) returns void language plpgsql as $$
 declare
   millis text := lpad(to_hex(_now()), 12, '0');
   uuid7 text := millis || '7' || right(replace(gen_random_uuid()::text, '-', ''), 19);
@@ -251,13 +251,13 @@ declare
     case when j.has_edges then jsonb_set(j.extras, '{links,2}', _edges(j.id)) else j.extras end, -1);
 begin
   perform _insert(jsonb_build_object(
-    'queue', j.queue, 'priority', 1000000, 'max_timeline', j.max_timeline, 'options', '{"remove_on_complete": true}',
-    'jobs', jsonb_build_array(jsonb_build_array(uuid7::uuid, j.name || '.on_failure', 1, octet_length(j.data))),
+    'queue', queue_name, 'priority', 1000000, 'max_timeline', j.max_timeline, 'options', '{"remove_on_complete": true}',
+    'jobs', jsonb_build_array(jsonb_build_array(uuid7::uuid, call_name, 1, octet_length(j.data))),
     'extras', jsonb_strip_nulls(jsonb_build_object(
       'failed_job', failed_job::text, 'tags', (j.extras->'tags') - 'bunqueue:on_failure', 'trace', j.extras->'trace',
       'free_start', case when j.started_ms is null then true end))
   ), j.data, false, false);
-  perform _count_added(j.queue, 1);
+  perform _count_added(queue_name, 1);
 end $$;
 
 -- Every job that fails permanently or is cancelled ends here. If the job ran, the caller has counted
@@ -280,8 +280,9 @@ begin
   end if;
   perform _emit(j.queue, ending, j.id, details);
   if j.extras->'tags' ? 'bunqueue:on_failure' then
-    perform _add_failure_call(j);
+    perform _add_failure_call(j, j.queue, j.name || '.on_failure');
   end if;
+  perform _add_failure_call(j, name, j.name) from queue where name = j.queue || ':on_failure' and takes_failure_calls;
   if _retention(j) = 'true' then
     perform _delete(array[j.id], true);
     return;

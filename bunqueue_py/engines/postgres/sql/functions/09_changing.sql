@@ -340,6 +340,19 @@ begin
   end if;
 end $$;
 
+create or replace function take_failure_calls(queue_name text) returns void language plpgsql as $$
+begin
+  perform _lock_settings(queue_name);
+  update queue set takes_failure_calls = true where name = queue_name and takes_failure_calls is null;
+end $$;
+
+create or replace function end_failure_calls(queue_name text) returns void language plpgsql as $$
+begin
+  perform _lock_settings(queue_name);
+  update queue set takes_failure_calls = null
+  where name = queue_name and not exists (select from worker where queue = queue_name);
+end $$;
+
 create or replace function configure_stalls(queue_name text, settings jsonb) returns void language plpgsql as $$
 declare
   j job;

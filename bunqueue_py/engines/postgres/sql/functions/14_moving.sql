@@ -12,7 +12,7 @@ begin
   problem := coalesce(
     (select format('queue %L came from a file before', name) from moved_queue where name = any(names) limit 1),
     (select format('queue %L has jobs, schedules or settings', name) from queue q where name = any(names) and (
-      num_nonnulls(paused_ms, stalls, dlq) > 0
+      num_nonnulls(paused_ms, stalls, dlq, takes_failure_calls) > 0
       or exists (select from listed where queue = q.name) or exists (select from schedule where queue = q.name)
       or exists (select from lane where queue = q.name) or exists (select from unique_key where queue = q.name)) limit 1),
     (select format('webhook %s exists', id) from webhook where webhooks ? id limit 1));
@@ -84,7 +84,8 @@ begin
       -- pause and limits.
       perform _lock_settings(q.name);
     end if;
-    update queue set paused_ms = q.paused_ms, limited = q.limited, stalls = q.stalls, dlq = q.dlq where name = q.name;
+    update queue set paused_ms = q.paused_ms, limited = q.limited, stalls = q.stalls, dlq = q.dlq,
+      takes_failure_calls = q.takes_failure_calls where name = q.name;
   end loop;
 end $$;
 

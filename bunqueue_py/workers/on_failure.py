@@ -1,5 +1,5 @@
-"""The option `on_failure` of a task: its checks, and the job that the function gets. See
-`model/failure_calls.py` for the mechanism."""
+"""The option `on_failure` of a task or a worker: its checks, and the job that the function gets.
+See `model/failure_calls.py` for the mechanism."""
 
 from __future__ import annotations
 

@@ -32,3 +32,7 @@ drop table delivery;
 drop function if exists list_dependencies;
 
 drop function if exists last_activity(text);
+
+-- True if the queue gets the calls of a worker's `on_failure`; see `model/failure_calls.py`.
+alter table queue add column takes_failure_calls boolean;
+drop function if exists _add_failure_call;

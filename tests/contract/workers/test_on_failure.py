@@ -1,0 +1,173 @@
+"""`Worker(on_failure=...)`: a stored call for each permanent failure in the worker's queue."""
+
+import asyncio
+import threading
+
+import pytest
+
+from bunqueue_py import (
+    BatchOptions,
+    FlowNode,
+    FlowProducer,
+    Queue,
+    QueueManager,
+    UnrecoverableError,
+    ValidationError,
+    Worker,
+)
+from bunqueue_py.testing import Harness, hang
+from tests.support.waiting import TIMEOUT, until
+
+CALLS = "q:on_failure"
+
+
+def fail(job):
+    raise UnrecoverableError("broken")
+
+
+@pytest.fixture
+def h():
+    with Harness(raise_errors=False) as harness:
+        yield harness
+
+
+def test_each_kind_of_permanent_failure_is_reported_once(h):
+    def handle(job):
+        if job.name in ("hangs", "lost"):
+            return hang()
+        if job.name == "raises" or job.attempt == 1:
+            raise ConnectionError("no route")
+
+    queue, failed = h.queue("q"), []
+    queue.add("raises", {"n": 1})
+    queue.add("recovers")
+    queue.add("hangs", timeout=10, attempts=1)
+    lost = queue.add("lost", attempts=1)
+    queue.add("expires", ttl=5, group="paused")
+    queue.groups["paused"].pause()
+    FlowProducer(h.manager).add(FlowNode("q", "parent", children=[FlowNode("other", "child")]))
+    h.worker("other", fail)
+    h.worker(queue, handle, concurrency=3, on_failure=failed.append)
+    queue.add("cancelled", delay=60).cancel()
+    h.run_until_idle()
+    h.expire_lock(lost)
+    h.advance(hours=1)
+    assert sorted((job.name, job.state) for job in failed) == [
+        ("cancelled", "cancelled"),
+        *((name, "failed") for name in ("expires", "hangs", "lost", "parent", "raises")),
+    ]
+    [job] = [job for job in failed if job.name == "raises"]
+    assert (job.queue, job.data, job.error) == ("q", {"n": 1}, "ConnectionError: no route")
+    assert h.manager.counts(CALLS).total == 0
+
+
+def test_only_a_worker_with_on_failure_gets_the_call(h):
+    queue, seen, failed = h.queue("q"), [], []
+    h.worker(queue, fail, on_failure=failed.append).close()
+    queue.add("x")
+    h.manager.fail(h.manager.pull(queue), UnrecoverableError("broken"))
+    assert h.manager.pull(queue) is None
+    h.worker(queue, {"*": seen.append})
+    h.worker(queue, seen.append, batch=BatchOptions(5))
+    h.advance(hours=2)
+    assert (seen, failed) == ([], [])
+    h.worker(queue, fail, on_failure=failed.append)
+    h.run_until_idle()
+    assert [job.name for job in failed] == ["x"]
+
+
+@pytest.mark.parametrize("size", [10, 100_000])
+def test_the_call_and_the_setting_survive_a_crash_and_the_jobs_removal(tmp_path, size):
+    with Harness(tmp_path / "jobs.db", raise_errors=False) as h:
+        queue, failed = h.queue("q"), []
+        h.worker(queue, fail, on_failure=failed.append).close()
+        queue.add("x", "d" * size, remove_on_fail=True)
+        h.advance(hours=2)
+        h.crash_and_restart()
+        h.manager.fail(h.manager.pull(queue), UnrecoverableError("broken"))
+        h.crash_and_restart()
+        h.worker(queue, fail, on_failure=failed.append)
+        h.crash_and_restart()
+        h.run_until_idle()
+        assert [job.data for job in failed] == ["d" * size]
+
+
+def test_a_call_that_raises_is_retried_and_then_becomes_a_dead_letter(h):
+    calls = []
+    h.worker("q", fail, on_failure=lambda job: calls.append(job.id) or 1 / 0)
+    job = h.queue("q").add("x")
+    h.drain()
+    assert calls == 3 * [job.id]
+    assert len(h.queue(CALLS).dlq) == 1
+
+
+def test_a_lost_worker_makes_no_call(h):
+    failed = []
+    h.lose_worker(h.worker("q", fail, on_failure=failed.append))
+    h.queue("q").add("x").cancel()
+    h.run_until_idle()
+    assert (failed, h.manager.counts(CALLS).total) == ([], 1)
+
+
+@pytest.mark.parametrize("is_served", [False, True])
+def test_obliterating_the_calls_ends_them_unless_a_worker_takes_them(h, is_served):
+    worker = h.worker("q", fail, on_failure=print)
+    if not is_served:
+        worker.close()
+    h.queue(CALLS).obliterate()
+    h.queue("q").add("x").cancel()
+    assert h.manager.counts(CALLS).total == is_served
+
+
+@pytest.mark.parametrize(("queue", "fn"), [("q", 5), ("q", lambda: 0), ("q" * 250, print)])
+def test_what_cannot_work_is_refused(h, queue, fn):
+    with pytest.raises(ValidationError, match="on_failure"):
+        h.worker(queue, fail, on_failure=fn)
+
+
+@pytest.mark.threads
+def test_a_close_waits_for_the_calls_of_the_last_jobs():
+    with QueueManager() as manager:
+        queue, failed = Queue("q", manager), []
+
+        def report(job):
+            until(lambda: worker.is_closed, "the close has begun")
+            failed.append(job.data)
+
+        queue.add_bulk([("x", n) for n in range(5)])
+        with Worker(queue, fail, on_failure=report, close_timeout=TIMEOUT) as worker:
+            queue.wait_until_empty(TIMEOUT)
+        assert sorted(failed) == [0, 1, 2, 3, 4]
+        until(lambda: not manager.workers.list(), "both workers have ended")
+
+
+@pytest.mark.threads
+def test_an_async_function_runs_on_the_loop_of_the_caller():
+    async def handle(job):
+        fail(job)
+
+    async def main(queue):
+        loops = []
+
+        async def report(job):
+            loops.append(asyncio.get_running_loop())
+
+        async with Worker(queue, handle, on_failure=report):
+            await queue.aio.add("x")
+            await queue.aio.wait_until_empty(TIMEOUT)
+        assert loops == [asyncio.get_running_loop()]
+
+    with QueueManager() as manager:
+        asyncio.run(main(Queue("q", manager)))
+
+
+@pytest.mark.threads
+def test_the_function_can_close_its_worker():
+    with QueueManager() as manager:
+        returned = threading.Event()
+        worker = Worker(
+            "q", fail, manager=manager, on_failure=lambda job: (worker.close(), returned.set())
+        )
+        worker.start()
+        manager.push("q")
+        assert returned.wait(TIMEOUT)
