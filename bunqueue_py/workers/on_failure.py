@@ -18,7 +18,7 @@ from bunqueue_py.model.failure_calls import ON_FAILURE_TAG
 from bunqueue_py.model.rows import DATA
 from bunqueue_py.types import JobState
 
-OnFailure = Callable[[Job[Any]], object]
+OnFailure = Callable[[Job], object]
 
 
 def check_on_failure(fn: Any) -> None:

@@ -21,6 +21,7 @@ from bunqueue_py import (
 from bunqueue_py.engines.operations import REPLAY, Operations, OutboxOperations, Queries
 from bunqueue_py.engines.runtime.webhooks import Webhooks
 from bunqueue_py.model.failure import DISCARDED
+from bunqueue_py.model.search import ALL_JOBS
 from bunqueue_py.model.selection import Scope
 from bunqueue_py.model.state_words import READY
 from tests.support.journal import never_committing, rows_after_kill
@@ -136,6 +137,8 @@ CHANGES: dict[str, Step] = {
     "set_rate": lambda w: w.q.limits.set_rate_limit(5, 60),
     "clear_rate": lambda w: Queue("limited", w.m).limits.clear_rate_limit(),
     "cool_down": lambda w: w.q.limits.cool_down(60),
+    "take_failure_calls": lambda w: w.engine.take_failure_calls("q:on_failure"),
+    "cancel_matching": lambda w: w.engine.cancel_matching("q", ALL_JOBS, None),
     "configure_stalls": lambda w: w.q.stalls.configure(max_stalls=7),
     "configure_dead_letters": lambda w: w.q.dlq.configure(max_entries=7),
     "retry_job, dead": lambda w: w.q.dlq.retry(w.dead),
