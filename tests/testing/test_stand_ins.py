@@ -58,7 +58,8 @@ counting = Counting("counting.db")
 class Refund:
     order: "Parcel"
 
-refunds = Queue[Refund]("refunds", QueueManager("typed.db"))
+untyped = Queue("untyped", QueueManager("typed.db", share=True))
+refunds = Queue[Refund]("refunds", QueueManager("typed.db", share=True))
 default_refunds = Queue[Refund]("refunds")
 
 @dataclass
@@ -299,7 +300,7 @@ MARKED = """
             TestMarked.kept = opened
 
     def test_between(bunqueue):
-        TestMarked.other = QueueManager("shop.db", share=True)
+        TestMarked.parcels = Queue[Parcel]("parcels", QueueManager("shop.db", share=True))
         assert [orders.add("never"), TestMarked.kept.push("orders")] == bunqueue.added("orders")
 
     @real_storage
@@ -311,8 +312,7 @@ MARKED = """
     @real_storage
     def test_types_on_a_storage_that_is_open_already():
         orders.counts()
-        parcels = Queue[Parcel]("parcels", TestMarked.other)
-        assert parcels.add("a", Parcel("tea")).remove()
+        assert TestMarked.parcels.add("a", Parcel("tea")).remove()
 """
 
 
