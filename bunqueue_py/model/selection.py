@@ -92,7 +92,7 @@ class Load(Enum):
     IDS = auto()
     NO_DATA = auto()
     SHORT_DATA = auto()
-    """The job, with its data if that is short and at hand."""
+    """The job, with its data if that is short."""
     DATA = auto()
 
     def includes(self, size: int) -> bool:

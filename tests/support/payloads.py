@@ -1,10 +1,10 @@
-"""The option `--payloads-on-disk` of the tests."""
+"""The options `--payloads-on-disk` and `--backlog-on-disk` of the tests."""
 
-from bunqueue_py.engines.memory.ops.persistence import archive
 from bunqueue_py.engines.memory.registries import payloads
 from bunqueue_py.engines.memory.shard import dirty
+from bunqueue_py.model import payloads as placeholders
 from bunqueue_py.model import rows
-from bunqueue_py.storage.sqlite import journal_records, reader
+from bunqueue_py.storage.sqlite import commits, journal_records, reader
 from bunqueue_py.storage.sqlite import rows as sqlite_rows
 from tests.support import storage_check
 
@@ -12,5 +12,12 @@ from tests.support import storage_check
 def force_payloads_to_disk():
     """Affects only this process. Results get rows of their own too, as they have the same limit."""
     payloads.RECENT_BYTES = 0
-    for module in (archive, dirty, rows, journal_records, reader, sqlite_rows, storage_check):
+    placeholders.TINY_BYTES = 0
+    for module in (commits, dirty, rows, journal_records, reader, sqlite_rows, storage_check):
         module.INLINE_BYTES = 0
+
+
+def force_backlog_to_disk(set_value=setattr):
+    """Affects only this process. Short payloads stay in the rows of their jobs."""
+    set_value(payloads, "RECENT_BYTES", 0)
+    set_value(placeholders, "TINY_BYTES", 0)

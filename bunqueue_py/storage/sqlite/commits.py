@@ -10,7 +10,7 @@ from itertools import chain, islice
 from typing import Any
 
 from bunqueue_py.model.payloads import PendingCopy
-from bunqueue_py.model.rows import DATA, RESULT, JobRow, Marks
+from bunqueue_py.model.rows import DATA, INLINE_BYTES, RESULT, JobRow, Marks, with_data
 from bunqueue_py.model.steps import STEP_KIND
 from bunqueue_py.storage.sqlite.connection import CORRUPT, Connection, code_of, sqlite3
 from bunqueue_py.storage.sqlite.rows import (
@@ -120,6 +120,8 @@ class Committer:
     def commit(self, marks: Marks) -> None:
         """Writes all changes in one transaction. If that fails, raises SQLite's error. The next
         call then opens a new connection, if the connection may have caused the error."""
+        if marks.payloads and PendingCopy in map(type, marks.payloads.values()):
+            marks = _with_copies_in_rows(marks, self.errors.append)
         try:
             self._commit(marks)
         except sqlite3.Error as error:
@@ -346,6 +348,23 @@ class Committer:
     def _unused_bytes(self) -> int:
         pages: int = self.connection.execute("PRAGMA freelist_count").fetchone()[0]
         return pages * self._page_size
+
+
+def _with_copies_in_rows(marks: Marks, report: Callable[[str], None]) -> Marks:
+    """Returns the changes with each `PendingCopy` where its length belongs. A short payload is read
+    into its job's row. A long one is read later, when the table `payloads` is written."""
+    jobs = dict(marks.jobs)
+    payloads = dict(marks.payloads)
+    for job_id, copy in marks.payloads.items():
+        if isinstance(copy, PendingCopy):
+            is_short = len(copy) <= INLINE_BYTES
+            if is_short:
+                del payloads[job_id]
+            # The job may have been deleted or given other data since the copy was asked for.
+            row = jobs.get(job_id)
+            if row is not None and row[DATA] is None:
+                jobs[job_id] = with_data(row, copy.read(report) if is_short else copy)
+    return marks._replace(jobs=jobs, payloads=payloads)
 
 
 def _estimated_size(marks: Marks) -> int:

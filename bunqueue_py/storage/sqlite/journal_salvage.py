@@ -24,7 +24,7 @@ from bunqueue_py.model.links import (
     status_of,
 )
 from bunqueue_py.storage.sqlite.connection import Connection
-from bunqueue_py.storage.sqlite.rows import ABSENT, COLUMNS, bindable, text_of
+from bunqueue_py.storage.sqlite.rows import ABSENT, COLUMNS, KEEP, bindable, text_of
 from bunqueue_py.storage.sqlite.unflushed import Entry
 
 _Key = tuple[Any, ...]
@@ -98,6 +98,10 @@ class _Rows:
         job_id, state, meta = text_of(job[1]), job[_STATE], text_of(job[_META])
         if job[_DATA] == ABSENT and self._find("payload", job_id) is None:
             return False
+        if job[_DATA] == KEEP:
+            before = _Rows(self._connection, self._changes.parents)
+            if before._find("job", job_id) is None:
+                return False
         if state in ENDED or '"links":' not in meta:
             return True
         links = next((part.get("links") for part in json.loads(meta)[8:]), None)

@@ -1,43 +1,57 @@
-"""`Payloads`: which long payloads are still in memory, and which could not be read."""
+"""`Payloads`: which payloads are still in memory, and which could not be read."""
 
 from __future__ import annotations
 
-from collections import OrderedDict
-from collections.abc import Container, Iterator
+from collections.abc import Container, Iterable
 
 RECENT_BYTES = 32 * 1024 * 1024
-"""The newest long payloads stay in memory up to this size, so that workers which keep up with
+"""The newest payloads stay in memory up to this size, so that workers which keep up with
 their queue read nothing from the disk."""
 
 
 class Payloads:
-    """Tracks the large job payloads that were saved most recently and are still in memory, and the
+    """Tracks the payloads that were saved most recently and are still in memory, and the
     payloads that could not be read from the file.
 
-    No lock is needed: only the thread that commits uses `_recent`, and each use of `unreadable` is
+    No lock is needed: only the thread that commits uses `recent`, and each use of `unreadable` is
     a single dictionary operation.
     """
 
     def __init__(self) -> None:
-        self._recent: OrderedDict[str, bytes] = OrderedDict()
-        self._recent_bytes = 0
+        #: The payloads by the id of their job, oldest first.
+        self.recent: dict[str, bytes] = {}
+        self._size = 0
         #: The error of each job whose payload could not be read at the last attempt, by its id.
         self.unreadable: dict[str, str] = {}
 
-    def note_commit(self, job_id: str, data: bytes | None) -> None:
-        """Records `data`, which has just been committed, as the newest large payload in memory.
-        With `None`, the job no longer has a large payload, and its entry is only removed."""
-        self._recent_bytes -= len(self._recent.pop(job_id, b""))
-        if data is not None:
-            self._recent[job_id] = data
-            self._recent_bytes += len(data)
+    def note_commit(self, committed: dict[str, bytes], outdated_ids: Iterable[str]) -> None:
+        """Records the payloads that have just been `committed` as the newest in memory, and forgets
+        the earlier payloads of the jobs with `outdated_ids`."""
+        recent = self.recent
+        self._size -= sum(map(len, map(recent.pop, outdated_ids)))
+        recent.update(committed)
+        self._size += sum(map(len, committed.values()))
 
-    def take_excess(self) -> Iterator[tuple[str, bytes]]:
-        """Forgets the oldest payloads beyond `RECENT_BYTES`, and yields each with its job's id."""
-        while self._recent and self._recent_bytes > RECENT_BYTES:
-            job_id, data = self._recent.popitem(last=False)
-            self._recent_bytes -= len(data)
-            yield job_id, data
+    def note_loaded(self, job_id: str, data: bytes) -> bool:
+        """Records a payload that was read while the file was opened, and returns whether it may
+        stay in memory. Such payloads get a quarter of `RECENT_BYTES`."""
+        fits = self._size + len(data) <= RECENT_BYTES // 4
+        if fits:
+            self.note_commit({job_id: data}, ())
+        return fits
+
+    def take_excess(self) -> dict[str, bytes]:
+        """Forgets and returns the oldest payloads, if all together exceed `RECENT_BYTES`. Frees a
+        little more than necessary, so that most commits have nothing to do here."""
+        excess: dict[str, bytes] = {}
+        if self._size > RECENT_BYTES:
+            to_free = self._size - RECENT_BYTES + RECENT_BYTES // 128
+            for job_id, data in self.recent.items():
+                excess[job_id] = data
+                if (to_free := to_free - len(data)) <= 0:
+                    break
+            self.note_commit({}, excess)
+        return excess
 
     def problems(self, existing_ids: Container[str]) -> list[str]:
         """One text for `health()` if any existing job has an unreadable payload."""

@@ -46,6 +46,8 @@ def mark_new(queue: QueueState, record: JobRecord) -> None:
     dirty = queue.shard.dirty
     if dirty is not None:
         dirty.add(record)
+        if isinstance(record.data, PendingCopy):
+            dirty.mark_payload(record)
 
 
 def mark(queue: QueueState, record: JobRecord) -> None:

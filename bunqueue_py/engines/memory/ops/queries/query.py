@@ -13,7 +13,11 @@ from typing import Any
 from bunqueue_py.engines.memory.ops.locking import check_open, look_up, read
 from bunqueue_py.engines.memory.ops.persistence import archive
 from bunqueue_py.engines.memory.ops.persistence.eviction import file_keeps_completed
-from bunqueue_py.engines.memory.ops.persistence.payloads import with_payload, with_payloads
+from bunqueue_py.engines.memory.ops.persistence.payloads import (
+    fill_short_payloads,
+    with_payload,
+    with_payloads,
+)
 from bunqueue_py.engines.memory.ops.queues import get_or_create_queue
 from bunqueue_py.engines.memory.shard.records import JobRecord
 from bunqueue_py.engines.memory.state import State
@@ -118,20 +122,29 @@ def _brief_snapshot(state: State, record: JobRecord, now: int) -> Job | None:
 
 
 def snapshots(state: State, records: Iterable[JobRecord], load: Load) -> list[Job]:
-    """Snapshots of the jobs that are still in memory. Reads no data from the file."""
+    """Snapshots of the jobs that are still in memory. Reads data from the file only for
+    `Load.SHORT_DATA`."""
 
-    def look(some: list[JobRecord], now: int) -> list[Job]:
+    def look(some: list[JobRecord], now: int) -> list[tuple[Job, int]]:
         return [
-            job if load.includes(len(record.data)) else job.detach(with_data=False)
+            (job, len(record.data))
             for record in some
             if (job := _snapshot(state, record, now)) is not None
         ]
 
-    jobs = []
+    sized = []
     for queue, run in groupby(records, attrgetter("queue")):
         while some := list(islice(run, _JOBS_PER_LOCK)):
-            jobs += read(state, queue.shard, partial(look, some))
-    return jobs
+            sized += read(state, queue.shard, partial(look, some))
+    return with_load(state, sized, load)
+
+
+def with_load(state: State, sized: Sequence[tuple[Job, int]], load: Load) -> list[Job]:
+    """Returns the jobs without their tokens, and without the data that `load` excludes. Each job
+    comes with the length of its data. Called without a lock."""
+    if load is Load.SHORT_DATA:
+        fill_short_payloads(state, sized)
+    return [job.detach(with_data=load.includes(size)) for job, size in sized]
 
 
 def get_state(state: State, job_id: str) -> JobState:

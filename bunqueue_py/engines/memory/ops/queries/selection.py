@@ -13,7 +13,7 @@ from bunqueue_py._util.gc_tuning import call_with_collector_paused
 from bunqueue_py.engines.memory.ops.locking import read
 from bunqueue_py.engines.memory.ops.persistence.payloads import matching, page_with_payloads
 from bunqueue_py.engines.memory.ops.queries import all_jobs
-from bunqueue_py.engines.memory.ops.queries.query import snapshots
+from bunqueue_py.engines.memory.ops.queries.query import snapshots, with_load
 from bunqueue_py.engines.memory.ops.queries.search import chosen_queues
 from bunqueue_py.engines.memory.shard.copies import LARGE, copy_finished, copy_newest, copy_soonest
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
@@ -82,18 +82,17 @@ def _with_load(state: State, window: Window, read_jobs: Callable[[], list[Job]])
 
 
 def _plain_page(state: State, scope: Scope, window: Window) -> list[Job]:
-    def look(queue: QueueState, now: int) -> list[Job]:
+    def look(queue: QueueState, now: int) -> list[tuple[Job, int]]:
         wall = state.wall()
         records = queue.listing(scope.states, now, wall, newest_first=window.order is Order.NEWEST)
         return [
-            state.snapshot(record, queue.state_of(record, now, wall)).detach(
-                with_data=window.load.includes(len(record.data))
-            )
+            (state.snapshot(record, queue.state_of(record, now, wall)), len(record.data))
             for record in islice(records, window.offset, window.end)
         ]
 
     queues = chosen_queues(state, scope.queue)
-    return [job for queue in queues for job in read(state, queue.shard, partial(look, queue))]
+    sized = [each for queue in queues for each in read(state, queue.shard, partial(look, queue))]
+    return with_load(state, sized, window.load)
 
 
 def _time_of(state: State, record: JobRecord, order: Order) -> int:

@@ -1,0 +1,125 @@
+"""Beyond a budget, data that is stored in its job's row leaves memory too."""
+
+import shutil
+import sqlite3
+from contextlib import closing
+
+import pytest
+
+from bunqueue_py import ManagerConfig, Queue, QueueManager, SqliteStorage
+from bunqueue_py.clock import SystemClock, SystemIds
+from bunqueue_py.engines.memory.ops.persistence.restore import restore
+from bunqueue_py.engines.memory.registries import payloads
+from bunqueue_py.engines.memory.state import build_state
+from bunqueue_py.model.failure_calls import ON_FAILURE_TAG
+from bunqueue_py.model.payloads import OnDisk
+from bunqueue_py.model.rows import loaded_data_size
+from bunqueue_py.storage.base import Recovered
+from bunqueue_py.storage.sqlite.rows import RowDecoder, stored_jobs
+from bunqueue_py.testing import Harness
+from tests.support.internals import memory_engine
+from tests.support.storage_check import check_storage
+
+A, B = "a" * 2000, "b" * 2000
+
+
+@pytest.fixture(autouse=True)
+def no_budget(monkeypatch):
+    monkeypatch.setattr(payloads, "RECENT_BYTES", 0)
+
+
+@pytest.fixture
+def path(tmp_path):
+    return tmp_path / "jobs.db"
+
+
+def on_disk(manager):
+    index = memory_engine(manager).state.index
+    return [isinstance(record.data, OnDisk) for record in index.values()]
+
+
+def unhurried(path):
+    return QueueManager(SqliteStorage(path, flush_interval=3600, max_lag=3600))
+
+
+@pytest.mark.parametrize("options", [{"delay": 60}, {"priority": 3}, {"custom_id": "c"}])
+def test_data_leaves_memory_and_outlasts_changes_of_its_job(path, options):
+    with unhurried(path) as manager:
+        job = manager.push("q", A, **options)
+        manager.flush()
+        assert on_disk(manager) == [True]
+        manager.cancel(job)
+        check_storage(manager, str(path))
+    with QueueManager(path) as manager:
+        assert on_disk(manager) == [True]
+        assert manager.get_job(job.id).data == A
+
+
+def test_an_opening_keeps_the_data_of_the_first_jobs_and_tiny_data(path, monkeypatch):
+    with QueueManager(path) as manager:
+        for data in (A, A, A, "tiny"):
+            manager.push("q", data)
+    monkeypatch.setattr(payloads, "RECENT_BYTES", 4 * 5000)
+    with QueueManager(path) as manager:
+        assert on_disk(manager) == [False, False, True, False]
+
+
+@pytest.mark.parametrize("count", [1, 3], ids=["binary record", "JSON record"])
+def test_the_journal_keeps_data_that_memory_lacks(path, tmp_path, count):
+    with unhurried(path) as manager:
+        ids = [manager.push("q", A).id for _ in range(count)]
+        manager.flush()
+        manager.pull_batch("q", count)
+        for name in ("jobs.db", "jobs.db-wal", "jobs.db.recent"):
+            shutil.copy(tmp_path / name, tmp_path / name.replace("jobs", "killed"))
+    with QueueManager.open_readonly(tmp_path / "killed.db") as view:
+        assert [(job.state, job.data) for job in map(view.get_job, ids)] == [("active", A)] * count
+    with QueueManager(tmp_path / "killed.db") as manager:
+        assert [manager.get_job(job_id).data for job_id in ids] == [A] * count
+
+
+@pytest.mark.parametrize("new_data", [None, B])
+def test_a_failure_call_gets_short_data_in_its_own_row(path, new_data):
+    with Harness(path) as h:
+        queue = h.queue("q")
+        job = queue.add("n", A, tags=[ON_FAILURE_TAG], remove_on_fail=True)
+        h.manager.cancel(job)
+        (call,) = queue.get_jobs("prioritized")
+        if new_data is not None:
+            queue.update_data(call.id, new_data)
+        assert h.manager.pull("q").data == (new_data or A)
+    with closing(sqlite3.connect(path)) as outside:
+        assert outside.execute("SELECT COUNT(*) FROM payloads").fetchone() == (0,)
+
+
+def test_a_state_without_a_storage_keeps_all_data_that_it_restores(path):
+    """A move to PostgreSQL reads the file in this way."""
+    with QueueManager(path) as manager:
+        job = manager.push("q", A)
+    state = build_state(ManagerConfig(), SystemClock(), SystemIds(), None)
+    with closing(sqlite3.connect(path)) as outside:
+        jobs = stored_jobs(outside, RowDecoder(state.options.default), str(path))
+        restore(state, Recovered(True, jobs, []))
+    assert isinstance(state.index[job.id].data, bytes)
+
+
+def test_a_search_has_the_short_data_of_its_jobs(path):
+    with Harness(path) as h:
+        queue = h.queue("q")
+        queue.add("n", A)
+        queue.add("n", A * 3)
+        sizes = [loaded_data_size(job) for job in queue.find().jobs]
+        assert set(sizes) == {None, len(A) + 2}
+
+
+def test_dead_letters_share_equal_errors_after_an_opening(path):
+    with QueueManager(path) as manager:
+        for _ in range(2):
+            manager.push("q", A, attempts=2, backoff=0)
+        while job := manager.pull("q"):
+            manager.fail(job, ConnectionError("the mail server is down"))
+    with QueueManager(path) as manager:
+        entries = Queue("q", manager).dlq.entries()
+        errors = [attempt.error for entry in entries for attempt in entry.attempts]
+        assert len(errors) == 4
+        assert len(set(map(id, errors))) == 1
