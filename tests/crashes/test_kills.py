@@ -21,6 +21,7 @@ from tests.crashes.pipeline_rounds import run_rounds as run_pipeline_rounds
 from tests.crashes.rounds import Totals, play, play_one
 from tests.crashes.share_rounds import play as play_shared
 from tests.crashes.step_rounds import run_rounds as run_step_rounds
+from tests.crashes.tail_rounds import run_rounds as run_tail_rounds
 
 
 def seeds(count, has_seen_work):
@@ -162,6 +163,12 @@ def test_no_job_with_at_most_once_starts_twice_despite_kills(slow_rounds):
 @pytest.mark.posix
 def test_handlers_get_their_long_payloads_despite_kills(slow_rounds):
     assert run_payload_rounds(slow_rounds(3, 30), seed=1)["runs"]
+
+
+@pytest.mark.slow
+@pytest.mark.posix
+def test_kills_lose_double_and_reorder_nothing_in_a_long_queue(slow_rounds):
+    assert run_tail_rounds(slow_rounds(3, 30), seed=1)
 
 
 @pytest.mark.slow

@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from bunqueue_py import ManagerConfig, QueueManager, StorageError
+from bunqueue_py import JobSpec, ManagerConfig, QueueManager, StorageError
 from bunqueue_py.testing import VirtualClock
 
 
@@ -69,6 +69,7 @@ QueueManager(sys.argv[1], background=False).close()
 @pytest.mark.skipif(sys.platform != "linux", reason="it limits the memory of a process")
 def test_the_file_is_unlocked_even_if_small_jobs_have_taken_the_last_byte(path):
     with open_file(path) as manager:
-        manager.push_batch("q", [("n", 1)] * 100_000)
+        # Jobs with a priority enter no tail, so each needs a record in memory.
+        manager.push_batch("q", [JobSpec("n", 1, priority=1) for _ in range(100_000)])
     command = [sys.executable, "-c", OPEN_WITH_LITTLE_MEMORY, path]
     assert "not enough memory" in subprocess.check_output(command, text=True, timeout=60)

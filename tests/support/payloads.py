@@ -1,7 +1,7 @@
 """The options `--payloads-on-disk` and `--backlog-on-disk` of the tests."""
 
 from bunqueue_py.engines.memory.registries import payloads
-from bunqueue_py.engines.memory.shard import dirty
+from bunqueue_py.engines.memory.shard import dirty, tail
 from bunqueue_py.model import payloads as placeholders
 from bunqueue_py.model import rows
 from bunqueue_py.storage.sqlite import commits, journal_records, reader
@@ -21,3 +21,5 @@ def force_backlog_to_disk(set_value=setattr):
     """Affects only this process. Short payloads stay in the rows of their jobs."""
     set_value(payloads, "RECENT_BYTES", 0)
     set_value(placeholders, "TINY_BYTES", 0)
+    set_value(tail, "HEAD", 0)
+    set_value(tail, "PAGE", 2)

@@ -13,6 +13,7 @@ from bunqueue_py import Job, StorageCorruptError
 from bunqueue_py.engines.interface import ClaimSpec
 from bunqueue_py.engines.memory.ops import start
 from bunqueue_py.engines.memory.ops.cleanup import delete_unused_queue
+from bunqueue_py.engines.memory.shard import tail
 from bunqueue_py.model.payloads import OnDisk
 from tests.support.internals import memory_engine
 from tests.support.webhook_server import URL, FakeReceiver
@@ -56,6 +57,20 @@ def pull_of_a_job_with_damaged_data(world: World) -> Verb:
             patch.object(start, "payload_of", side_effect=StorageCorruptError("damaged")),
         ):
             world.manager.pull("q", lock_duration=LEASE)
+
+    return verb
+
+
+@scenario
+def calls_on_a_queue_with_a_tail(world: World) -> Verb:
+    world.closers.enter_context(patch.multiple(tail, HEAD=1, PAGE=2))
+    jobs = [world.push(number) for number in range(5)]
+
+    def verb() -> None:
+        world.push()
+        list(world.manager.iter_jobs("q", "waiting"))
+        jobs[3].change_priority(1)
+        world.held = world.manager.pull_batch("q", 3, lock_duration=LEASE)
 
     return verb
 

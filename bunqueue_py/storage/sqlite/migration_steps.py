@@ -61,8 +61,19 @@ def _give_own_reason(failure: list[Any]) -> None:
         failure[0] = "dependency_timeout"
 
 
+def _add_cancelled_jobs_and_tails(connection: Connection) -> None:
+    """Migrates to version 6, which has a state for cancelled jobs, and an index for the tails of
+    long queues. The jobs that the file has already enter no tail."""
+    _give_cancelled_jobs_a_state(connection)
+    connection.execute(
+        "CREATE INDEX IF NOT EXISTS tail ON jobs (queue, seq, result) WHERE result < -1 "
+        "AND state = 0 AND typeof(queue) = 'text' AND typeof(seq) = 'integer' "
+        "AND +seq BETWEEN 1 AND 17592186044415"
+    )
+
+
 def _give_cancelled_jobs_a_state(connection: Connection) -> None:
-    """Migrates to version 6, in which a cancelled or discarded job has the state 5."""
+    """Gives each cancelled or discarded job the state 5."""
 
     def rename_last_step(queue: str, meta: Any) -> None:
         timeline = meta[8]["timeline"]
@@ -86,7 +97,7 @@ STEPS: dict[int, MigrationStep] = {
     3: _lock_out_older_releases,
     4: _lock_out_older_releases,
     5: _keep_dead_letters,
-    6: _give_cancelled_jobs_a_state,
+    6: _add_cancelled_jobs_and_tails,
 }
 """For each version, the function that migrates a file from the version before. All steps run in one
 transaction, so a step neither begins nor ends one."""

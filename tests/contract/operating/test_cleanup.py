@@ -240,8 +240,9 @@ def test_surplus_finished_jobs_are_deleted_in_several_steps_and_live_ones_are_ke
 def test_index_entries_without_a_job_are_deleted(
     manager: QueueManager, queue: Queue, clock: VirtualClock
 ) -> None:
-    live = [queue.add("n") for _ in range(20)]
-    strays = [queue.add("n") for _ in range(3)]
+    # A job with a priority is always in the index, and never in the queue's tail.
+    live = [queue.add("n", priority=1) for _ in range(20)]
+    strays = [queue.add("n", priority=1) for _ in range(3)]
     index = memory_engine(manager).state.index
     records = [index[job.id] for job in strays]
     for job in strays:

@@ -16,6 +16,7 @@ from bunqueue_py.engines.memory.engine import MemoryEngine
 from bunqueue_py.engines.memory.operations import MemoryOperations
 from bunqueue_py.engines.memory.ops import locking, push, workers
 from bunqueue_py.engines.memory.ops.control import queue_changes
+from bunqueue_py.engines.memory.ops.look_up import load_jobs
 from bunqueue_py.engines.memory.ops.persistence import retention
 from bunqueue_py.engines.memory.ops.queries import query, wait
 from bunqueue_py.engines.memory.state import State
@@ -128,6 +129,7 @@ class PeerChanges:
 
     def _check_ids(self, ids: Sequence[str]) -> None:
         check_new_ids(ids)
+        load_jobs(self._state, ids)
         if not self._state.index.keys().isdisjoint(ids):
             raise ValidationError("a request is malformed: a new job has the id of another job")
 

@@ -20,10 +20,10 @@ from bunqueue_py.engines.memory.ops.finish import (
 from bunqueue_py.engines.memory.ops.locking import (
     NO_WAIT,
     commit_if_durable,
-    look_up,
     transact,
     wait_for_writer,
 )
+from bunqueue_py.engines.memory.ops.look_up import load_jobs, look_up
 from bunqueue_py.engines.memory.ops.notify import emit
 from bunqueue_py.engines.memory.ops.persistence import archive
 from bunqueue_py.engines.memory.ops.persistence.eviction import file_keeps_completed
@@ -169,6 +169,7 @@ class _Changes:
         state = self._state
         records = list(map(state.index.get, job_ids))
         if None in records:
+            load_jobs(state, job_ids)
             records = [look_up(state, job_id) for job_id in job_ids]
             self._not_in_memory += [i for i, r in zip(job_ids, records, strict=True) if r is None]
         for queue, run in groupby(filter(None, records), _queue_of):

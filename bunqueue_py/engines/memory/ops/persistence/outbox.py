@@ -67,7 +67,7 @@ def id_in_queue(state: State, job_id: str) -> str | None:
     check_open(state)
     if job_id not in state.outboxes.ids:
         state.outboxes.take_committed()
-    is_known = dependency_status(state, job_id).kind != GONE or completed_on_file(state, [job_id])
+    is_known = completed_on_file(state, [job_id]) or dependency_status(state, job_id).kind != GONE
     return state.outboxes.ids.get(job_id, job_id if is_known else None)
 
 

@@ -2,8 +2,14 @@
 
 from __future__ import annotations
 
+from heapq import merge
+from itertools import islice, takewhile
+from operator import itemgetter
+
 from bunqueue_py.engines.memory.ops.locking import DEFER, NO_WAIT, transact
+from bunqueue_py.engines.memory.ops.look_up import tail_view
 from bunqueue_py.engines.memory.ops.persistence.payloads import with_payloads
+from bunqueue_py.engines.memory.ops.queries.query import snapshots
 from bunqueue_py.engines.memory.shard import pages
 from bunqueue_py.engines.memory.shard.pages import (
     ACTIVE,
@@ -19,10 +25,11 @@ from bunqueue_py.engines.memory.shard.pages import (
     WALL_CLOCK,
 )
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
+from bunqueue_py.engines.memory.shard.tail import Numbered, TailView
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.values import Page
 from bunqueue_py.job import Job
-from bunqueue_py.model.selection import Cursor, Scope
+from bunqueue_py.model.selection import Cursor, Load, Scope
 from bunqueue_py.types import JobState
 
 PAGE = 500
@@ -53,7 +60,9 @@ def read_page(state: State, scope: Scope, cursor: Cursor | None) -> Page:
             return Page()
         at = at._replace(section=at.section + 1)
 
-    def look(now: int) -> tuple[list[Job], pages.Cursor]:
+    def look(now: int) -> tuple[list[Job], pages.Cursor] | None:
+        if at.section == LANE and queue.tail is not None:
+            return None
         wall = state.wall()
         records, after = pages.next_page(queue, at, PAGE)
         with_states = ((record, queue.state_of(record, now, wall)) for record in records)
@@ -61,8 +70,29 @@ def read_page(state: State, scope: Scope, cursor: Cursor | None) -> Page:
         return jobs, after
 
     # The search rotates a lane for a moment, which must be repaired if it is interrupted.
-    jobs, after = transact(state, queue.shard, look, DEFER)
+    page = transact(state, queue.shard, look, DEFER)
+    jobs, after = page or _page_with_tail(state, queue, scope, at)
     return Page(with_payloads(state, jobs), cursor=tuple(after))
+
+
+def _page_with_tail(
+    state: State, queue: QueueState, scope: Scope, at: pages.Cursor
+) -> tuple[list[Job], pages.Cursor]:
+    """Returns the next page of a lane that is partly in the file, and the cursor after it."""
+
+    def look(_: int) -> tuple[list[Numbered], TailView | None]:
+        records = queue.ready.lane.after(at.key, PAGE)
+        return [(record.key, record) for record in records], tail_view(state, queue)
+
+    loaded, view = transact(state, queue.shard, look, DEFER)
+    # More jobs may follow in memory, so the page must not go beyond the last one that it has.
+    last_seq = min(loaded[-1][0], at.seq) if loaded else at.seq
+    in_order = merge(loaded, () if view is None else view.jobs(after=at.key), key=itemgetter(0))
+    page = list(islice(takewhile(lambda job: job[0] <= last_seq, in_order), PAGE))
+    if not page:
+        return [], at._replace(section=HEAP, key=-1)
+    jobs = snapshots(state, (record for _, record in page), Load.DATA)
+    return [job for job in jobs if job._state in scope.states], at._replace(key=page[-1][0])
 
 
 def _first_position(state: State, queue: QueueState) -> pages.Cursor:

@@ -10,7 +10,8 @@ from itertools import groupby, islice
 from operator import attrgetter
 from typing import Any
 
-from bunqueue_py.engines.memory.ops.locking import check_open, look_up, read
+from bunqueue_py.engines.memory.ops.locking import check_open, read
+from bunqueue_py.engines.memory.ops.look_up import look_up
 from bunqueue_py.engines.memory.ops.persistence import archive
 from bunqueue_py.engines.memory.ops.persistence.eviction import file_keeps_completed
 from bunqueue_py.engines.memory.ops.persistence.payloads import (
@@ -20,6 +21,7 @@ from bunqueue_py.engines.memory.ops.persistence.payloads import (
 )
 from bunqueue_py.engines.memory.ops.queues import get_or_create_queue
 from bunqueue_py.engines.memory.shard.records import JobRecord
+from bunqueue_py.engines.memory.shard.tail import is_tail_copy
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.rules.errors import expired_result_error
 from bunqueue_py.engines.runtime.context import decode
@@ -71,7 +73,7 @@ def get_job(state: State, job_id: str, all_edges: bool = True) -> Job | None:
 
 def _find_job(state: State, job_id: str, all_edges: bool = True) -> Job | None:
     while True:
-        record = look_up(state, job_id)
+        record = look_up(state, job_id, loads=False)
         if record is None:
             row = archive.read_archived_job(state, job_id)
             if row is not None:
@@ -102,9 +104,17 @@ def get_by_custom_id(state: State, queue_name: str, custom_id: str) -> Job | Non
 
 
 def _snapshot(state: State, record: JobRecord, now: int) -> Job | None:
-    """A snapshot with the job's present state; `None` if it has left memory. The lock is held."""
-    if state.index.get(record.id) is not record:
-        return None
+    """A snapshot with the job's present state; `None` if the job was deleted or archived.
+    The lock is held."""
+    current = state.index.get(record.id)
+    if current is not record:
+        if not is_tail_copy(record):
+            return None
+        tail = record.queue.tail
+        if current is not None:
+            record = current
+        elif tail is None or not tail.holds(record.key):
+            return None
     return state.snapshot(record, record.queue.state_of(record, now, state.wall())).detach()
 
 
@@ -122,7 +132,7 @@ def _brief_snapshot(state: State, record: JobRecord, now: int) -> Job | None:
 
 
 def snapshots(state: State, records: Iterable[JobRecord], load: Load) -> list[Job]:
-    """Snapshots of the jobs that are still in memory. Reads data from the file only for
+    """Snapshots of the jobs that still exist. Reads data from the file only for
     `Load.SHORT_DATA`."""
 
     def look(some: list[JobRecord], now: int) -> list[tuple[Job, int]]:
@@ -153,7 +163,7 @@ def get_state(state: State, job_id: str) -> JobState:
 
 
 def get_result(state: State, job_id: str) -> Any:
-    record = look_up(state, job_id)
+    record = look_up(state, job_id, loads=False)
     # Read the state only once, because another thread may delete the job.
     if record is not None and (job_state := record.state) != REMOVED:
         has_result = job_state == COMPLETED and record.result_size >= 0

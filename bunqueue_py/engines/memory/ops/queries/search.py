@@ -5,14 +5,19 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Callable
+from contextlib import suppress
+from heapq import merge, nlargest
 from itertools import islice
+from operator import attrgetter, itemgetter
 
 from bunqueue_py.engines.memory.ops.control.queue_changes import limits_view
 from bunqueue_py.engines.memory.ops.counters import totals_of
 from bunqueue_py.engines.memory.ops.locking import check_open, read
+from bunqueue_py.engines.memory.ops.look_up import load_oldest, tail_views
 from bunqueue_py.engines.memory.ops.queries import wait_reasons
 from bunqueue_py.engines.memory.ops.queries.query import snapshots
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
+from bunqueue_py.engines.memory.shard.records import JobRecord
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.rules.explain import queue_obstacles
 from bunqueue_py.engines.runtime.worker_registry import WorkerEntry
@@ -48,6 +53,7 @@ def _ready_since(queue: QueueState, now: int, wall: int) -> list[int]:
 
 def _overview_of(state: State, queue: QueueState, workers: list[WorkerEntry]) -> QueueOverview:
     loads = wait_reasons.living(state, workers)
+    load_oldest(state, queue)
 
     def look(now: int) -> Callable[[], QueueOverview]:
         wall = state.wall()
@@ -86,13 +92,8 @@ def chosen_queues(state: State, name: str | None) -> list[QueueState]:
 
 def recent_flows(state: State, limit: int, look_at: int) -> Found:
     check_open(state)
-    while True:
-        try:
-            total = len(state.index)
-            records = list(islice(reversed(state.index.values()), look_at))
-            break
-        except RuntimeError:  # another thread has added or deleted a job
-            continue
+    total = state.count_jobs()
+    records = _newest_jobs(state, look_at)
     roots = flow_roots(records)
     return (
         snapshots(state, roots[:limit], Load.SHORT_DATA),
@@ -100,6 +101,18 @@ def recent_flows(state: State, limit: int, look_at: int) -> Found:
         len(records),
         max(total, len(records)),
     )
+
+
+def _newest_jobs(state: State, count: int) -> list[JobRecord]:
+    if any(shard.last_tail_seq for shard in state.shards.shards):
+        # Jobs from a tail enter the index when they are loaded, so only their ids give their age.
+        by_id = attrgetter("id")
+        in_tails = (map(itemgetter(1), view.jobs(newest_first=True)) for view in tail_views(state))
+        loaded = nlargest(count, list(state.index.values()), key=by_id)
+        return list(islice(merge(loaded, *in_tails, key=by_id, reverse=True), count))
+    while True:
+        with suppress(RuntimeError):  # Another thread has added or deleted a job.
+            return list(islice(reversed(state.index.values()), count))
 
 
 def dependents_above(state: State, job_id: str) -> dict[str, list[str]]:

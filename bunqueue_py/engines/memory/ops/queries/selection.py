@@ -11,6 +11,7 @@ from operator import attrgetter, itemgetter
 
 from bunqueue_py._util.gc_tuning import call_with_collector_paused
 from bunqueue_py.engines.memory.ops.locking import read
+from bunqueue_py.engines.memory.ops.look_up import tail_view
 from bunqueue_py.engines.memory.ops.persistence.payloads import matching, page_with_payloads
 from bunqueue_py.engines.memory.ops.queries import all_jobs
 from bunqueue_py.engines.memory.ops.queries.query import snapshots, with_load
@@ -43,6 +44,8 @@ _IN_ONE_LIST = tuple((each,) for each in FINISHED)
 """The states whose jobs are kept in one list, oldest first."""
 _MOST_OLDEST = 10 * LARGE
 """Up to so many oldest jobs are read under the lock. Finding more means ordering all jobs."""
+_SPARE = 1000
+"""How many more jobs are copied for a page, to replace those that change while it is read."""
 _position = itemgetter(0, 1)
 
 
@@ -82,7 +85,9 @@ def _with_load(state: State, window: Window, read_jobs: Callable[[], list[Job]])
 
 
 def _plain_page(state: State, scope: Scope, window: Window) -> list[Job]:
-    def look(queue: QueueState, now: int) -> list[tuple[Job, int]]:
+    def look(queue: QueueState, now: int) -> list[tuple[Job, int]] | None:
+        if queue.tail is not None and JobState.WAITING in scope.states:
+            return None
         wall = state.wall()
         records = queue.listing(scope.states, now, wall, newest_first=window.order is Order.NEWEST)
         return [
@@ -90,9 +95,23 @@ def _plain_page(state: State, scope: Scope, window: Window) -> list[Job]:
             for record in islice(records, window.offset, window.end)
         ]
 
-    queues = chosen_queues(state, scope.queue)
-    sized = [each for queue in queues for each in read(state, queue.shard, partial(look, queue))]
-    return with_load(state, sized, window.load)
+    for queue in chosen_queues(state, scope.queue):
+        sized = read(state, queue.shard, partial(look, queue))
+        if sized is None:
+            return _page_with_tail(state, scope, window)
+        return with_load(state, sized, window.load)
+    return []
+
+
+def _page_with_tail(state: State, scope: Scope, window: Window) -> list[Job]:
+    """Reads a plain page without the lock. Later jobs replace those that leave the scope
+    meanwhile, because callers would take a short page for the last one."""
+    needed = min(window.end + _SPARE, NO_LIMIT)
+    records = islice(_distinct(_in_order(state, scope, window.order, needed)), window.offset, None)
+    jobs: list[Job] = []
+    while some := list(islice(records, window.limit - len(jobs))):
+        jobs += (job for job in snapshots(state, some, window.load) if job._state in scope.states)
+    return jobs
 
 
 def _time_of(state: State, record: JobRecord, order: Order) -> int:
@@ -155,14 +174,20 @@ def _finished(state: State, scope: Scope, needed: int) -> Iterator[JobRecord]:
     return chain.from_iterable(read(state, queue.shard, partial(copy, queue)) for queue in queues)
 
 
-def _copies(state: State, scope: Scope, copy: _Copy) -> list[Iterator[Stamped]]:
-    """Calls `copy` for each queue and state, each time under the queue's lock."""
+def _copies(
+    state: State, scope: Scope, copy: _Copy, *, newest_first: bool = True
+) -> list[Iterator[Stamped]]:
+    """Calls `copy` for each queue and state, each time under the queue's lock. Adds iterators over
+    the queues' tails, which read the file as far as they are used."""
 
     def look(queue: QueueState, job_state: JobState, now: int) -> list[Iterator[Stamped]]:
         wall = state.wall()
-        return list(
-            copy(queue, job_state, now, wall) if queue.count_listed(job_state, now, wall) else ()
-        )
+        if not queue.count_listed(job_state, now, wall):
+            return []
+        streams = list(copy(queue, job_state, now, wall))
+        if job_state is JobState.WAITING and (view := tail_view(state, queue)) is not None:
+            streams.append(view.stamped(newest_first=newest_first))
+        return streams
 
     # Copy the delayed jobs first. A job that becomes due between two copies is otherwise missed.
     delayed_first = sorted(scope.states, key=lambda each: each is not JobState.DELAYED)
@@ -177,6 +202,11 @@ def _copies(state: State, scope: Scope, copy: _Copy) -> list[Iterator[Stamped]]:
 
 def _first(state: State, scope: Scope, order: Order, needed: int) -> list[JobRecord]:
     """Returns the first `needed` jobs in the scope's queue and states."""
+    return list(_in_order(state, scope, order, needed))
+
+
+def _in_order(state: State, scope: Scope, order: Order, needed: int) -> Iterator[JobRecord]:
+    """Iterates over the first `needed` jobs in the scope's queue and states."""
     until_ms = NO_LIMIT if scope.until_ms is None else scope.until_ms
 
     def copy_oldest(
@@ -191,8 +221,10 @@ def _first(state: State, scope: Scope, order: Order, needed: int) -> list[JobRec
         Order.NEWEST: partial(copy_newest, needed=needed),
         Order.SOONEST: partial(copy_soonest, needed=needed),
     }
-    streams = _copies(state, scope, copies[order])
-    return list(islice(merged(streams, newest_first=order is Order.NEWEST), needed))
+    streams = _copies(state, scope, copies[order], newest_first=order is Order.NEWEST)
+    if order is Order.OLDEST:
+        streams = [takewhile(lambda entry: entry[0] <= until_ms, stream) for stream in streams]
+    return islice(merged(streams, newest_first=order is Order.NEWEST), needed)
 
 
 def _all(state: State, scope: Scope, window: Window, keep: _Keep) -> Iterable[JobRecord]:

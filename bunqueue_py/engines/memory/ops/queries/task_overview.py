@@ -1,16 +1,18 @@
-"""Counts the jobs in memory by name. The lock is held only to copy a bounded number of references
+"""Counts the jobs by name. The lock is held only to copy a bounded number of references
 to the records of one state."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
-from itertools import islice
+from itertools import chain, islice
 from operator import attrgetter
 
 from bunqueue_py.engines.memory.ops.locking import check_open, read
+from bunqueue_py.engines.memory.ops.look_up import tail_view
 from bunqueue_py.engines.memory.ops.queries.search import chosen_queues
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.records import JobRecord
+from bunqueue_py.engines.memory.shard.tail import TailView
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.rules import task_tally
 from bunqueue_py.model.figures import TaskOverview
@@ -33,18 +35,22 @@ def _count_state(
 ) -> None:
     records: list[JobRecord] = []
 
-    def copy(now: int) -> int:
+    def copy(now: int) -> tuple[int, int, TailView | None]:
         wall = state.wall()
         for source in _sources(queue, job_state, now, wall):
             records.extend(islice(source, task_tally.MAX_JOBS))
-        tally.partial |= len(records) < queue.count_listed(job_state, now, wall)
-        return now - wall
+        view = tail_view(state, queue) if job_state is JobState.WAITING else None
+        return now - wall, queue.count_listed(job_state, now, wall), view
 
-    wall_shift_ms = read(state, queue.shard, copy)
+    wall_shift_ms, left, view = read(state, queue.shard, copy)
+    room = max(1, task_tally.MAX_JOBS - len(records))
+    in_tail = () if view is None else (record for _, record in islice(view.jobs(), room))
     is_ready = job_state in (JobState.WAITING, JobState.PRIORITIZED)
-    for record in records:
+    for record in chain(records, in_tail):
+        left -= 1
         entered_ms = _ready_since(record, wall_shift_ms) if is_ready else record.entered_ms
         tally.add_record(job_state, record, entered_ms)
+    tally.partial |= left > 0
 
 
 def _ready_since(record: JobRecord, wall_shift_ms: int) -> int:

@@ -17,9 +17,9 @@ from bunqueue_py.engines.memory.ops.locking import (
     hold,
     journal_changes,
     journal_without_waiting,
-    look_up,
     read,
 )
+from bunqueue_py.engines.memory.ops.look_up import look_up
 from bunqueue_py.engines.memory.ops.persistence import archive
 from bunqueue_py.engines.memory.ops.queries import wait_reasons
 from bunqueue_py.engines.memory.ops.queries.query import decode_result

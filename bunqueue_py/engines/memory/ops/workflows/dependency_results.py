@@ -13,6 +13,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
 
+from bunqueue_py.engines.memory.ops.look_up import load_jobs
 from bunqueue_py.engines.memory.ops.persistence.archive import find_result, read_archived_job
 from bunqueue_py.engines.memory.registries.results import Tombstone
 from bunqueue_py.engines.memory.state import State
@@ -30,9 +31,11 @@ def completed_on_file(state: State, job_ids: Iterable[str]) -> CompletedInputs:
     """Returns the completed jobs among `job_ids`, whether they are in memory or only in the file.
     Each id maps to the job's encoded result, which the caller keeps in memory for a new dependent.
     The value is `None` if the job has no readable result or is only in the file. Without a file,
-    returns no jobs."""
+    returns no jobs. Loads the jobs that are in a tail, so that a dependent may refer to them."""
     if state.storage is None:
         return NO_INPUTS
+    job_ids = list(job_ids)
+    load_jobs(state, job_ids)
     found: dict[str, bytes | None] = {}
     for job_id in job_ids:
         record = state.index.get(job_id)

@@ -287,7 +287,7 @@ def unblock(
     # If no other job is ready, appending this job cannot break the order, so the job may go into
     # the FIFO of ready jobs instead of the slower heap.
     place = queue.ready
-    empty = not (place.lane.records or place.heaped)
+    empty = not (place.lane.records or place.lane.in_file or place.heaped)
     ready = queue.place(record, now, in_order=empty and queue.groups is None)
     mark(queue, record)
     if state.events.any:

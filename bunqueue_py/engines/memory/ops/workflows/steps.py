@@ -9,11 +9,11 @@ from bunqueue_py.engines.memory.ops.locking import (
     ENDS_RUN,
     check_open,
     flush,
-    look_up,
     read,
     require_commit,
     transact,
 )
+from bunqueue_py.engines.memory.ops.look_up import look_up
 from bunqueue_py.engines.memory.ops.persistence import archive
 from bunqueue_py.engines.memory.ops.persistence.marks import mark
 from bunqueue_py.engines.memory.ops.requeue import requeue_run, wake_for_job

@@ -1,0 +1,330 @@
+"""The ready jobs at the end of a long queue are only in the file."""
+
+import asyncio
+import shutil
+import sqlite3
+import sys
+from collections import Counter
+from contextlib import closing, suppress
+from datetime import timedelta
+from itertools import count
+
+import pytest
+
+from bunqueue_py import (
+    BacklogFullError,
+    Backoff,
+    JobSpec,
+    ManagerConfig,
+    Queue,
+    QueueManager,
+    SqliteStorage,
+    StorageError,
+)
+from bunqueue_py.engines.memory.ops.look_up import tail_views
+from bunqueue_py.engines.memory.shard import tail
+from bunqueue_py.model.failure_calls import ON_FAILURE_TAG
+from bunqueue_py.storage.sqlite import tail as sqlite_tail
+from bunqueue_py.storage.sqlite.reader import OwnerReader
+from bunqueue_py.testing import Harness
+from tests.support.checks import check
+from tests.support.internals import claim_with_prefetch, memory_engine
+from tests.support.storage_check import check_storage
+
+HEAD, PAGE, JOBS = 3, 4, 20
+
+
+@pytest.fixture(autouse=True)
+def short_head(monkeypatch):
+    monkeypatch.setattr(tail, "HEAD", HEAD)
+    monkeypatch.setattr(tail, "PAGE", PAGE)
+
+
+@pytest.fixture
+def path(tmp_path):
+    return tmp_path / "jobs.db"
+
+
+def unhurried(path, **config):
+    """Commits only when it is asked to."""
+    storage = SqliteStorage(path, flush_interval=3600, max_lag=3600)
+    return QueueManager(storage, config=ManagerConfig(**config))
+
+
+def fill(manager, jobs=JOBS, queue="q", **options):
+    ids = [manager.push(queue, number, **options).id for number in range(jobs)]
+    manager.flush()
+    return ids
+
+
+def in_memory(manager):
+    state = memory_engine(manager).state
+    return len(state.index) + sum(len(each.recent) for each in state.tails.values())
+
+
+def run_all(manager, queue="q"):
+    data = []
+    while job := manager.pull(queue):
+        data.append(job.data)
+        manager.ack(job)
+    return data
+
+
+def change_file(path, statement, *values):
+    with closing(sqlite3.connect(path, isolation_level=None)) as outside:
+        outside.execute(statement, values)
+
+
+def as_after_a_kill(path):
+    for suffix in ("", "-wal", ".recent"):
+        shutil.copy(f"{path}{suffix}", f"{path}.killed{suffix}")
+    return f"{path}.killed"
+
+
+@pytest.mark.parametrize(
+    "options", [{}, {"tags": [ON_FAILURE_TAG]}, {"timeout": 5}, {"durable": True}], ids=str
+)
+def test_only_the_head_is_in_memory_after_adding_and_after_opening(path, options):
+    with unhurried(path) as manager:
+        fill(manager, **options)
+        assert (in_memory(manager), manager.counts().waiting) == (HEAD, JOBS)
+        check_storage(manager, str(path))
+    with QueueManager(path) as manager:
+        assert (in_memory(manager), manager.counts().waiting) == (HEAD, JOBS)
+        assert manager.verify().ok
+        assert run_all(manager) == list(range(JOBS))
+        assert not memory_engine(manager).state.tails
+
+
+def test_opening_finds_the_jobs_between_and_beside_the_rows_of_tails(path, monkeypatch):
+    with unhurried(path) as manager:
+        for number in range(JOBS):
+            manager.push("a", number)
+            manager.push("b", number, custom_id=str(number) if number % 5 == 0 else None)
+        fill(manager, queue="c")
+        manager.push("c", JOBS, custom_id="last")
+    with QueueManager(path) as manager:
+        assert run_all(manager, "a") == run_all(manager, "b") == list(range(JOBS))
+        assert run_all(manager, "c") == list(range(JOBS + 1))
+
+
+def test_reading_jobs_does_not_load_them(path):
+    with unhurried(path) as manager:
+        ids = fill(manager)
+        queue = Queue("q", manager)
+        assert [queue.get_job(job_id).data for job_id in ids] == list(range(JOBS))
+        assert [job.id for job in queue.iter_jobs()] == ids
+        assert len(queue.get_jobs()) == len(queue.find().jobs) == JOBS
+        assert in_memory(manager) == HEAD
+
+
+def test_jobs_that_are_not_committed_yet_run_in_order(path):
+    with unhurried(path) as manager:
+        fill(manager, 10)
+        for number in range(10, JOBS):
+            manager.push("q", number)
+        assert [job.data for job in manager.pull_batch("q", JOBS)] == list(range(JOBS))
+
+
+def test_a_coroutine_pulls_the_jobs_of_a_tail(path):
+    async def pull_all(manager):
+        return [(await manager.aio.pull("q", timeout=5)).data for _ in range(JOBS)]
+
+    with unhurried(path) as manager:
+        fill(manager)
+        assert asyncio.run(pull_all(manager)) == list(range(JOBS))
+
+
+@pytest.mark.parametrize("tags", [[], ["t"]], ids=["binary records", "with extras"])
+def test_jobs_from_the_journal_stay_in_the_tail_after_a_kill(path, tags):
+    with unhurried(path) as manager:
+        for number in range(JOBS // 2):
+            manager.push("q", number, tags=tags)
+        Queue("q", manager).add_bulk(JobSpec("n", n, tags=tags) for n in range(JOBS // 2, JOBS))
+        killed = as_after_a_kill(path)
+    with QueueManager(killed) as manager:
+        assert in_memory(manager) == HEAD
+        assert run_all(manager) == list(range(JOBS))
+
+
+def test_an_opening_loads_the_jobs_that_other_rows_name(path):
+    with unhurried(path) as manager:
+        ids = fill(manager)
+        few = manager.push("other", depends_on=[ids[-1]])
+        many = manager.push("other", depends_on=fill(manager, 300, queue="many"))
+        claim_with_prefetch(memory_engine(manager), "q", 6, timeout_ms=0)
+        killed = as_after_a_kill(path)
+    with QueueManager(killed) as manager:
+        index = memory_engine(manager).state.index
+        assert {*ids[:6], ids[-1]} == index.keys() & set(ids)
+        assert {manager.get_job(job.id).state for job in (few, many)} == {"waiting-children"}
+        check(manager)
+
+
+def test_a_subclass_of_backoff_keeps_its_job_in_memory(path):
+    class Own(Backoff):
+        def wait_ms(self, *_):
+            return 5
+
+    with unhurried(path) as manager:
+        fill(manager, backoff=Own("fixed", 1000, 1000))
+        assert in_memory(manager) == JOBS
+
+
+def test_the_backlog_limit_counts_the_tail_after_an_opening(path):
+    with QueueManager(path) as manager:
+        for size in [100, 5000] * 5:
+            manager.push("q", "x" * (size - 2))
+    with unhurried(path, max_backlog_bytes=25_501) as manager:
+        manager.push("q", 1)
+        with pytest.raises(BacklogFullError):
+            manager.push("q", 1)
+
+
+@pytest.mark.parametrize("hours", [-5, 5])
+def test_a_change_of_the_date_does_not_move_the_jobs_of_a_tail(path, hours):
+    with Harness(path) as h:
+        fill(h.manager, 10)
+        h.set_wall_clock(h.now + timedelta(hours=hours))
+        for number in range(10, JOBS):
+            h.manager.push("q", number)
+        jobs = h.queue("q").get_jobs("waiting")
+        assert len({job.created_at for job in jobs}) == 1
+        h.crash_and_restart()
+        assert h.manager.counts().waiting == JOBS
+        assert run_all(h.manager) == list(range(JOBS))
+
+
+@pytest.mark.parametrize("newest_first", [False, True])
+def test_a_view_has_the_jobs_that_change_while_it_is_read(path, newest_first):
+    with unhurried(path) as manager:
+        ids = fill(manager)
+        (view,) = tail_views(memory_engine(manager).state)
+        jobs = view.jobs(newest_first=newest_first)
+        seen = [next(jobs)]
+        Queue("q", manager).update_data(ids[11], "changed")
+        manager.flush()
+        seen += jobs
+        assert [record.id for _, record in sorted(seen)] == ids[HEAD:]
+
+
+def test_the_oldest_job_is_reported_when_the_head_is_used_up(path):
+    with Harness(path) as h:
+        ids = fill(h.manager)
+        for job_id in ids[:HEAD]:
+            h.queue("q").remove(job_id)
+        h.advance(seconds=7)
+        assert h.manager.overview()[0].oldest_ready_age == 7
+
+
+def test_a_flow_stays_recent_while_a_tail_is_loaded(path):
+    with unhurried(path) as manager:
+        fill(manager)
+        root = manager.push("other", depends_on=[manager.push("other")])
+        run_all(manager)
+        flows, *_ = manager.backend.recent_flows(10, 5)
+        assert [job.id for job in flows] == [root.id]
+
+
+# -- faults ----------------------------------------------------------------------------------------
+
+
+def test_a_pull_that_cannot_read_the_tail_raises_and_loses_nothing(path, monkeypatch):
+    def fail(*_):
+        raise StorageError("disk I/O error")
+
+    with unhurried(path) as manager:
+        fill(manager)
+        manager.push("q", JOBS, custom_id="must not overtake")
+        data = [job.data for job in manager.pull_batch("q", HEAD)]
+        with monkeypatch.context() as broken:
+            broken.setattr(OwnerReader, "_query", fail)
+            with pytest.raises(StorageError):
+                manager.pull("q")
+            manager.health()
+        assert data + run_all(manager) == list(range(JOBS + 1))
+
+
+@pytest.mark.parametrize("damage", ["meta = '[1'", "meta = x'ff'", "data = 0"])
+def test_a_damaged_row_of_a_tail_becomes_a_dead_letter(path, damage):
+    with QueueManager(path) as manager:
+        ids = fill(manager)
+    change_file(path, f"UPDATE jobs SET {damage} WHERE id = ?", ids[9])
+    with QueueManager(path) as manager:
+        assert run_all(manager) == [number for number in range(JOBS) if number != 9]
+        assert manager.get_job(ids[9]).failed_reason == "undecodable"
+
+
+def test_rows_that_vanish_from_the_file_are_reported_and_do_not_block_the_queue(path, caplog):
+    with unhurried(path) as manager:
+        ids = fill(manager)
+        change_file(path, "DELETE FROM jobs WHERE id >= ?", ids[15])
+        assert run_all(manager) == list(range(15))
+        assert manager.counts().waiting == 0
+        check(manager)
+    assert "5 waiting jobs of queue 'q' are missing from the file" in caplog.text
+
+
+def interrupt_at(line, call):
+    """Raises `KeyboardInterrupt` at that line of the tail's code, and returns whether it did. A
+    line counts only the first two times that it runs."""
+    lines = count()
+    runs = Counter()
+
+    def trace(frame, event, _):
+        if not frame.f_code.co_filename.endswith(("tail.py", "look_up.py", "admit.py")):
+            return None
+        place = frame.f_code, frame.f_lineno
+        runs[place] += event == "line"
+        if event == "line" and runs[place] <= 2 and next(lines) == line:
+            raise KeyboardInterrupt
+        return trace
+
+    before = sys.gettrace()
+    with suppress(KeyboardInterrupt):
+        sys.settrace(trace)
+        try:
+            call()
+        finally:
+            sys.settrace(before)
+    return next(lines) > line
+
+
+@pytest.mark.parametrize("call", ["add", "load a page", "load by id"])
+def test_ctrl_c_at_any_line_loses_doubles_and_reorders_nothing(path, call):
+    with unhurried(path) as manager:
+        for line in count():
+            ids = fill(manager, 9)
+            manager.push("q", 9)  # This job is not committed.
+            data = [job.data for job in manager.pull_batch("q", HEAD)]
+            calls = {
+                "add": lambda: manager.push("q", 10),
+                "load a page": manager.health,
+                "load by id": lambda job_id=ids[6]: manager.get_job(job_id).why_waiting(),
+            }
+            if not interrupt_at(line, calls[call]):
+                break
+            check(manager)
+            data += run_all(manager)
+            assert data in (list(range(10)), list(range(10 + (call == "add")))), line
+            Queue("q", manager).obliterate(force=True)
+        assert line > 20
+        check_storage(manager, str(path))
+
+
+@pytest.mark.parametrize(
+    ("query", "search"),
+    [
+        (sqlite_tail.OLDEST_FIRST, "INDEX tail (queue=? AND seq>? AND seq<?)"),
+        (sqlite_tail.NEWEST_FIRST, "INDEX tail (queue=? AND seq>? AND seq<?)"),
+        (sqlite_tail.BY_IDS, "(id=?)"),
+    ],
+    ids=["oldest first", "newest first", "by ids"],
+)
+def test_a_page_is_found_through_an_index(path, query, search):
+    QueueManager(path).close()
+    with closing(sqlite3.connect(path)) as outside:
+        rows = outside.execute(f"EXPLAIN QUERY PLAN {query}", [1] * query.count("?"))
+        steps = [row[3] for row in rows if "jobs" in row[3]]
+    assert any(search in step for step in steps), steps
+    assert all(step.startswith("SEARCH") for step in steps), steps
