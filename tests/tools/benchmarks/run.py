@@ -32,6 +32,7 @@ BENCHMARKS = {
     "schedules": "schedules",
     "memory": "memory",
     "backlog": "large_backlog",
+    "backlog_memory": "backlog_memory",
     "growth": "growth",
     "script": "in_process",
     "finding": "finding",
