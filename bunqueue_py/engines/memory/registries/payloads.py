@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Iterable
+from collections.abc import Container
 
 RECENT_BYTES = 32 * 1024 * 1024
 """The newest payloads stay in memory up to this size, so that workers which keep up with
@@ -24,20 +24,20 @@ class Payloads:
         #: The error of each job whose payload could not be read at the last attempt, by its id.
         self.unreadable: dict[str, str] = {}
 
-    def note_commit(self, committed: dict[str, bytes], outdated_ids: Iterable[str]) -> None:
-        """Records the payloads that have just been `committed` as the newest in memory, and forgets
-        the earlier payloads of the jobs with `outdated_ids`."""
-        recent = self.recent
-        self._size -= sum(map(len, map(recent.pop, outdated_ids)))
-        recent.update(committed)
-        self._size += sum(map(len, committed.values()))
+    def note_commit(self, job_id: str, data: bytes | None) -> None:
+        """Records `data`, which has just been committed, as the newest payload in memory. With
+        `None`, only forgets the job's earlier payload."""
+        self._size -= len(self.recent.pop(job_id, b""))
+        if data is not None:
+            self.recent[job_id] = data
+            self._size += len(data)
 
     def note_loaded(self, job_id: str, data: bytes) -> bool:
         """Records a payload that was read while the file was opened, and returns whether it may
         stay in memory. Such payloads get a quarter of `RECENT_BYTES`."""
         fits = self._size + len(data) <= RECENT_BYTES // 4
         if fits:
-            self.note_commit({job_id: data}, ())
+            self.note_commit(job_id, data)
         return fits
 
     def take_excess(self) -> dict[str, bytes]:
@@ -50,7 +50,8 @@ class Payloads:
                 excess[job_id] = data
                 if (to_free := to_free - len(data)) <= 0:
                     break
-            self.note_commit({}, excess)
+            for job_id in excess:
+                self.note_commit(job_id, None)
         return excess
 
     def problems(self, existing_ids: Container[str]) -> list[str]:
