@@ -2,8 +2,8 @@
 
 1. All workers stop claiming, and then the running handlers are told.
 2. Each handler has until its deadline. The workers *linger* meanwhile: they start the jobs that
-   those handlers wait for, and no others. A handler that is still running at its deadline is given
-   up, and its job is requeued.
+   those handlers wait for, the ready calls of `on_failure`, and no others. A handler that is still
+   running at its deadline is given up, and its job is requeued.
 3. The workers end their threads, listeners and lifespans.
 
 A caller that this sequence would wait for does only the first step. Another thread does the rest.
@@ -57,6 +57,15 @@ def close_together(workers: Sequence[Worker], timeout: Duration | None, force: b
     return Closing(workers, timeout_ms, force=force).run()
 
 
+def with_failure_workers(workers: Sequence[Worker]) -> list[Worker]:
+    """Returns the workers, and those that run the calls of their `on_failure`."""
+    return list(dict.fromkeys([*workers, *_failure_workers_of(workers)]))
+
+
+def _failure_workers_of(workers: Sequence[Worker]) -> list[Worker]:
+    return [each._failures.worker for each in workers if each._failures]
+
+
 class _Handler(NamedTuple):
     """A slot or a coroutine call that has claimed jobs. `jobs` is empty just before and just after
     the call of the handler."""
@@ -84,7 +93,9 @@ class Closing:
         waits_again: bool = True,
         at_exit: bool = False,
     ) -> None:
-        self._workers = workers
+        self._workers = workers = with_failure_workers(workers)
+        self._failure_workers = _failure_workers_of(workers)
+        self._offered_calls: set[str] = set()
         self._engine = workers[0]._engine
         self._now = self._engine.clock.timeline_ms
         self._force = force
@@ -233,9 +244,12 @@ class Closing:
         """The second step, for the event loop that the handlers run on."""
         import asyncio
 
-        while handlers := list(self._handlers(self._workers)):
-            # Only an awaited job or a passed deadline needs calls to the engine, which may block.
-            is_quiet = all(self._has_time(each) and not _awaited_by(each) for each in handlers)
+        while (handlers := list(self._handlers(self._workers))) or self._failure_workers:
+            # Only `on_failure`, an awaited job or a passed deadline needs calls to the engine,
+            # which may block.
+            is_quiet = not self._failure_workers and all(
+                self._has_time(each) and not _awaited_by(each) for each in handlers
+            )
             if not (is_quiet or await self._engine.off_loop_if_possible(self._must_wait)):
                 return
             await asyncio.sleep(POLL_S)
@@ -278,7 +292,7 @@ class Closing:
 
     def _must_wait(self) -> bool:
         """Offers the awaited jobs to their workers, and gives up the handlers whose time is over.
-        Returns whether there is still a handler to wait for."""
+        Returns whether there is still a handler or a call of `on_failure` to wait for."""
         with self._serving, fail_fast():
             for worker in self._late:
                 worker._log_given_up()  # The close of the other workers may take much longer.
@@ -293,7 +307,29 @@ class Closing:
                     handler.worker._executor.give_up(handler.runner)
             # A handler whose time has run out since `overdue` was listed needs another pass.
             has_unlisted = sum(bool(each.jobs) for each in handlers) > len(overdue)
-            return has_unlisted or any(map(self._has_time, handlers))
+            return has_unlisted or any(map(self._has_time, handlers)) or self._has_failure_calls()
+
+    def _has_failure_calls(self) -> bool:
+        """Whether a call of `on_failure` is ready, or an offered one is active. A call is active
+        shortly before its worker lists it among its handlers."""
+        with suppress(BunqueueError):  # The calls stay in their queue.
+            for queue in self._queues_of_calls():
+                if self._oldest_ids(queue, READY):
+                    return True
+                if self._offered_calls.intersection(self._oldest_ids(queue, [JobState.ACTIVE])):
+                    return True
+        return False
+
+    def _queues_of_calls(self) -> list[str]:
+        """Returns the queues whose calls of `on_failure` can still start during this close."""
+        return [
+            worker._queue
+            for worker in self._failure_workers
+            if worker._executor.lingers
+            and not worker._ended.is_set()
+            and self._now() < self._deadlines[worker]
+            and not self._engine.is_paused(worker._queue)
+        ]
 
     def _offer_awaited_jobs(self, handlers: Sequence[_Handler]) -> None:
         began = elapsed.monotonic()
@@ -307,19 +343,25 @@ class Closing:
                     is_ready = job.state in (JobState.WAITING, JobState.PRIORITIZED)
                     if is_ready and not needs_isolation(job._extras):
                         ready.setdefault(job.queue, {})[job.id] = None
+            for queue in self._queues_of_calls():
+                ready[queue] = dict.fromkeys(self._oldest_ids(queue, READY))
+                self._offered_calls.update(ready[queue])
         for worker in self._workers:
             worker._executor.offer(ready.get(worker._queue, ()))
         # The search of a large flow must leave the engine most of the time for its jobs.
         self._next_search = began + 4 * (elapsed.monotonic() - began)
 
     def _ids_of(self, waits: Iterable[Wait]) -> Iterator[str]:
-        window = Window(Order.OLDEST, Load.IDS, limit=MAX_IDS)
         for wait in waits:
             if isinstance(wait, str):
                 for states in READY, (JobState.ACTIVE,), (JobState.WAITING_CHILDREN,):
-                    yield from self._engine.select(Scope(wait, states), ALL_JOBS, window).ids
+                    yield from self._oldest_ids(wait, states)
             else:
                 yield from wait
+
+    def _oldest_ids(self, queue: str, states: Sequence[JobState]) -> Sequence[str]:
+        window = Window(Order.OLDEST, Load.IDS, limit=MAX_IDS)
+        return self._engine.select(Scope(queue, states), ALL_JOBS, window).ids
 
     def _with_dependencies(self, job_ids: Iterable[str]) -> Iterator[Job]:
         """Yields those of the jobs that have not finished, and all that they still depend on."""

@@ -142,6 +142,82 @@ def test_a_close_waits_for_the_calls_of_the_last_jobs():
 
 
 @pytest.mark.threads
+def test_the_managers_close_runs_the_call_for_a_job_that_fails_meanwhile():
+    def handle(job):
+        started.set()
+        until(lambda: worker.is_closed, "the close has begun")
+        fail(job)
+
+    started, failed = threading.Event(), []
+    with QueueManager() as manager:
+        worker = Worker("q", handle, manager=manager, on_failure=failed.append).start()
+        job = manager.push("q")
+        assert started.wait(TIMEOUT)
+    assert [each.id for each in failed] == [job.id]
+
+
+@pytest.mark.threads
+def test_a_close_returns_false_if_it_gives_up_a_call():
+    started, may_return = threading.Event(), threading.Event()
+
+    def report(job):
+        started.set()
+        may_return.wait(TIMEOUT)
+
+    with QueueManager() as manager:
+        worker = Worker("q", fail, manager=manager, on_failure=report).start()
+        manager.push("q")
+        assert started.wait(TIMEOUT)
+        has_ended = worker.close(0.05)
+        may_return.set()
+        assert not has_ended
+
+
+@pytest.mark.threads
+def test_a_second_cancellation_of_serve_cancels_the_call():
+    async def main(queue):
+        started, ended = asyncio.Event(), asyncio.Event()
+
+        async def report(job):
+            started.set()
+            try:
+                await asyncio.Event().wait()
+            finally:
+                ended.set()
+
+        worker = Worker(queue, fail, on_failure=report, close_timeout=None)
+        serving = asyncio.create_task(worker.serve())
+        await queue.aio.add("x")
+        await started.wait()
+        serving.cancel()
+        while not worker.is_closed:
+            await asyncio.sleep(0.001)
+        serving.cancel()
+        await asyncio.wait_for(ended.wait(), TIMEOUT)
+        await asyncio.wait([serving])
+
+    with QueueManager() as manager:
+        asyncio.run(main(Queue("q", manager)))
+
+
+@pytest.mark.threads
+def test_an_async_function_runs_on_the_own_loop_of_the_handlers():
+    loops = []
+
+    async def note_loop(job):
+        loops.append(asyncio.get_running_loop())
+
+    async def handle(job):
+        await note_loop(job)
+        fail(job)
+
+    with QueueManager() as manager, Worker("q", handle, manager=manager, on_failure=note_loop):
+        manager.push("q")
+        until(lambda: len(loops) == 2, "the function has run")
+    assert loops[0] is loops[1]
+
+
+@pytest.mark.threads
 def test_an_async_function_runs_on_the_loop_of_the_caller():
     async def handle(job):
         fail(job)
