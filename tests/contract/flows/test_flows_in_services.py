@@ -197,8 +197,18 @@ def test_stacked_diamonds_take_linear_time_and_have_at_most_100_levels(flows):
     tree = flows.get(flows.add(top).job, depth=100)
     assert len(ids(tree)) == 148
     assert len(str(tree).splitlines()) < 200
+    assert repr(tree).count("FlowResult") < 200
+    assert tree == flows.get(tree.job, depth=100) != flows.get(tree.job, depth=2)
     with pytest.raises(FlowError, match="100 levels"):
         flows.add(node("root", top, node("deeper", top)))
+
+
+def test_the_error_names_both_places_of_a_repeated_child(flows):
+    leaf = node("leaf")
+    with pytest.raises(
+        FlowError, match=r"children\[2\] is the same FlowNode as node.children\[0\]"
+    ):
+        flows.add(node("a", leaf, node("b", leaf), leaf, node("c")))
 
 
 def test_a_node_cannot_be_listed_twice_in_one_place(flows):
