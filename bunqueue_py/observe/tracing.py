@@ -133,10 +133,10 @@ class AddTracer:
             span.set_attribute("messaging.batch.message_count", len(jobs))
             return jobs
 
-    def add_flows(self, target: Engine | Transaction, plan: FlowPlan, *, chain: bool) -> list[Job]:
+    def add_flows(self, add: Callable[[FlowPlan], list[Job]], plan: FlowPlan) -> list[Job]:
         # The last node is the root of the last flow, or the end of the chain.
         with _add_span(self._tracer, plan.nodes[-1].queue, "add flow") as span:
-            jobs = target.add_flows(_traced_plan(plan), chain=chain)
+            jobs = add(_traced_plan(plan))
             span.set_attribute("messaging.batch.message_count", len(jobs))
             return jobs
 
@@ -152,6 +152,8 @@ def _traced_plan(plan: FlowPlan) -> FlowPlan:
     if context is not None:
         plan = copy(plan)
         plan.nodes = [_traced_node(node, context) for node in plan.nodes]
+        for i, children in plan.children.items():
+            plan.nodes[i].children = [plan.nodes[child] for child in children]
     return plan
 
 

@@ -96,6 +96,21 @@ def test_the_span_of_a_run_is_a_child_of_the_span_that_added_the_job(
     assert "do-not-show" not in "".join(s.to_json() for s in exporter.get_finished_spans())
 
 
+def test_a_repeated_flow_is_no_error_and_the_new_flows_beside_it_are_traced(
+    provider: TracerProvider, exporter: InMemorySpanExporter
+) -> None:
+    def order(key: str) -> FlowNode:
+        return FlowNode("q", "ship", children=[FlowNode("q", "pack")], custom_id=key)
+
+    with traced(provider) as manager:
+        flows = FlowProducer(manager)
+        flows.add(order("1"))
+        flows.add_bulk([order("1"), order("2")])
+        serve(Queue("q", manager), lambda job: None)
+    of_one_add = ["add flow q [PRODUCER]", *2 * ["  process q [CONSUMER]"]]
+    assert tree(exporter).splitlines() == 2 * of_one_add
+
+
 def named(exporter: InMemorySpanExporter, name: str) -> list[ReadableSpan]:
     return [span for span in exporter.get_finished_spans() if span.name == name]
 
