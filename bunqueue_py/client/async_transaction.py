@@ -89,7 +89,7 @@ class AsyncTransaction:
         return self._add_synchronously(lambda to: to.push_batch(*arguments), instead)
 
     def add_flows(self, plan: FlowPlan, *, chain: bool) -> list[Job]:
-        instead = "`await queue.aio.add(...)` with depends_on, or add the flow afterwards"
+        instead = "`await flows.aio.add(...)`, or `task.aio` for a pipeline"
         return self._add_synchronously(lambda to: to.add_flows(plan, chain=chain), instead)
 
     def _add_synchronously(self, write: Callable[[Transaction], _T], instead: str) -> _T:
