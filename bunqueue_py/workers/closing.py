@@ -310,11 +310,12 @@ class Closing:
             return has_unlisted or any(map(self._has_time, handlers)) or self._has_failure_calls()
 
     def _has_failure_calls(self) -> bool:
-        """Whether a call of `on_failure` is ready, or an offered one is active. A call is active
-        shortly before its worker lists it among its handlers."""
+        """Whether a call of `on_failure` may be about to be added, is ready, or was offered and is
+        active. A call is active shortly before its worker lists it among its handlers."""
+        is_storing = any(worker._executor.is_storing_outcome for worker in self._workers)
         with suppress(BunqueueError):  # The calls stay in their queue.
             for queue in self._queues_of_calls():
-                if self._oldest_ids(queue, READY):
+                if is_storing or self._oldest_ids(queue, READY):
                     return True
                 if self._offered_calls.intersection(self._oldest_ids(queue, [JobState.ACTIVE])):
                     return True

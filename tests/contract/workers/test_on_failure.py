@@ -16,6 +16,8 @@ from bunqueue_py import (
     Worker,
 )
 from bunqueue_py.testing import Harness, hang
+from bunqueue_py.workers.closing import Closing
+from bunqueue_py.workers.executors.coroutines import AsyncExecutor
 from tests.support.waiting import TIMEOUT, until
 
 CALLS = "q:on_failure"
@@ -154,6 +156,27 @@ def test_the_managers_close_runs_the_call_for_a_job_that_fails_meanwhile():
         job = manager.push("q")
         assert started.wait(TIMEOUT)
     assert [each.id for each in failed] == [job.id]
+
+
+@pytest.mark.threads
+def test_a_close_waits_until_the_failure_of_an_async_handler_is_stored(monkeypatch):
+    store, must_wait = AsyncExecutor._end_with_error, Closing._must_wait
+    has_raised, waits, failed = threading.Event(), [], []
+
+    def store_late(*arguments, **options):
+        has_raised.set()
+        until(lambda: waits, "the close has looked for handlers")
+        store(*arguments, **options)
+
+    async def handle(job):
+        fail(job)
+
+    monkeypatch.setattr(AsyncExecutor, "_end_with_error", store_late)
+    monkeypatch.setattr(Closing, "_must_wait", lambda c: waits.append(must_wait(c)) or waits[-1])
+    with QueueManager() as manager, Worker("q", handle, manager=manager, on_failure=failed.append):
+        manager.push("q")
+        assert has_raised.wait(TIMEOUT)
+    assert (waits[0], len(failed)) == (True, 1)
 
 
 @pytest.mark.threads
