@@ -86,6 +86,17 @@ def test_another_flow_with_a_taken_custom_id_becomes_dead_letters(manager, trans
     assert manager.counts().total == 6
 
 
+@pytest.mark.parametrize("holder", ["a plain job", "another name"])
+def test_only_the_end_of_the_same_flow_makes_a_flow_a_duplicate(manager, transaction, holder):
+    if holder == "a plain job":
+        manager.push("q", name="receipt", custom_id="order-1")
+    else:
+        FlowProducer(manager).add(FlowNode("q", "invoice", custom_id="order-1"))
+    with transaction():
+        jobs = add_order(manager)
+    assert {job.refresh().state for job in jobs.values()} == {"failed"}
+
+
 def test_a_custom_id_twice_in_one_flow_is_refused_at_once(manager, transaction):
     twice = FlowNode("q", "a", custom_id="x", children=[FlowNode("q", "b", custom_id="x")])
     with transaction(), pytest.raises(FlowError, match="comes twice"):

@@ -93,7 +93,11 @@ def take_row(
         job_id = row_id
         if row_id in state.index:
             pass  # An earlier call added the jobs, and Ctrl-C kept it from storing the receipt.
-        elif is_flow and (twins := find_twins(state, records)) and is_same_flow(records, twins):
+        elif (
+            is_flow
+            and (twins := find_twins(state, records))
+            and is_same_flow(state, records, twins)
+        ):
             job_id = twins.pop(row_id, row_id)
             _store_aliases(state, dirty, twins)
         else:

@@ -34,11 +34,22 @@ def find_twins(state: State, flow: Sequence[JobRecord]) -> dict[str, str]:
     return twins
 
 
-def is_same_flow(flow: Sequence[JobRecord], twins: dict[str, str]) -> bool:
+def is_same_flow(state: State, flow: Sequence[JobRecord], twins: dict[str, str]) -> bool:
     """Whether the existing jobs do the flow's work: each job on which no other depends has a twin.
-    Otherwise the flow only shares a custom id with other work."""
+    If the last job has a custom id, its twin must also end a flow and have its name. Otherwise the
+    flow only shares a custom id with other work."""
     needed = {job_id for record in flow for job_id in _edges(record)}
-    return all(record.id in twins or record.id in needed for record in flow)
+    return all(record.id in twins or record.id in needed for record in flow) and all(
+        (twin := state.index.get(twins[record.id]))
+        and _ends_flow(twin)
+        and twin.name == record.name
+        for record in flow
+        if _ends_flow(record) and record.id in twins
+    )
+
+
+def _ends_flow(record: JobRecord) -> bool:
+    return record.extras is not None and record.extras.ends_flow
 
 
 def _neighbours(
