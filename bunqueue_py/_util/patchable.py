@@ -11,13 +11,12 @@ _T = TypeVar("_T")
 
 
 def kept_part(owner: object, new: _T) -> _T:
-    """Returns the owner's one object of the class of `new`, with the attributes of `new`."""
+    """Returns the owner's one object of the class of `new`, which is `new` at the first call."""
     owner_id, parts = vars(owner).get("_bunqueue_parts", (None, {}))
     if owner_id != id(owner):  # This is the first read, or the owner is a copy of another object.
         parts = {}
         vars(owner)["_bunqueue_parts"] = id(owner), parts
     part: _T = parts.setdefault(type(new), new)
-    vars(part).update(vars(new))  # A test suite gives a global queue a manager for each test.
     for name in _ended_patches(part):
         vars(part).pop(name, None)
     return part
