@@ -208,6 +208,48 @@ def test_a_view_has_the_jobs_that_change_while_it_is_read(path, newest_first):
         assert [record.id for _, record in sorted(seen)] == ids[HEAD:]
 
 
+@pytest.mark.parametrize("newest_first", [False, True])
+def test_a_page_at_any_offset_reads_only_rows_near_it(path, monkeypatch, newest_first):
+    rows_read = []
+
+    def decode_page(*args, decode=sqlite_tail.decode_page):
+        rows = decode(*args)
+        rows_read.extend(rows)
+        return rows
+
+    with unhurried(path) as manager:
+        queue = Queue("q", manager)
+        ids = fill(manager, 40)
+        ids.append(manager.push("q", custom_id="in memory").id)
+        ids += fill(manager, 40)
+        manager.why_waiting(ids[20])  # The job is loaded, and its row keeps the mark.
+        queue.remove(ids.pop(60))
+        queue.update_data(ids[30], "changed")
+        manager.flush()
+        ids.append(manager.push("q", "not committed").id)
+        if newest_first:
+            ids.reverse()
+        monkeypatch.setattr(sqlite_tail, "decode_page", decode_page)
+        for offset in range(len(ids) + 20):
+            rows_read.clear()
+            page = queue.get_jobs(offset=offset, limit=3, newest_first=newest_first)
+            assert [job.id for job in page] == ids[offset : offset + 3]
+            assert len(rows_read) <= 5 * PAGE
+
+
+def test_a_page_keeps_its_offset_while_earlier_jobs_are_loaded(path, monkeypatch):
+    def load_and_count(*args, count_tail=OwnerReader.count_tail):
+        queue.update_data(ids[5], "changed")
+        manager.flush()
+        return count_tail(*args)
+
+    with unhurried(path) as manager:
+        queue = Queue("q", manager)
+        ids = fill(manager)
+        monkeypatch.setattr(OwnerReader, "count_tail", load_and_count)
+        assert [job.id for job in queue.get_jobs(offset=15, limit=2)] == ids[15:17]
+
+
 def test_the_oldest_job_is_reported_when_the_head_is_used_up(path):
     with Harness(path) as h:
         ids = fill(h.manager)
@@ -318,8 +360,10 @@ def test_ctrl_c_at_any_line_loses_doubles_and_reorders_nothing(path, call):
         (sqlite_tail.OLDEST_FIRST, "INDEX tail (queue=? AND seq>? AND seq<?)"),
         (sqlite_tail.NEWEST_FIRST, "INDEX tail (queue=? AND seq>? AND seq<?)"),
         (sqlite_tail.BY_IDS, "(id=?)"),
+        (sqlite_tail.COUNT_OLDEST, "INDEX tail (queue=? AND seq>? AND seq<?)"),
+        (sqlite_tail.COUNT_NEWEST, "INDEX tail (queue=? AND seq>? AND seq<?)"),
     ],
-    ids=["oldest first", "newest first", "by ids"],
+    ids=["oldest first", "newest first", "by ids", "count oldest", "count newest"],
 )
 def test_a_page_is_found_through_an_index(path, query, search):
     QueueManager(path).close()

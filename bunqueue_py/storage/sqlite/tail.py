@@ -32,6 +32,11 @@ from bunqueue_py.types import FailureReason
 
 # -- while the file is in use ----------------------------------------------------------------------
 
+_RANGE = f"FROM jobs WHERE queue = ? AND seq > ? AND seq < ? AND {IN_TAIL}"
+_NUMBERS = f"SELECT seq {_RANGE} AND seq NOT IN (SELECT value FROM json_each(?))"
+COUNT_OLDEST = f"SELECT COUNT(*), MAX(seq) FROM ({_NUMBERS} ORDER BY seq LIMIT ?)"
+COUNT_NEWEST = f"SELECT COUNT(*), MIN(seq) FROM ({_NUMBERS} ORDER BY seq DESC LIMIT ?)"
+
 # A page is a single result row, because `sqlite3` releases the GIL for each row, and a busy thread
 # then keeps it for 5 ms. Texts are hexadecimal, so that a damaged one cannot fail the whole page.
 _PAGE = f"""SELECT json_group_array(json_array(
@@ -41,21 +46,20 @@ _PAGE = f"""SELECT json_group_array(json_array(
             THEN COALESCE((SELECT length(p.data) FROM payloads p WHERE p.id = jobs.id), 0)
             WHEN length(data) > ? THEN length(data) ELSE hex(data) END
     )) FROM jobs WHERE rowid IN"""
-_RANGE = f"SELECT rowid FROM jobs WHERE queue = ? AND seq > ? AND seq < ? AND {IN_TAIL}"
-OLDEST_FIRST = f"{_PAGE} ({_RANGE} ORDER BY seq LIMIT ?)"
-NEWEST_FIRST = f"{_PAGE} ({_RANGE} ORDER BY seq DESC LIMIT ?)"
+OLDEST_FIRST = f"{_PAGE} (SELECT rowid {_RANGE} ORDER BY seq LIMIT ?)"
+NEWEST_FIRST = f"{_PAGE} (SELECT rowid {_RANGE} ORDER BY seq DESC LIMIT ?)"
 # `IS TRUE` keeps SQLite from searching the whole index `tail` for the ids.
 BY_IDS = f"""{_PAGE} (SELECT rowid FROM jobs
     WHERE id IN (SELECT value FROM json_each(?)) AND ({IN_TAIL}) IS TRUE)"""
 
 
 def page_values(*values: object) -> tuple[object, ...]:
-    """Returns the parameters for one of the queries above, given those of its condition."""
+    """Returns the parameters for a query of a page, given those of its condition."""
     return payloads.TINY_BYTES, *values
 
 
 def decode_page(text: str, decoder: RowDecoder) -> list[JobRow]:
-    """Decodes the result of one of the queries above, in the order of the admission numbers.
+    """Decodes the result of a query of a page, in the order of the admission numbers.
 
     Each row has its mark as RESULT_SIZE, and an `OnDisk` in place of all but a tiny payload. A job
     that cannot be decoded gets the default options and a `failure`, which says why.

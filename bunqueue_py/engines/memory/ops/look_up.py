@@ -13,6 +13,7 @@ from contextlib import suppress
 from functools import partial
 from itertools import islice
 from operator import itemgetter
+from typing import TypeVar
 
 from bunqueue_py._util.loggers import get_logger
 from bunqueue_py.engines.memory.ops.finish import fail_permanently
@@ -27,6 +28,7 @@ from bunqueue_py.model.rows import QUEUE, SEQ, JobRow
 from bunqueue_py.storage.sqlite.storage import SqliteStorage
 
 _log = get_logger("bunqueue_py.storage")
+T = TypeVar("T")
 
 # -- by id -----------------------------------------------------------------------------------------
 
@@ -76,15 +78,13 @@ def _find_in_tails(state: State, job_ids: Iterable[str]) -> dict[Tail, list[Numb
         for job in filter(None, map(tail.recent.get, list(wanted))):
             wanted.remove(job[1].id)
             found[tail].append(job)
-    for row in _read_rows(state, lambda storage: storage.read_tail(list(wanted))) if wanted else ():
+    for row in _read_file(state, lambda storage: storage.read_tail(list(wanted))) if wanted else ():
         if (its_tail := by_queue.get(row[QUEUE])) is not None and its_tail.holds(row[SEQ]):
             found[its_tail].append((row[SEQ], its_tail.copy_from(row)))
     return {tail: sorted(jobs, key=itemgetter(0)) for tail, jobs in found.items()}
 
 
-def _read_rows(
-    state: State, query: Callable[[SqliteStorage], Sequence[JobRow]]
-) -> Sequence[JobRow]:
+def _read_file(state: State, query: Callable[[SqliteStorage], T]) -> T:
     assert state.storage is not None
     check_open(state)
     try:
@@ -101,11 +101,19 @@ def tail_view(state: State, queue: QueueState) -> TailView | None:
     """Returns the jobs of the queue's tail, if it has one. Called under the shard's lock."""
 
     def scan(after: int, before: int, limit: int, newest_first: bool) -> Sequence[JobRow]:
-        return _read_rows(
+        return _read_file(
             state, lambda storage: storage.scan_tail(queue.name, after, before, limit, newest_first)
         )
 
-    return None if queue.tail is None else queue.tail.view(scan)
+    def count(
+        seqs: range, left_out: Sequence[int], limit: int, newest_first: bool
+    ) -> tuple[int, int]:
+        return _read_file(
+            state,
+            lambda storage: storage.count_tail(queue.name, seqs, left_out, limit, newest_first),
+        )
+
+    return None if queue.tail is None else queue.tail.view(scan, count)
 
 
 def tail_views(state: State) -> list[TailView]:

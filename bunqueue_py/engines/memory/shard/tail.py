@@ -30,6 +30,8 @@ Numbered = tuple[int, JobRecord]
 """A job's admission number and its record."""
 Scan = Callable[[int, int, int, bool], Sequence[JobRow]]
 """Reads a page of one queue's tail; see `SqliteStorage.scan_tail`."""
+Count = Callable[[range, Sequence[int], int, bool], tuple[int, int]]
+"""Counts rows of one queue's tail; see `SqliteStorage.count_tail`."""
 _seq = itemgetter(0)
 
 
@@ -187,34 +189,60 @@ class Tail:
         self.load(index, list(self.recent.values()))
         self.recent.clear()
 
-    def view(self, scan: Scan) -> TailView:
+    def view(self, scan: Scan, count: Count) -> TailView:
         """Returns the jobs that are in the tail now, for reading without the lock."""
-        return TailView(self, scan, self._last_load)
+        return TailView(self, scan, count, self._last_load)
 
 
 class TailView:
     """The jobs that a tail had at one time. Made under the shard's lock, and read without it."""
 
-    __slots__ = ("_after", "_load", "_recent", "_scan", "_taken", "last_seq", "tail")
+    __slots__ = (
+        "_after",
+        "_before",
+        "_count",
+        "_load",
+        "_recent",
+        "_scan",
+        "_taken",
+        "last_seq",
+        "tail",
+    )
 
-    def __init__(self, tail: Tail, scan: Scan, last_load: _Load) -> None:
+    def __init__(self, tail: Tail, scan: Scan, count: Count, last_load: _Load) -> None:
         self.tail = tail
         self.last_seq = tail.totals.last_seq
         self._scan = scan
+        self._count = count
         self._load = last_load
         self._after = tail.after
         self._taken = tail.taken
         self._recent = list(tail.recent.values())
+        self._before = self._recent[0][0] if self._recent else self.last_seq + 1
+
+    def skip(self, most: int, *, newest_first: bool) -> int:
+        """Drops some of the view's first `most` jobs without reading them, and returns how many."""
+        most -= len(self._recent)
+        if most <= 0:
+            return 0
+        seqs = range(self._after + 1, self._before)
+        skipped, last_seq = self._count(seqs, list(self._taken), most, newest_first)
+        if not skipped or self._load.next is not None:
+            return 0  # A job that was loaded meanwhile may be missing from the count.
+        if newest_first:
+            self._before = last_seq
+        else:
+            self._after = last_seq
+        return skipped
 
     def jobs(self, *, after: int = 0, newest_first: bool = False) -> Iterator[Numbered]:
         """Yields the jobs with an admission number above `after`, in order. Reads the file a page
         at a time. A job that was loaded meanwhile may come as its record in memory."""
         after = max(after, self._after)
         recent = self._recent[bisect_right(self._recent, after, key=_seq) :]
-        before = self._recent[0][0] if self._recent else self.last_seq + 1
         if newest_first:
             yield from reversed(recent)
-        yield from self._committed(after, before, newest_first=newest_first)
+        yield from self._committed(after, self._before, newest_first=newest_first)
         if not newest_first:
             yield from recent
 

@@ -20,6 +20,7 @@ from bunqueue_py.engines.memory.shard.copies import LARGE, copy_finished, copy_n
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.ready_queue import Stamped, merged
 from bunqueue_py.engines.memory.shard.records import JobRecord
+from bunqueue_py.engines.memory.shard.tail import TailView
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.values import DeadLetterStats, Page, dead_letter_stats_of
 from bunqueue_py.job import Job
@@ -98,16 +99,34 @@ def _plain_page(state: State, scope: Scope, window: Window) -> list[Job]:
     for queue in chosen_queues(state, scope.queue):
         sized = read(state, queue.shard, partial(look, queue))
         if sized is None:
-            return _page_with_tail(state, scope, window)
+            return _page_with_tail(state, queue, scope, window)
         return with_load(state, sized, window.load)
     return []
 
 
-def _page_with_tail(state: State, scope: Scope, window: Window) -> list[Job]:
+def _page_with_tail(state: State, queue: QueueState, scope: Scope, window: Window) -> list[Job]:
     """Reads a plain page without the lock. Later jobs replace those that leave the scope
     meanwhile, because callers would take a short page for the last one."""
     needed = min(window.end + _SPARE, NO_LIMIT)
-    records = islice(_distinct(_in_order(state, scope, window.order, needed)), window.offset, None)
+    newest_first = window.order is Order.NEWEST
+
+    def copy(now: int) -> tuple[list[list[Stamped]], TailView | None]:
+        wall = state.wall()
+        in_memory = [
+            list(islice(stream, needed))
+            for each in scope.states
+            for stream in queue.streams(each, now, wall, newest_first=newest_first)
+        ]
+        return in_memory, tail_view(state, queue)
+
+    in_memory, view = read(state, queue.shard, copy)
+    streams: list[Iterator[Stamped]] = [iter(entries) for entries in in_memory]
+    offset = window.offset
+    if view is not None:
+        # These jobs of the tail come before the page, even if all jobs in memory do too.
+        offset -= view.skip(offset - sum(map(len, in_memory)), newest_first=newest_first)
+        streams.append(view.stamped(newest_first=newest_first))
+    records = islice(merged(streams, newest_first=newest_first), offset, None)
     jobs: list[Job] = []
     while some := list(islice(records, window.limit - len(jobs))):
         jobs += (job for job in snapshots(state, some, window.load) if job._state in scope.states)
@@ -202,11 +221,6 @@ def _copies(
 
 def _first(state: State, scope: Scope, order: Order, needed: int) -> list[JobRecord]:
     """Returns the first `needed` jobs in the scope's queue and states."""
-    return list(_in_order(state, scope, order, needed))
-
-
-def _in_order(state: State, scope: Scope, order: Order, needed: int) -> Iterator[JobRecord]:
-    """Iterates over the first `needed` jobs in the scope's queue and states."""
     until_ms = NO_LIMIT if scope.until_ms is None else scope.until_ms
 
     def copy_oldest(
@@ -224,7 +238,7 @@ def _in_order(state: State, scope: Scope, order: Order, needed: int) -> Iterator
     streams = _copies(state, scope, copies[order], newest_first=order is Order.NEWEST)
     if order is Order.OLDEST:
         streams = [takewhile(lambda entry: entry[0] <= until_ms, stream) for stream in streams]
-    return islice(merged(streams, newest_first=order is Order.NEWEST), needed)
+    return list(islice(merged(streams, newest_first=order is Order.NEWEST), needed))
 
 
 def _all(state: State, scope: Scope, window: Window, keep: _Keep) -> Iterable[JobRecord]:
