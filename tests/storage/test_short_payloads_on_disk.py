@@ -11,7 +11,7 @@ from bunqueue_py.clock import SystemClock, SystemIds
 from bunqueue_py.engines.memory.ops.persistence.restore import restore
 from bunqueue_py.engines.memory.registries import payloads
 from bunqueue_py.engines.memory.state import build_state
-from bunqueue_py.model.failure_calls import ON_FAILURE_TAG
+from bunqueue_py.model.failure_calls import ON_FAILURE_TAG, queue_of_failure_calls
 from bunqueue_py.model.payloads import OnDisk
 from bunqueue_py.model.rows import loaded_data_size
 from bunqueue_py.storage.base import Recovered
@@ -90,6 +90,25 @@ def test_a_failure_call_gets_short_data_in_its_own_row(path, new_data):
         assert h.manager.pull("q").data == (new_data or A)
     with closing(sqlite3.connect(path)) as outside:
         assert outside.execute("SELECT COUNT(*) FROM payloads").fetchone() == (0,)
+
+
+@pytest.mark.parametrize("of_worker", [False, True])
+def test_a_failed_run_with_a_failure_call_needs_no_commit(path, tmp_path, of_worker):
+    with unhurried(path) as manager:
+        calls = queue_of_failure_calls("q") if of_worker else "q"
+        if of_worker:
+            manager.backend.take_failure_calls(calls)
+        tags = [] if of_worker else [ON_FAILURE_TAG]
+        manager.push("q", A, tags=tags, attempts=1, remove_on_fail=True)
+        manager.flush()
+        commits = manager.stats().storage.commits
+        manager.fail(manager.pull("q"), "no luck")
+        assert manager.stats().storage.commits == commits
+        for name in ("jobs.db", "jobs.db-wal", "jobs.db.recent"):
+            shutil.copy(tmp_path / name, tmp_path / name.replace("jobs", "killed"))
+        check_storage(manager, str(path))
+    with QueueManager(tmp_path / "killed.db") as manager:
+        assert manager.pull(calls).data == A
 
 
 def test_a_state_without_a_storage_keeps_all_data_that_it_restores(path):
