@@ -15,6 +15,7 @@ from bunqueue_py.model.failure_calls import ON_FAILURE_TAG, queue_of_failure_cal
 from bunqueue_py.model.payloads import OnDisk
 from bunqueue_py.model.rows import loaded_data_size
 from bunqueue_py.storage.base import Recovered
+from bunqueue_py.storage.sqlite.reader import OwnerReader
 from bunqueue_py.storage.sqlite.rows import RowDecoder, stored_jobs
 from bunqueue_py.testing import Harness
 from tests.support.internals import memory_engine
@@ -109,6 +110,28 @@ def test_a_failed_run_with_a_failure_call_needs_no_commit(path, tmp_path, of_wor
         check_storage(manager, str(path))
     with QueueManager(tmp_path / "killed.db") as manager:
         assert manager.pull(calls).data == A
+
+
+def test_single_pulls_share_one_read_and_get_the_current_data(path, monkeypatch):
+    reads = []
+
+    def query(*args, read=OwnerReader._query):
+        reads.append(args)
+        return read(*args)
+
+    data = [f"{number}{A}" for number in range(10)]
+    with unhurried(path) as manager:
+        ids = [manager.push("q", each).id for each in data]
+        manager.flush()
+        monkeypatch.setattr(OwnerReader, "_query", query)
+        assert [manager.pull("q").data for _ in range(5)] == data[:5]
+        assert len(reads) == 1
+        data[7] = f"7{B}"
+        manager.update_data(ids[7], data[7])
+        manager.flush()
+        assert [manager.pull("q").data for _ in range(5)] == data[5:]
+        records = memory_engine(manager).state.index.values()
+        assert [record.data.prefetched for record in records] == [None] * 10
 
 
 def test_a_state_without_a_storage_keeps_all_data_that_it_restores(path):

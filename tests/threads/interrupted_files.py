@@ -53,7 +53,7 @@ def pull_of_a_job_with_damaged_data(world: World) -> Verb:
 
     def verb() -> None:
         with (
-            patch.object(start, "read_ahead", return_value={}),
+            patch.object(start, "read_for_pull", return_value={}),
             patch.object(start, "payload_of", side_effect=StorageCorruptError("damaged")),
         ):
             world.manager.pull("q", lock_duration=LEASE)
