@@ -5,7 +5,7 @@ import time
 from bunqueue_py import QueueManager
 from bunqueue_py.engines.shared import links
 from bunqueue_py.engines.shared.ipc.channel import Connection
-from tests.support.waiting import TIMEOUT
+from tests.support.waiting import TIMEOUT, until
 
 
 def test_the_next_owner_expects_no_manager_that_has_closed(tmp_path, monkeypatch):
@@ -25,3 +25,13 @@ def test_the_next_owner_expects_no_manager_that_has_closed(tmp_path, monkeypatch
 
     with QueueManager(path, share=True) as manager:
         assert not manager.backend.has_other_processes()
+
+
+def test_a_takeover_during_the_close_is_no_warning(tmp_path, caplog):
+    caplog.set_level("INFO", "bunqueue_py")
+    path = tmp_path / "jobs.db"
+    with QueueManager(path, share=True) as owner, QueueManager(path, share=True) as guest:
+        guest._sharing.begin_to_close()
+        owner.close()
+        until(lambda: "now owns the file" in caplog.text, "the guest has taken over")
+    assert {each.levelname for each in caplog.records if "now owns" in each.message} == {"INFO"}
