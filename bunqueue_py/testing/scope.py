@@ -10,6 +10,7 @@ from itertools import count
 from typing import Any, cast
 
 from bunqueue_py._util.durations import ms_to_datetime
+from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.clock import SystemClock, is_date_set_by_test
 from bunqueue_py.engines.memory.engine import MemoryEngine
 from bunqueue_py.testing.harness import Harness
@@ -69,7 +70,7 @@ class _LazyHarness(Harness):
             # Otherwise the real time would decide whether `max_wait` splits a test's calls.
             self._clock.start_windows_at_first_calls()
 
-    def _manager_with(self, queue: str) -> SteppedManager:
+    def _manager_with(self, queue: str) -> QueueManager:
         return self._scope.manager_with(queue) or super()._manager_with(queue)
 
 
