@@ -9,8 +9,8 @@ from collections.abc import Callable, Hashable
 
 from bunqueue_py._util.loggers import enable_loggers
 from bunqueue_py._util.reprs import shown
+from bunqueue_py.client.on_failure import is_async_function
 from bunqueue_py.errors import ValidationError
-from bunqueue_py.workers.on_failure import is_async_function
 
 Setup = Callable[[], object]
 

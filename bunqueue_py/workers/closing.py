@@ -294,20 +294,23 @@ class Closing:
         """Offers the awaited jobs to their workers, and gives up the handlers whose time is over.
         Returns whether there is still a handler or a call of `on_failure` to wait for."""
         with self._serving, fail_fast():
-            for worker in self._late:
-                worker._log_given_up()  # The close of the other workers may take much longer.
-            handlers = list(self._handlers(self._workers))
-            overdue = [each for each in handlers if each.jobs and not self._has_time(each)]
-            if overdue or elapsed.monotonic() >= self._next_search:
-                self._offer_awaited_jobs(handlers)
-            for handler in overdue:
-                if not self._has_time(handler):  # The search may have extended its deadline.
-                    self._second_chances.discard(handler.runner)
-                    self._late.add(handler.worker)
-                    handler.worker._executor.give_up(handler.runner)
-            # A handler whose time has run out since `overdue` was listed needs another pass.
-            has_unlisted = sum(bool(each.jobs) for each in handlers) > len(overdue)
-            return has_unlisted or any(map(self._has_time, handlers)) or self._has_failure_calls()
+            return self._serve_handlers()
+
+    def _serve_handlers(self) -> bool:
+        for worker in self._late:
+            worker._log_given_up()  # The close of the other workers may take much longer.
+        handlers = list(self._handlers(self._workers))
+        overdue = [each for each in handlers if each.jobs and not self._has_time(each)]
+        if overdue or elapsed.monotonic() >= self._next_search:
+            self._offer_awaited_jobs(handlers)
+        for handler in overdue:
+            if not self._has_time(handler):  # The search may have extended its deadline.
+                self._second_chances.discard(handler.runner)
+                self._late.add(handler.worker)
+                handler.worker._executor.give_up(handler.runner)
+        # A handler whose time has run out since `overdue` was listed needs another pass.
+        has_unlisted = sum(bool(each.jobs) for each in handlers) > len(overdue)
+        return has_unlisted or any(map(self._has_time, handlers)) or self._has_failure_calls()
 
     def _has_failure_calls(self) -> bool:
         """Whether a call of `on_failure` may be about to be added, is ready, or was offered and is

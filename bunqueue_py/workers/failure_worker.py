@@ -6,13 +6,13 @@ import inspect
 from collections.abc import Callable
 from typing import TYPE_CHECKING
 
+from bunqueue_py.client.on_failure import OnFailure, failed_job_of, is_async_function
 from bunqueue_py.client.queue import Queue
 from bunqueue_py.engines.interface import Engine
 from bunqueue_py.job import Job
 from bunqueue_py.model.checks import checked_name
 from bunqueue_py.model.failure_calls import queue_of_failure_calls
 from bunqueue_py.workers.closing import POLL_S
-from bunqueue_py.workers.on_failure import OnFailure, failed_job_of, is_async_function
 
 if TYPE_CHECKING:
     from bunqueue_py.workers.worker import Worker

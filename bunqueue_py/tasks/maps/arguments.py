@@ -7,9 +7,9 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Any, NamedTuple
 
 from bunqueue_py._util.reprs import shown
+from bunqueue_py.client.on_failure import is_async_function
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.types import PathInput
-from bunqueue_py.workers.on_failure import is_async_function
 
 
 class Resuming(NamedTuple):
