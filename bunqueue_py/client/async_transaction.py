@@ -1,12 +1,15 @@
-"""`AsyncTransaction`: the state of an `async with manager.aio.joining(...)` block."""
+"""The blocks of `manager.joining(...)` and `manager.aio.joining(...)`."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from bunqueue_py.client.joining import AsyncAdds
 from bunqueue_py.errors import ValidationError
-from bunqueue_py.storage.async_connections import ConnectionBridge
+from bunqueue_py.storage.async_connections import ConnectionBridge, is_async_connection
+from bunqueue_py.storage.outbox import beginning_before_savepoints
 
 if TYPE_CHECKING:
     from bunqueue_py.client.base_manager import BaseManager
@@ -17,7 +20,32 @@ if TYPE_CHECKING:
 _T = TypeVar("_T")
 
 
-class AsyncTransaction:
+@contextmanager
+def joining(manager: BaseManager, connection: Any) -> Iterator[None]:
+    manager.backend.check_open()
+    if is_async_connection(connection):
+        raise ValidationError(
+            f"{type(connection).__name__} is asynchronous: use "
+            "`async with manager.aio.joining(connection):`"
+        )
+    transaction = manager.backend.transaction(connection)
+    with manager._adding_to(transaction), beginning_before_savepoints(connection):
+        yield
+
+
+@asynccontextmanager
+async def joining_async(manager: BaseManager, connection: Any) -> AsyncIterator[None]:
+    manager.backend.check_open()
+    transaction = AsyncTransaction(manager, connection)
+    await transaction.begin()
+    with manager._adding_to(transaction), beginning_before_savepoints(connection):
+        try:
+            yield
+        finally:
+            await transaction.end()
+
+
+class AsyncTransaction(AsyncAdds):
     """Adds the jobs of a `manager.aio.joining()` block in the application's database transaction.
 
     Asynchronous calls go through `add`. Synchronous calls go through `push`, `push_batch` and

@@ -31,7 +31,7 @@ from bunqueue_py.model.rows import DATA, ID, UNREAD, JobRow
 
 if TYPE_CHECKING:
     from bunqueue_py.client.base_manager import BaseManager
-    from bunqueue_py.client.manager import QueueManager
+    from bunqueue_py.manager import QueueManager
 
 _log = get_logger("bunqueue_py.jobs")
 

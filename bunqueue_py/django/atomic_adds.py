@@ -7,6 +7,7 @@ from typing import Any
 
 from bunqueue_py.client.base_manager import BaseManager
 from bunqueue_py.client.held_adds import HeldAdd, HoldingTransaction, JoinedTransaction
+from bunqueue_py.client.lifecycle.harness_override import is_harness
 from bunqueue_py.django.atomic_blocks import AtomicBlock, Waiting
 from bunqueue_py.engines.interface import Transaction
 from bunqueue_py.errors import ValidationError
@@ -24,7 +25,7 @@ def transaction_in(blocks: list[AtomicBlock], manager: BaseManager) -> Transacti
     it join on a harness, which would record the job even if it is rolled back.
     """
     block, *others = blocks
-    joined = None if others or manager.backend.is_harness else _joined(block, manager)
+    joined = None if others or is_harness(manager) else _joined(block, manager)
     if joined is not None and not block.connection.commit_on_exit:
         return joined  # The application commits by hand, at a time that no block reports.
     if joined is not None and block.outermost.commits:
@@ -71,7 +72,7 @@ def _check_and_keep(blocks: list[AtomicBlock], add: HeldAdd) -> None:
 
 def _storage_of(manager: BaseManager) -> object:
     """Returns the manager's storage, or the one that it replaces in a test."""
-    source = manager._replaced_storage or getattr(manager, "_source", None)  # noqa: SLF001
+    source = getattr(manager, "_replaced_storage", None) or getattr(manager, "_source", None)
     return checked_storage(source)
 
 
@@ -99,4 +100,4 @@ def _remedy(blocks: list[AtomicBlock], manager: BaseManager) -> str:
 def _can_have_outbox(connection: Any, manager: BaseManager) -> bool:
     if connection.vendor != "sqlite" or isinstance(_storage_of(manager), PostgresStorage):
         return False
-    return manager.backend.is_harness or not connection.is_in_memory_db()
+    return is_harness(manager) or not connection.is_in_memory_db()

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence, Sized
 from itertools import groupby
-from typing import NamedTuple
+
+from typing_extensions import NamedTuple
 
 from bunqueue_py.model.links import dependencies_first
 from bunqueue_py.model.selection import Linked

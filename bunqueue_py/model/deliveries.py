@@ -12,12 +12,11 @@ from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any, NamedTuple
 
+from bunqueue_py.engines.rules.health import Condition
 from bunqueue_py.model.events import WEBHOOK_DISABLED
 from bunqueue_py.model.webhooks import WEBHOOK_EVENTS, Webhook, WebhookSpec
 
 RESERVED = "/"
-WEBHOOK_KIND = "webhook"
-"""The `kind` of the rows in which a database file stores webhooks."""
 
 # `16_webhooks.sql` repeats the next four limits.
 MAX_UNDELIVERED = 100_000
@@ -216,34 +215,29 @@ def disabled_text(hook_id: str, error: str | None) -> str:
     )
 
 
-class WebhookProblem(NamedTuple):
-    """A problem for `health()`. It counts only from the time `from_ms` on."""
-
-    reason: str
-    hook_id: str
-    message: str
-    from_ms: int = 0
-
-
-def webhook_problems(hooks: Iterable[Hook], now: int) -> Iterator[WebhookProblem]:
-    """Yields the problems of these webhooks. A webhook that the application has disabled has
-    none."""
+def webhook_conditions(hooks: Iterable[Hook], now: int) -> Iterator[Condition]:
+    """Yields the problems of these webhooks for `health()`. A webhook that the application has
+    disabled has none."""
     for hook in hooks:
         if hook.failing_since_ms is not None and not hook.enabled:
-            yield WebhookProblem(WEBHOOK_DISABLED, hook.id, disabled_text(hook.id, hook.last_error))
+            yield _condition(WEBHOOK_DISABLED, hook, disabled_text(hook.id, hook.last_error))
         elif hook.failing_since_ms is not None:
             message = (
                 f"the deliveries of webhook {hook.id} keep failing: {hook.last_error} "
                 f"({hook.undelivered:,} undelivered)"
             )
             from_ms = hook.failing_since_ms + FAILING_AFTER_MS
-            yield WebhookProblem("webhook_failing", hook.id, message, from_ms)
+            yield _condition("webhook_failing", hook, message, from_ms)
         if hook.enabled and _is_losing(hook, now):
             message = (
                 f"webhook {hook.id} is losing events, because it keeps at most "
                 f"{MAX_UNDELIVERED:,} undelivered ones ({hook.lost:,} lost so far)"
             )
-            yield WebhookProblem("webhook_full", hook.id, message)
+            yield _condition("webhook_full", hook, message)
+
+
+def _condition(reason: str, hook: Hook, message: str, from_ms: int = 0) -> Condition:
+    return Condition(reason, hook.id, message, {"error": message}, from_ms)
 
 
 def _is_losing(hook: Hook, now: int) -> bool:

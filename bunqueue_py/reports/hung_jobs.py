@@ -9,7 +9,7 @@ from typing import NamedTuple
 from bunqueue_py._util.display import time_span
 from bunqueue_py._util.durations import datetime_to_ms
 from bunqueue_py.client.base_manager import BaseManager
-from bunqueue_py.client.manager import QueueManager
+from bunqueue_py.manager import QueueManager
 from bunqueue_py.model.figures import HealthReport, HungRun
 from bunqueue_py.types import DlqCause
 

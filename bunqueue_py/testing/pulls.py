@@ -8,10 +8,10 @@ from functools import partial
 from threading import current_thread
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.client.queue import Queue
 from bunqueue_py.clock import elapsed
 from bunqueue_py.job import Job
+from bunqueue_py.manager import QueueManager
 from bunqueue_py.model.checks import name_of_queue
 from bunqueue_py.testing import hints
 from bunqueue_py.testing.stepping import EndlessWaitError

@@ -102,9 +102,7 @@ def is_declared_for_tests(storage: object) -> bool:
 
 
 def _storages_of_harnesses() -> list[Hashable]:
-    return [
-        storage_key(each._source) for each in open_managers() if each._current_engine.is_harness
-    ]
+    return [storage_key(each._source) for each in open_managers() if each._is_of_harness]
 
 
 def _is_djangos_test_database(storage: PostgresStorage) -> bool:

@@ -10,9 +10,9 @@ from itertools import count
 from typing import Any, cast
 
 from bunqueue_py._util.durations import ms_to_datetime
-from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.clock import SystemClock, is_date_set_by_test
 from bunqueue_py.engines.memory.engine import MemoryEngine
+from bunqueue_py.manager import QueueManager
 from bunqueue_py.testing.harness import Harness
 from bunqueue_py.testing.manager import SteppedManager
 from bunqueue_py.testing.stand_in import StandIn

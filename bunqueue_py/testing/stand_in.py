@@ -10,9 +10,9 @@ from typing import Any, Literal, cast
 from bunqueue_py._util.durations import timeout_to_ms
 from bunqueue_py.client.aio import AsyncCalls
 from bunqueue_py.client.lifecycle import harness_override
-from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.config import ManagerConfig
 from bunqueue_py.errors import ManagerClosedError
+from bunqueue_py.manager import QueueManager
 from bunqueue_py.model.type_hints import DeclaredTypes
 from bunqueue_py.serializers import JsonSerializer
 from bunqueue_py.storage.choice import storage_key

@@ -17,7 +17,6 @@ from bunqueue_py.client.django_connections import (
     is_set_up,
     like_a_request,
     like_an_async_request,
-    may_use_django,
 )
 from bunqueue_py.model.checks import is_function
 from bunqueue_py.model.failure import describe
@@ -45,10 +44,7 @@ def set_up_django() -> None:
 
 def closing_connections(handler: Any) -> Any:
     """Wraps a handler so that stale Django database connections are closed around each job, as
-    Django does for a request. For a mapping, wraps each handler in it. Without Django, returns
-    `handler` unchanged."""
-    if not may_use_django():
-        return handler
+    Django does for a request. For a mapping, wraps each handler in it."""
     if isinstance(handler, Mapping):
         return {name: closing_connections(fn) for name, fn in handler.items()}
     if is_function(iscoroutinefunction, handler):

@@ -63,5 +63,5 @@ def _handler_for(owner: Worker, on_failure: OnFailure) -> Callable[[Job], object
 
     if not is_async_function(on_failure):
         return call
-    has_loop = owner._has_coroutines and not owner._engine.is_harness
+    has_loop = owner._has_coroutines and owner._engine.make_executor is None
     return call_on_handlers_loop if has_loop else call_here

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any
 from bunqueue_py._util.concurrency.threads import join_thread, spawn
 from bunqueue_py._util.cpython import running_loop
 from bunqueue_py._util.loggers import get_logger
-from bunqueue_py.client.django_connections import like_a_request
+from bunqueue_py.client.add_ons import add_ons
 from bunqueue_py.client.listeners import check_process
 from bunqueue_py.clock import wait_in_steps
 from bunqueue_py.errors import BunqueueError
@@ -56,7 +56,8 @@ class Lifespan:
     def __init__(self, workers: Sequence[Worker], functions: Sequence[Callable[[], Any]]) -> None:
         self._workers = workers
         self._functions = tuple(functions)
-        self._is_harness = workers[0]._engine.is_harness
+        #: whether the engine runs the handlers itself, on the thread that steps it
+        self._is_stepped = workers[0]._engine.make_executor is not None
         self._running = set(workers)
         self._all_ended = _uncancellable_future()
         self._loop: SharedLoop | None = None
@@ -82,7 +83,7 @@ class Lifespan:
 
     def _needs_thread(self, applications_loop: asyncio.AbstractEventLoop | None) -> bool:
         has_own_loop = self._loop is not None and self._loop.loop is not applications_loop
-        if self._is_harness:
+        if self._is_stepped:
             return bool(self._functions) and self._loop is not None and not has_own_loop
         return bool(self._functions) or has_own_loop
 
@@ -91,7 +92,7 @@ class Lifespan:
         has_coroutines = any(worker._has_coroutines for worker in self._workers)
         if not has_coroutines and not any(map(is_async_hook, self._functions)):
             return None
-        if self._is_harness:
+        if self._is_stepped:
             stepped: Any = first._executor
             return stepped.new_shared_loop(applications_loop)  # type: ignore[no-any-return]
         from bunqueue_py.workers.event_loop import ApplicationsLoop, LoopThread
@@ -193,8 +194,8 @@ class Lifespan:
             return held.close
         block = contextmanager(function)()
         run: Callable[..., object] = context.run
-        if not self._is_harness:
-            run = like_a_request(run)
+        if not self._is_stepped:
+            run = add_ons.around_callback(run)
         run(block.__enter__)
         return partial(run, block.__exit__, None, None, None)
 
@@ -202,7 +203,7 @@ class Lifespan:
         """Closes the workers after an async lifespan function has failed while it was suspended at
         its `yield`, as when a task of its task group raises. Otherwise jobs would run without the
         resources that the function had opened."""
-        if not self._is_harness:  # The Harness has no thread that could close them.
+        if not self._is_stepped:  # The Harness has no thread that could close them.
             for worker in self._workers:
                 worker._close_for_error(error)
 

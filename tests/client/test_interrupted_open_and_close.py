@@ -24,6 +24,7 @@ from bunqueue_py import (
     StorageError,
     StorageLockedError,
 )
+from bunqueue_py.local_engine import LocalEngine
 from bunqueue_py.storage.sqlite.writer import Writer
 from bunqueue_py.testing.pytest_plugin import no_thread_left
 from tests.support.faulty_disk import Disk
@@ -58,7 +59,7 @@ PLACES: dict[str, tuple[Any, str, Callable[..., Any]]] = {
     "while the session is made": (storage_module, "stored_jobs", breaks),
     "in the recovery": (persist_module, "restore", breaks),
     "when the writer has begun": (Writer, "start", then_breaks(Writer.start)),
-    "before the webhooks are there": (engine_module, "MemoryWebhooks", breaks),
+    "before the add-ons are there": (LocalEngine, "_offer_add_ons", breaks),
     "at the very end": (engine_module.forks, "on_fork", breaks),
 }
 

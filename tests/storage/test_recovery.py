@@ -883,7 +883,7 @@ def test_all_other_stored_state_survives_a_kill(tmp_path: Path) -> None:
         check_storage(manager, str(path))
         mail, other = Queue("mail", manager), Queue("other", manager)
         assert said_of(manager) == before
-        assert memory_engine(manager).state.webhooks.find(hook).hook.spec.secret == SECRET
+        assert memory_engine(manager).webhooks.registry.find(hook).hook.spec.secret == SECRET
         assert manager.wait_for(left.id, timeout=0) == {"n": 1}
         assert [e.text for e in other.logs(done.id).entries] == ["half"]
         assert manager.get_state(waits.id) == "waiting-children"

@@ -99,7 +99,7 @@ def test_long_results_of_undelivered_events_leave_memory(open_file, receiver, mo
         manager.push("q")
         manager.ack(manager.pull("q"), "x" * 5_000)
         manager.flush()
-        (record,) = memory_engine(manager).state.webhooks.records.values()
+        (record,) = memory_engine(manager).state.reserved.records.values()
         assert isinstance(record.data, OnDisk)
     assert receiver.posts[0].body["data"] == "x" * 5_000
 

@@ -25,15 +25,18 @@ from __future__ import annotations
 
 import os
 import signal
-import socket
 import sys
 import threading
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from types import FrameType
+from typing import TYPE_CHECKING
 
 from bunqueue_py._util.concurrency.threads import on_main_thread
 from bunqueue_py.clock import elapsed
+
+if TYPE_CHECKING:
+    import socket
 
 SAME_REQUEST_S = 0.5
 
@@ -135,6 +138,8 @@ class StopRequests:
 @contextmanager
 def stop_requests() -> Iterator[StopRequests]:
     """Catches the signals that stop a worker within the block, if this is the main thread."""
+    import socket
+
     reader, writer = socket.socketpair()
     writer.setblocking(False)
     with reader, writer:

@@ -4,34 +4,34 @@ JSON payloads need no table, because their decoder finds a moved class by its ow
 """
 
 import pickle
+from contextlib import suppress
 from typing import Any
 
-_PRESENT_MODULES = {
-    "aio": "client.aio",
-    "client.flow": "flow",
-    "client.job": "job",
-    "client.job_log_filter": "job",
-    "client.worker": "workers.worker",
-    "default_manager": "client.default_manager",
-    "event_hub": "client.listeners",
-    "manager": "client.manager",
-    "model.backoff": "model.timing",
-    "model.health": "model.figures",
-    "model.job_logs": "types",
-    "observe.webhooks": "engines.runtime.webhooks",
-    "postgres.storage": "storage.postgres",
-    "readonly": "client.readonly",
-    "storage.memory": "storage.base",
+_HOMES = (
+    "bunqueue_py",
+    "bunqueue_py.types",
+    "bunqueue_py.model.events",
+    "bunqueue_py.model.hooked",
+    "bunqueue_py.job",
+    "bunqueue_py.testing",
+)
+"""Where the public classes are, and the private ones that their pickles name."""
+
+_CLASSES_IN_DIGESTS = {
+    "client.flow_producer": "FlowResult",
+    "client.job": "DlqEntry SearchResult",
+    "config": "ManagerConfig",
+    "model.backoff": "Backoff",
+    "model.figures": """HealthFinding Latency ListenerStats ManagerStats MinuteCount QueueOverview
+        TaskOverview WorkerInfo""",
+    "model.health": "HealthReport OverdueHandler StorageStatus TaskHealth",
+    "model.job_logs": "LogEntry LogPage",
+    "model.schedule": "ScheduledJob Scheduler",
+    "model.steps": "Step",
+    "model.webhooks": "Webhook WebhookTest",
 }
-
-
 _MODULES_IN_DIGESTS = {
-    "Backoff": "model.backoff",
-    **dict.fromkeys(("Ack", "DlqEntry", "SearchResult"), "client.job"),
-    **dict.fromkeys(
-        ("HealthReport", "OverdueHandler", "StorageStatus", "TaskHealth"), "model.health"
-    ),
-    **dict.fromkeys(("LogEntry", "LogPage"), "model.job_logs"),
+    name: module for module, names in _CLASSES_IN_DIGESTS.items() for name in names.split()
 }
 
 
@@ -45,10 +45,15 @@ def module_in_digests(cls: type) -> str:
 
 
 class FormerNamesUnpickler(pickle.Unpickler):
-    """Finds a class of this library also if the pickle names a module that no longer exists."""
+    """Finds a class of this library by its own name if it has left the module that a pickle names.
+    So a move needs no entry here, unless the class is private."""
 
     def find_class(self, module: str, name: str) -> Any:
-        package, _, former = module.partition(".")
-        if package == "bunqueue_py":
-            module = f"{package}.{_PRESENT_MODULES.get(former, former)}".rstrip(".")
-        return super().find_class(module, name)
+        try:
+            return super().find_class(module, name)
+        except (ImportError, AttributeError):
+            if module.startswith("bunqueue_py."):
+                for home in _HOMES:
+                    with suppress(AttributeError):
+                        return super().find_class(home, name)
+            raise

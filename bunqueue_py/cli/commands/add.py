@@ -14,10 +14,10 @@ from bunqueue_py.cli.commands.task_arguments import build_arguments
 from bunqueue_py.cli.inputs import parse_json, read_text, some_of
 from bunqueue_py.cli.location import find_location, known_queues
 from bunqueue_py.cli.output import EXIT_OK, command_line, print_json, print_lines, say
-from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.client.on_failure import with_failure_tag
 from bunqueue_py.errors import BulkAddError, BunqueueError, ValidationError
 from bunqueue_py.job import Job
+from bunqueue_py.manager import QueueManager
 from bunqueue_py.model.failure import describe
 from bunqueue_py.model.options import MAX_BATCH, JobSpec, merged_options
 from bunqueue_py.tasks import Task

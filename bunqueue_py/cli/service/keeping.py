@@ -17,13 +17,13 @@ from bunqueue_py.cli.app import App, inspect_app
 from bunqueue_py.cli.location import describe_storage
 from bunqueue_py.cli.service.banner import log_line, runs_until_line
 from bunqueue_py.cli.service.running import import_target
-from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.clock import elapsed
 from bunqueue_py.engines.memory.engine import MemoryEngine
 from bunqueue_py.engines.memory.ops.workers import has_closing_runs
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.shared.keeper.collector import Collector
 from bunqueue_py.errors import StorageLockedError, ValidationError
+from bunqueue_py.manager import QueueManager
 from bunqueue_py.storage.sqlite import ownership
 from bunqueue_py.storage.sqlite.storage import SqliteStorage
 

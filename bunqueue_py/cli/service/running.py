@@ -17,8 +17,8 @@ from bunqueue_py.cli.service.banner import Banner, log_line
 from bunqueue_py.cli.service.liveness import AliveFile
 from bunqueue_py.cli.service.metrics_server import MetricsServer, parse_address
 from bunqueue_py.cli.service.shutdown import end_abandoned_work, explain_slow_exit, save
-from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.errors import ValidationError
+from bunqueue_py.manager import QueueManager
 from bunqueue_py.tasks import Tasks, TaskWorkers
 from bunqueue_py.tasks.registry import may_add_own_jobs
 from bunqueue_py.workers.control import WorkerControl

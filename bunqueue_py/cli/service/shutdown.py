@@ -25,9 +25,9 @@ from bunqueue_py.cli.output import (
     without_password,
 )
 from bunqueue_py.client.lifecycle.at_exit import EXIT_TIMEOUT, find_activity
-from bunqueue_py.client.manager import QueueManager
 from bunqueue_py.engines.shared.engine import SharedEngine
 from bunqueue_py.errors import ManagerClosedError, StorageError, WaitTimeoutError
+from bunqueue_py.manager import QueueManager
 from bunqueue_py.workers.control import Ending, WorkerControl
 from bunqueue_py.workers.executors.hung import StuckWorkerError
 from bunqueue_py.workers.processes.open_pools import open_pools_have_tasks

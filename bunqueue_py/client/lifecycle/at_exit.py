@@ -11,7 +11,7 @@ import weakref
 from collections.abc import Sequence
 from functools import cache
 from importlib import import_module
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from bunqueue_py._util import cpython
 from bunqueue_py._util.concurrency import forks
@@ -23,7 +23,7 @@ from bunqueue_py.engines.base import HOST
 from bunqueue_py.errors import ForkedManagerError, StorageError
 
 if TYPE_CHECKING:
-    from bunqueue_py.client.manager import QueueManager
+    from bunqueue_py.client.manager import Manager
 
 _log = get_logger("bunqueue_py.manager")
 
@@ -32,37 +32,30 @@ EXIT_TIMEOUT = 5.0
 its workers have closed."""
 _POLL_SECONDS = 0.01
 
-_opened: weakref.WeakKeyDictionary[QueueManager, None] = weakref.WeakKeyDictionary()
+_opened: weakref.WeakKeyDictionary[Manager, None] = weakref.WeakKeyDictionary()
 
 
-def _managers() -> list[QueueManager]:
+def _managers() -> list[Manager]:
     """Returns the managers that were opened and have not been garbage-collected. Iterates over the
     atomic copy that `keyrefs` makes, since another thread may open a manager meanwhile."""
     return [manager for each in _opened.keyrefs() if (manager := each()) is not None]
 
 
-def open_managers() -> list[QueueManager]:
+def open_managers() -> list[Any]:
+    """Returns each `QueueManager` that is open."""
     return [manager for manager in _managers() if manager._closed is None]
 
 
-def forget(manager: QueueManager) -> None:
+def forget(manager: Manager) -> None:
     """Leaves a closed manager out of all later checks."""
     _opened.pop(manager, None)
-
-
-def any_open_manager() -> QueueManager | None:
-    """Returns a manager that the program has open, unless it only has those of test tools."""
-    for manager in open_managers():
-        if manager._storage_location is not None and not manager._current_engine.is_harness:
-            return manager
-    return None
 
 
 class AtExit:
     """Closes a manager that is still open when the program ends, unless it was
     garbage-collected."""
 
-    def __init__(self, manager: QueueManager) -> None:
+    def __init__(self, manager: Manager) -> None:
         self._manager = weakref.ref(manager)
         atexit.register(self)
         _opened[manager] = None
@@ -75,7 +68,7 @@ class AtExit:
                 _close(manager)
 
 
-def close_workers_at_exit(manager: QueueManager) -> None:
+def close_workers_at_exit(manager: Manager) -> None:
     """Closes the manager's workers, each within its `close_timeout`. Ctrl-C ends that wait, also
     for the workers of the other managers."""
     manager._engine.check_not_forked()
@@ -91,13 +84,13 @@ def close_workers_at_exit(manager: QueueManager) -> None:
         raise
 
 
-def _close(manager: QueueManager, later: Sequence[QueueManager] = ()) -> None:
+def _close(manager: Manager, later: Sequence[Manager] = ()) -> None:
     """`later`: the managers that close next. Their handlers may use this one, and so end first."""
     manager._engine.check_not_forked()
     try:
         for each in (manager, *later):
             if each._closed is None:
-                (each._sharing or each._engine).begin_to_close()
+                each._closes.begin_to_close()
             close_workers_at_exit(each)
         if manager._closed is not None:
             wait_for_event(manager._closed, None)  # Another thread has begun the close.
@@ -161,7 +154,7 @@ def _close_after_threads() -> None:
             _log.error("%s", error)
 
 
-def _application_runs(managers: Sequence[QueueManager]) -> bool:
+def _application_runs(managers: Sequence[Manager]) -> bool:
     """Whether the application itself still has threads, or tasks in a pool."""
     threads, busy_pool_threads = find_activity()
     if threads or not busy_pool_threads:
@@ -169,7 +162,7 @@ def _application_runs(managers: Sequence[QueueManager]) -> bool:
     return _pool_tasks_outlast_handlers(managers)
 
 
-def _pool_tasks_outlast_handlers(managers: Sequence[QueueManager]) -> bool:
+def _pool_tasks_outlast_handlers(managers: Sequence[Manager]) -> bool:
     """Whether a `concurrent.futures` pool stays busy while no job handler is running. If so, the
     pool works for the application rather than for a handler. Pauses the workers meanwhile, so that
     no new handler starts. Before it returns False, it stops their claims."""
@@ -195,7 +188,7 @@ def _pool_tasks_outlast_handlers(managers: Sequence[QueueManager]) -> bool:
     return idle_polls == 10
 
 
-def _count_running_handlers(managers: Sequence[QueueManager]) -> int:
+def _count_running_handlers(managers: Sequence[Manager]) -> int:
     infos = [info for manager in managers for info in manager.workers.list()]
     return sum(info.active for info in infos if (info.host, info.pid) == (HOST, os.getpid()))
 

@@ -8,8 +8,8 @@ from collections.abc import Callable, Collection, Hashable
 from importlib import import_module
 from typing import Any, Literal, NamedTuple, Protocol
 
+from bunqueue_py import _public_types as lazy_types
 from bunqueue_py._util.callers import DJANGO_TEST_MODULE, in_django_test
-from bunqueue_py.client import lazy_types
 from bunqueue_py.clock import SystemClock
 from bunqueue_py.config import ManagerConfig
 
@@ -59,3 +59,13 @@ def current_suite() -> Suite | None:
     if DJANGO_TEST_MODULE in sys.modules and (running_suites or in_django_test()):
         import_module("bunqueue_py.testing.suite").follow_django()
     return running_suites[-1] if running_suites else None
+
+
+def is_harness(manager: object) -> bool:
+    """Whether the manager belongs to a `Harness`, which runs all handlers on the test's thread."""
+    return getattr(manager, "_is_of_harness", False)
+
+
+def is_inert(manager: object) -> bool:
+    """Whether the manager is a placeholder that refuses all calls; see `InertEngine`."""
+    return getattr(manager, "_is_inert", False)

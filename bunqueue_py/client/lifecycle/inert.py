@@ -8,21 +8,25 @@ with `share="join"`, and the default manager with `share=True`. These get a `Def
 
 from __future__ import annotations
 
+import os
 import threading
 from collections.abc import Callable
 from typing import Any
 
+from bunqueue_py._util.callers import is_importing
 from bunqueue_py._util.locations import is_postgres_address
 from bunqueue_py._util.process_role import child_is_ready, in_child_of_worker, is_inspecting
 from bunqueue_py._util.service_start import is_django_loading_for_keep
 from bunqueue_py.engines.interface import Engine
-from bunqueue_py.storage.postgres import PostgresStorage
+from bunqueue_py.engines.memory.shard.shard import CLOSED
+from bunqueue_py.errors import ForkedManagerError
+from bunqueue_py.local_engine import LocalEngine
+from bunqueue_py.storage.choice import is_postgres
 
 _NEED_NO_CONNECTION = frozenset(
-    "attached decode deliver_events is_forked is_harness off_loop off_loop_if_possible "
-    "serializer".split()
+    "attached decode deliver_events is_forked off_loop off_loop_if_possible serializer".split()
 )
-_READ_BY_NEW_QUEUES_AND_WORKERS = frozenset({"clock", "current", "is_inert"})
+_READ_BY_NEW_QUEUES_AND_WORKERS = frozenset({"clock", "current", "make_queue"})
 
 
 def must_be_inert(storage: object, share: object) -> bool:
@@ -35,7 +39,40 @@ def must_be_inert(storage: object, share: object) -> bool:
 def is_client(storage: object, share: object) -> bool:
     """Whether a manager with these arguments only connects to another process: a PostgreSQL server,
     or the process that owns a shared file."""
-    return share == "join" or isinstance(storage, PostgresStorage) or is_postgres_address(storage)
+    return share == "join" or is_postgres(storage) or is_postgres_address(storage)
+
+
+def _placeholder_error() -> ForkedManagerError:
+    return ForkedManagerError(
+        'this process runs the handlers of a worker with executor="process", and the manager that '
+        "the module opens here is only a placeholder for the one in the parent. In a handler, "
+        "return the result and let the parent add jobs; at the top of a module, put what uses the "
+        'manager under `if __name__ == "__main__":`'
+    )
+
+
+class InertEngine(LocalEngine):
+    """Refuses all calls. A module can still create a `Queue`, and a `Worker` that never starts."""
+
+    def __init__(self, *settings: Any) -> None:
+        super().__init__(*settings, threaded=False)
+        for shard in self.state.shards.shards:
+            shard.status = CLOSED
+            shard.closed_error = _placeholder_error
+
+    def make_queue(self, queue: str, /) -> None:
+        pass
+
+    def admit_worker(self) -> Callable[[], Engine | None]:
+        return lambda: None
+
+    def new_worker_name(self) -> str:
+        # The manager may later connect to the process that owns the file. Both processes number
+        # their workers from 1, so the process id is needed to keep the names unique.
+        return f"worker-{os.getpid()}-{next(self._worker_numbers)}"
+
+    def __repr__(self) -> str:
+        return "not connected"
 
 
 class DeferredEngine:
@@ -49,7 +86,6 @@ class DeferredEngine:
     creating a `Queue` or `Worker` therefore does not connect.
     """
 
-    is_deferred = True
     is_in_memory = False
 
     def __init__(
@@ -84,6 +120,18 @@ class DeferredEngine:
             except BaseException:
                 self._connect = connect  # The next use of the proxy tries to connect again.
                 raise
+
+    def admit_worker(self) -> Callable[[], Engine | None]:
+        """The start of a worker connects, unless an import has created that worker, even an import
+        by a handler. Otherwise each worker process would start a copy of it."""
+        if not child_is_ready.is_set() or is_importing():
+            return self._engine.admit_worker()
+
+        def connected() -> Engine | None:
+            self.check_open()
+            return self._engine.admit_worker()()
+
+        return connected
 
     def check_not_forked(self) -> None:
         """Does nothing. A forked child may close this manager, since the manager has not opened a

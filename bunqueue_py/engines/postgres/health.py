@@ -19,11 +19,11 @@ from bunqueue_py.engines.rules.health import (
     WorkerSlots,
     many_dead_letters,
     overdue_runs,
-    webhook_conditions,
 )
 from bunqueue_py.engines.rules.health_events import Checks
 from bunqueue_py.engines.values import LimitsView
 from bunqueue_py.errors import StorageError
+from bunqueue_py.model.deliveries import webhook_conditions
 from bunqueue_py.model.figures import StorageStatus
 from bunqueue_py.model.settings import MANY_DEAD_LETTERS
 

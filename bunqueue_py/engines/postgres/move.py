@@ -25,12 +25,12 @@ from bunqueue_py.engines.memory.ops.persistence.outbox_rows import take_row
 from bunqueue_py.engines.memory.ops.persistence.restore import restore
 from bunqueue_py.engines.memory.ops.persistence.retention import stored_retention
 from bunqueue_py.engines.memory.ops.workflows.dependencies import apply_effects
+from bunqueue_py.engines.memory.registries.webhooks import WebhookRegistry
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.ready_queue import seq_of
 from bunqueue_py.engines.memory.shard.records import JobRecord
 from bunqueue_py.engines.memory.shard.unique_keys import policy_applies
 from bunqueue_py.engines.memory.state import State, build_state
-from bunqueue_py.engines.memory.webhooks import read_hooks
 from bunqueue_py.engines.postgres.connection import Address, Disconnected, ServerError
 from bunqueue_py.engines.postgres.database import BEGIN
 from bunqueue_py.engines.postgres.maintenance import ServerClock
@@ -105,7 +105,7 @@ def move(path: PathInput, storage: PostgresStorage, clock: Clock | None = None) 
                 target.run("commit")
             except (Disconnected, ServerError) as error:
                 raise StorageError(f"{outcome}: {address.explain(error)}") from None
-    return Moved(len(state.queues), len(state.index), len(state.schedules), len(state.webhooks))
+    return Moved(len(state.queues), len(state.index), len(state.schedules), len(state.reserved))
 
 
 # -- the file --------------------------------------------------------------------------------------
@@ -165,6 +165,8 @@ class _Copy:
         path = self._path
         state = build_state(_KEEP_ALL, clock, SystemIds(), None)
         state.dependencies.apply_effects = partial(apply_effects, state)
+        self.webhooks = state.reserved.tenant = WebhookRegistry(state)
+        state.reserved.load = lambda: self.webhooks
         metadata = stored_metadata(connection, path)
         with closing(stored_jobs(connection, RowDecoder(state.options.default), path)) as jobs:
             recovered = Recovered(self._clean, jobs, metadata)
@@ -173,7 +175,7 @@ class _Copy:
         recover()
         for (job_id,) in connection.execute("SELECT id FROM jobs"):
             # recovery deletes a job whose last run was lost, if failed jobs are not kept
-            is_known = job_id in state.index or job_id in state.webhooks.records
+            is_known = job_id in state.index or job_id in state.reserved.records
             if not is_known and state.tombstones.get(job_id) is None:
                 raise StorageError(
                     f"nothing was moved: the row of job {shown(job_id)} in {shown(path)} is "
@@ -237,7 +239,7 @@ class _Target(SchemaConnection):
 def _send_all(target: _Target, state: State, file: _Copy) -> None:
     now = state.now()
     names = sorted(state.queues)
-    hooks = read_hooks(state)
+    hooks = [entry.snapshot() for entry in file.webhooks.entries.values()]
     collision = target.call("begin_move", names, [hook.id for hook in hooks])
     if collision is not None:
         raise BunqueueError(
@@ -323,7 +325,7 @@ def _webhook(hook: Hook) -> Row:
 
 
 def _deliveries(state: State) -> Iterator[Row]:
-    for number, record in enumerate(state.webhooks.records.values(), 1):
+    for number, record in enumerate(state.reserved.records.values(), 1):
         row = _job(record, record.run_at_ms)
         row.update(seq=number, arrival=number, in_line=False)
         if record.state == FAILED:

@@ -21,7 +21,7 @@ from bunqueue_py.model.rows import current_snapshot
 from bunqueue_py.tasks.maps.arguments import check_no_custom_id
 
 if TYPE_CHECKING:
-    from bunqueue_py.client.manager import QueueManager
+    from bunqueue_py.manager import QueueManager
     from bunqueue_py.tasks.task import Task
     from bunqueue_py.workers.worker import Worker
 

@@ -14,7 +14,7 @@ from bunqueue_py.types import JobState
 from bunqueue_py.workers.map_rows import PARKED_MS, serves, this_process
 
 if TYPE_CHECKING:
-    from bunqueue_py.client.manager import QueueManager
+    from bunqueue_py.manager import QueueManager
 
 _LOOK_AT = 10_000
 """How many of the task's newest jobs a map searches when it opens. It finds an older job of its own

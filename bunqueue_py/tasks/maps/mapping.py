@@ -29,7 +29,7 @@ from bunqueue_py.types import Duration
 if TYPE_CHECKING:
     import asyncio
 
-    from bunqueue_py.client.manager import QueueManager
+    from bunqueue_py.manager import QueueManager
     from bunqueue_py.tasks.task import Task
 
 _BYTES_PER_SLICE = 1 << 20

@@ -21,6 +21,7 @@ from weakref import WeakKeyDictionary, finalize
 from bunqueue_py._util.display import counted
 from bunqueue_py._util.loggers import get_logger
 from bunqueue_py.client.diagnostics.missing_worker import WARN_AFTER_MS
+from bunqueue_py.client.lifecycle.harness_override import is_harness
 from bunqueue_py.errors import (
     BunqueueError,
     JobFailedError,
@@ -48,7 +49,7 @@ from bunqueue_py.types import JobState
 from bunqueue_py.workers.map_rows import note_use, open_checkpoints
 
 if TYPE_CHECKING:
-    from bunqueue_py.client.manager import QueueManager
+    from bunqueue_py.manager import QueueManager
     from bunqueue_py.tasks.task import Task
 
 _log = get_logger("bunqueue_py")
@@ -97,7 +98,7 @@ class ResumableCalls:
         self._now_ms = manager.backend.clock.timeline_ms
         self._sync_at_ms = self._now_ms() + _SYNC_EVERY_MS
         # The results of a test must not get into the application's file.
-        on_harness = manager.backend.is_harness
+        on_harness = is_harness(manager)
         self._is_test = on_harness or bool(task._stubs)
         path = resuming.path
         self._path = _test_path(manager if on_harness else self, path) if self._is_test else path

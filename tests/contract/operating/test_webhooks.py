@@ -200,7 +200,7 @@ def test_a_registered_webhook_does_not_show_its_secrets(manager: QueueManager) -
     shown = (
         repr(hook)
         + repr(manager.webhooks)
-        + repr(memory_engine(manager).state.webhooks.find(hook_id).hook)
+        + repr(memory_engine(manager).webhooks.registry.find(hook_id).hook)
     )
     assert "hush" not in shown
 
@@ -243,10 +243,10 @@ def test_webhooks_survive_restarts_with_their_secrets(tmp_path: Path) -> None:
         manager.webhooks.disable(b)
         manager.webhooks.remove(gone)
         before = {hook.id: hook for hook in manager.webhooks.list()}
-        spec = memory_engine(manager).state.webhooks.find(a).hook.spec
+        spec = memory_engine(manager).webhooks.registry.find(a).hook.spec
     with QueueManager(path, clock=clock, background=False) as manager:
         assert {hook.id: hook for hook in manager.webhooks.list()} == before
-        assert memory_engine(manager).state.webhooks.find(a).hook.spec == spec
+        assert memory_engine(manager).webhooks.registry.find(a).hook.spec == spec
         assert set(memory_engine(manager).state.events.publishers) == {"failed"}
 
 

@@ -18,8 +18,11 @@ _REMEMBERED = 100_000
 
 class Outboxes:
     """Tracks the application's databases that have an outbox table, and which outbox rows have been
-    enqueued. The engine's `Relay` sets `name`, `watch`, `take_committed` and `catch_up`. A lock of
+    enqueued. The `Relay` sets `name`, `watch`, `take_committed` and `catch_up`. A lock of
     the `Relay` guards `receipts`."""
+
+    #: Makes the engine load its `Relay`, unless it has one. The caller holds no lock.
+    load_relay: Callable[[], object]
 
     def __init__(self) -> None:
         #: The name by which outbox rows address this engine, in their column `target`.

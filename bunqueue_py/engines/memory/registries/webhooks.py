@@ -7,14 +7,14 @@ from copy import copy
 from operator import attrgetter
 from typing import Any, NamedTuple
 
+from bunqueue_py.engines.memory.registries.reserved import RESERVED_KIND
 from bunqueue_py.engines.memory.shard.queue_state import QueueState
 from bunqueue_py.engines.memory.shard.ready_queue import LIMIT, unqueued_key
 from bunqueue_py.engines.memory.shard.records import JobRecord
-from bunqueue_py.engines.memory.shard.shard import Shard
-from bunqueue_py.engines.runtime.context import Context
+from bunqueue_py.engines.memory.state import State
 from bunqueue_py.model import deliveries
 from bunqueue_py.model.checks import checked_int
-from bunqueue_py.model.deliveries import RESERVED, WEBHOOK_KIND, Hook, Setback, delivery_queue
+from bunqueue_py.model.deliveries import RESERVED, Hook, Setback, delivery_queue
 from bunqueue_py.model.failure import Failure
 from bunqueue_py.model.job_record import ACTIVE, FAILED, PENDING, REMOVED, new_delivery
 from bunqueue_py.model.rows import INLINE_BYTES, QUEUE, JobRow, record_from
@@ -55,14 +55,14 @@ class WebhookRegistry:
     `entries` and `records` are always right, and `rebuild` makes everything else from them.
     """
 
-    def __init__(self, shard: Shard, context: Context, lead_ms: Callable[[], int]) -> None:
-        self._shard = shard
-        self._context = context
-        self._lead_ms = lead_ms
+    def __init__(self, state: State) -> None:
+        self._shard = state.shards.deliveries
+        self._context = state
+        self._lead_ms = state.system_lead_ms
         #: by the name of the webhook's queue, oldest first
         self.entries: dict[str, Entry] = {}
         self._by_url: dict[str, dict[str, Hook]] = {}
-        self.records: dict[str, JobRecord] = {}
+        self.records = state.reserved.records
         #: The enabled webhooks, by a type of event and the queue that they want it from (`None`:
         #: all queues). A key may be looked up without the lock.
         self.routes: dict[tuple[str, str | None], dict[str, Entry]] = {}
@@ -70,9 +70,6 @@ class WebhookRegistry:
         self._turns: dict[str, Entry] = {}
         #: called when the keys of `routes` may have changed
         self.on_routes: Callable[[], None] = lambda: None
-        #: Gets each completed job with the time and its result, if a webhook wants that. Other
-        #: events are found by their job's id, but a completed job may be deleted by then.
-        self.on_completed: Callable[[JobRecord, int, bytes | None], None] | None = None
 
     def __len__(self) -> int:
         return len(self.entries)
@@ -129,7 +126,7 @@ class WebhookRegistry:
             self._place(heir, record)
         self.set_enabled(entry, False)
         if self._shard.dirty is not None:
-            self._shard.dirty.mark_metadata(WEBHOOK_KIND, entry.hook.id, None)
+            self._shard.dirty.mark_metadata(RESERVED_KIND, entry.hook.id, None)
         del self.entries[entry.queue.name]
         url = entry.hook.spec.url
         del self._by_url[url][entry.hook.id]
@@ -307,7 +304,7 @@ class WebhookRegistry:
 
     def _mark_hook(self, hook: Hook) -> None:
         if self._shard.dirty is not None:
-            self._shard.dirty.mark_metadata(WEBHOOK_KIND, hook.id, self.body_of(hook))
+            self._shard.dirty.mark_metadata(RESERVED_KIND, hook.id, self.body_of(hook))
 
     def restore(self, hook_id: str, body: dict[str, Any], now: int) -> None:
         """Adds a webhook from the file. Raises `ValueError` and the like if its row is damaged."""
@@ -325,7 +322,7 @@ class WebhookRegistry:
             setattr(hook, name, min(time_ms, now + _WAITS.get(name, 0)))
         self._enter(hook)
 
-    def restore_delivery(self, row: JobRow) -> bool:
+    def restore_job(self, row: JobRow) -> bool:
         """Takes the row if it is the delivery of a known webhook. `index_all` must follow."""
         entry = self.entries.get(row[QUEUE])
         if entry is not None:

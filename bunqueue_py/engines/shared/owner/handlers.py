@@ -12,7 +12,6 @@ from itertools import islice
 from typing import Any
 
 from bunqueue_py.engines.interface import EventSubscription
-from bunqueue_py.engines.memory.engine import MemoryEngine
 from bunqueue_py.engines.memory.operations import MemoryOperations
 from bunqueue_py.engines.memory.ops import locking, push, workers
 from bunqueue_py.engines.memory.ops.control import queue_changes
@@ -36,6 +35,7 @@ from bunqueue_py.engines.shared.protocol import (
 from bunqueue_py.engines.values import AckItems
 from bunqueue_py.errors import BulkAddError, BunqueueError, StorageError, ValidationError
 from bunqueue_py.job import Job
+from bunqueue_py.local_engine import LocalEngine
 from bunqueue_py.storage.sqlite.storage import SqliteStorage
 from bunqueue_py.types import JobState
 
@@ -56,7 +56,7 @@ class PeerChanges:
     """Journals the changes of a process before the reply, so that they survive the owner's
     death."""
 
-    def __init__(self, engine: MemoryEngine, state: State, current: CurrentChange) -> None:
+    def __init__(self, engine: LocalEngine, state: State, current: CurrentChange) -> None:
         self._engine = engine
         self._state = state
         self._current = current
@@ -188,7 +188,7 @@ class RemoteWorker:
 class PeerWorkers:
     """The workers of a process, which the owner lists beside its own."""
 
-    def __init__(self, engine: MemoryEngine, pid: int, process: int) -> None:
+    def __init__(self, engine: LocalEngine, pid: int, process: int) -> None:
         self._state = engine.state
         self._pid = pid
         self._process = process
@@ -269,7 +269,7 @@ class PeerReaders:
     """What a process reads over time: events, the results that it awaits, and pages of jobs."""
 
     def __init__(
-        self, engine: MemoryEngine, state: State, notices: Notices, takeover: Takeover
+        self, engine: LocalEngine, state: State, notices: Notices, takeover: Takeover
     ) -> None:
         self._engine = engine
         self._state = state

@@ -15,7 +15,6 @@ from bunqueue_py._util.reprs import shown
 from bunqueue_py._util.version import VERSION
 from bunqueue_py.config import RETENTION_DEFAULTS, ManagerConfig
 from bunqueue_py.engines.job_calls import JobCalls
-from bunqueue_py.engines.memory.engine import MemoryEngine
 from bunqueue_py.engines.memory.operations import MemoryOperations
 from bunqueue_py.engines.memory.ops import processes
 from bunqueue_py.engines.operations import (
@@ -55,13 +54,14 @@ from bunqueue_py.errors import (
     StorageError,
     ValidationError,
 )
+from bunqueue_py.local_engine import LocalEngine
 from bunqueue_py.model.encoded import Encoded
 
 _log = get_logger("bunqueue_py.share")
 
 OPERATIONS = Operations.__abstractmethods__ | OutboxOperations.__abstractmethods__ | REPLAY.keys()
 ENGINE_CALLS = "health", "next_due", "backup", "verify", "new_worker_name", "has_processes_besides"
-"""The methods of `MemoryEngine` that only the owner can answer."""
+"""The methods of `LocalEngine` that only the owner can answer."""
 _CLAIM = PeerRuns.claim.__name__
 _ACK_AND_CLAIM = PeerRuns.ack_and_claim.__name__
 _MODES = get_args(Mode)
@@ -92,7 +92,7 @@ class Peer:
 
     def __init__(
         self,
-        engine: MemoryEngine,
+        engine: LocalEngine,
         number: int,
         pid: int,
         process: int,
@@ -163,7 +163,7 @@ class Peer:
         """Everything that the process may request, by name."""
         engine = self._engine
         handlers = {name: getattr(operations, name) for name in OPERATIONS}
-        handlers |= {name: partial(getattr(MemoryEngine, name), engine) for name in ENGINE_CALLS}
+        handlers |= {name: partial(getattr(LocalEngine, name), engine) for name in ENGINE_CALLS}
         for name in Webhooks.__abstractmethods__:
             handlers[name] = getattr(engine.webhooks, name)
         for part in self._changes, self._workers, self._runs, self.readers:

@@ -11,7 +11,6 @@ from weakref import WeakValueDictionary
 
 from bunqueue_py._util.concurrency.locks import LEAF, make_lock
 from bunqueue_py.engines.interface import ClaimSpec
-from bunqueue_py.engines.memory.engine import MemoryEngine
 from bunqueue_py.engines.memory.ops import ack, processes, pull, start, workers
 from bunqueue_py.engines.memory.ops.notify import emit
 from bunqueue_py.engines.memory.ops.persistence.marks import mark
@@ -39,6 +38,7 @@ from bunqueue_py.engines.shared.protocol import (
 from bunqueue_py.engines.values import APPLIED, AckItems, FailResult
 from bunqueue_py.errors import BunqueueError, ManagerClosedError, StorageError
 from bunqueue_py.job import Job
+from bunqueue_py.local_engine import LocalEngine
 from bunqueue_py.model.cancel import LOCK_LOST, Holder, reason_for_handler
 from bunqueue_py.model.job_record import COMPLETED
 from bunqueue_py.types import Outcome
@@ -53,7 +53,7 @@ class PeerRuns:
 
     def __init__(
         self,
-        engine: MemoryEngine,
+        engine: LocalEngine,
         state: State,
         *,
         notices: Notices,

@@ -14,7 +14,6 @@ from bunqueue_py._util.loggers import get_logger
 from bunqueue_py._util.reprs import shown
 from bunqueue_py._util.version import VERSION
 from bunqueue_py.clock import elapsed
-from bunqueue_py.engines.memory.engine import MemoryEngine
 from bunqueue_py.engines.shared.ipc.channel import Connection, listen
 from bunqueue_py.engines.shared.ipc.transport import Disconnected, Listener
 from bunqueue_py.engines.shared.owner.peer import Peer
@@ -22,6 +21,7 @@ from bunqueue_py.engines.shared.owner.request_checks import check_for
 from bunqueue_py.engines.shared.owner.takeover import Takeover
 from bunqueue_py.engines.shared.protocol import PROTOCOL, Greeting, GreetingReply, this_process
 from bunqueue_py.errors import StorageError
+from bunqueue_py.local_engine import LocalEngine
 from bunqueue_py.storage.sqlite import presence
 from bunqueue_py.storage.sqlite.database import VERSION as SCHEMA
 from bunqueue_py.storage.sqlite.storage import SqliteStorage
@@ -53,7 +53,7 @@ class Server:
     `Greeting.process` of the keeper's parent."""
 
     def __init__(
-        self, engine: MemoryEngine, database: str, takeover: Takeover, parent: str | None = None
+        self, engine: LocalEngine, database: str, takeover: Takeover, parent: str | None = None
     ) -> None:
         self.engine = engine
         self._parent = parent

@@ -30,6 +30,7 @@ MAX_ALIASES = 10_000
 def register_outbox(state: State, database: str) -> str:
     check_open(state)
     outboxes = state.outboxes
+    outboxes.load_relay()
     if database == outboxes.name:
         raise ValidationError(
             "this connection is to the queue's own file: keep the application's tables in another"
@@ -56,6 +57,7 @@ def leave_deletion_to_adds(state: State, database: str) -> None:
 
 def watch_outbox(state: State, database: str, row_id: str) -> list[str]:
     check_open(state)
+    state.outboxes.load_relay()
     state.outboxes.watch(database, row_id)
     taken = state.outboxes.deleted_by_adds.get(database, [])
     if taken:
