@@ -13,9 +13,6 @@ from typing import Any
 
 import pytest
 
-import bunqueue_py.engines.memory.engine as engine_module
-import bunqueue_py.engines.memory.ops.persistence.persist as persist_module
-import bunqueue_py.storage.sqlite.storage as storage_module
 from bunqueue_py import (
     ManagerConfig,
     Queue,
@@ -24,7 +21,10 @@ from bunqueue_py import (
     StorageError,
     StorageLockedError,
 )
+from bunqueue_py.engines.memory import engine as engine_module
+from bunqueue_py.engines.memory.ops.persistence import persist as persist_module
 from bunqueue_py.local_engine import LocalEngine
+from bunqueue_py.storage.sqlite import storage as storage_module
 from bunqueue_py.storage.sqlite.writer import Writer
 from bunqueue_py.testing.pytest_plugin import no_thread_left
 from tests.support.faulty_disk import Disk
