@@ -11,11 +11,11 @@ from collections.abc import Callable, Iterator
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, Literal, cast
 
-from bunqueue_py import _public_types as lazy_types
+import bunqueue_py
 from bunqueue_py._util.callers import DJANGO_TEST_MODULE
 from bunqueue_py._util.concurrency import forks
 from bunqueue_py._util.concurrency.locks import delaying_forks
-from bunqueue_py._util.locations import refuse_mistyped_file
+from bunqueue_py._util.locations import is_postgres_address, refuse_mistyped_file
 from bunqueue_py._util.loggers import enable_loggers
 from bunqueue_py._util.process_role import in_child_of_worker
 from bunqueue_py._util.reprs import shown
@@ -93,8 +93,8 @@ class QueueManager(Manager):
     def __init__(
         self,
         storage: MemoryStorage
-        | lazy_types.SqliteStorage
-        | lazy_types.PostgresStorage
+        | bunqueue_py.SqliteStorage
+        | bunqueue_py.PostgresStorage
         | PathInput
         | None = None,
         *,
@@ -143,7 +143,7 @@ class QueueManager(Manager):
 
     def _choose_engine(
         self,
-        storage: lazy_types.SqliteStorage | lazy_types.PostgresStorage | None,
+        storage: bunqueue_py.SqliteStorage | bunqueue_py.PostgresStorage | None,
         clock: Clock,
         background: bool,
         share: bool | Literal["join"],
@@ -224,7 +224,7 @@ class QueueManager(Manager):
         config: ManagerConfig,
         clock: Clock,
         ids: Ids,
-        storage: lazy_types.SqliteStorage | None,
+        storage: bunqueue_py.SqliteStorage | None,
         *,
         threaded: bool,
     ) -> LocalEngine:
@@ -235,7 +235,7 @@ class QueueManager(Manager):
         config: ManagerConfig,
         clock: Clock,
         ids: Ids,
-        storage: lazy_types.PostgresStorage,
+        storage: bunqueue_py.PostgresStorage,
         *,
         threaded: bool,
     ) -> PostgresEngine:
@@ -316,12 +316,12 @@ class QueueManager(Manager):
     # -- add-ons, each imported at its first use -----------------------------------------------
 
     @cached_property
-    def metrics(self) -> lazy_types.Metrics:
+    def metrics(self) -> bunqueue_py.Metrics:
         """The metrics for Prometheus."""
-        return lazy_types.Metrics(lambda: self._engine, self._task_runs)
+        return bunqueue_py.Metrics(lambda: self._engine, self._task_runs)
 
     @property
-    def webhooks(self) -> lazy_types.Webhooks:
+    def webhooks(self) -> bunqueue_py.Webhooks:
         """Webhooks: HTTP requests that report events to other programs."""
         return cast("LocalEngine", self._engine).webhooks
 
@@ -396,7 +396,7 @@ class QueueManager(Manager):
     @classmethod
     def open_readonly(
         cls, path: PathInput, serializer: Serializer | None = None, *, clock: Clock | None = None
-    ) -> lazy_types.ReadonlyManager:
+    ) -> bunqueue_py.ReadonlyManager:
         """Opens the file at `path` for reading only. Another process may have it open in a manager
         at the same time. Calls that would change something raise `StorageError`; see
         `ReadonlyManager`.
@@ -416,6 +416,11 @@ class QueueManager(Manager):
         ...             view.counts("sums").waiting
         1
         """
+        if is_postgres(path) or is_postgres_address(path):
+            raise ValidationError(
+                "open_readonly() takes a file, not an address (postgresql://...): "
+                "use QueueManager(PostgresStorage(address, duties=False))"
+            )
         with forks.barrier:
             from bunqueue_py.client.readonly import open_readonly
 

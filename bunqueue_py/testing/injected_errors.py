@@ -5,10 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any, Protocol, runtime_checkable
 
+from bunqueue_py._util.copies import is_instance_without_import
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.job import Job
 from bunqueue_py.model.checks import checked_name, name_of_queue
-from bunqueue_py.tasks.task import Task
 
 
 @runtime_checkable
@@ -21,11 +21,12 @@ class DjangoTask(Protocol):
 
 def queue_and_name(target: Any, name: str | None) -> tuple[str, str | None]:
     """Returns the queue's name and the job name for a task, or for a queue and optional `name`."""
-    if not isinstance(target, (Task, DjangoTask)):
+    is_task = is_instance_without_import(target, "bunqueue_py.tasks.task", "Task")
+    if not (is_task or isinstance(target, DjangoTask)):
         return name_of_queue(target), None if name is None else checked_name(name, "name")
     if name is not None:
         raise ValidationError("a task has its own name: pass name= only with a queue")
-    if isinstance(target, Task):
+    if is_task:
         return target.queue, target.name
     return target.queue_name, target.module_path
 

@@ -12,11 +12,10 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import parse_qs, unquote, urlsplit
 
+import bunqueue_py
 from bunqueue_py.client.lifecycle.at_exit import open_managers
 from bunqueue_py.errors import ValidationError
-from bunqueue_py.storage.choice import checked_storage, storage_key
-from bunqueue_py.storage.django_databases import DjangoDatabase
-from bunqueue_py.storage.postgres import AliasStorage, PostgresStorage
+from bunqueue_py.storage.choice import checked_storage, is_postgres, storage_key
 
 _CLOCK_LAG_MS = 20
 """A file system's clock lags behind the wall clock by up to one tick of the kernel."""
@@ -44,7 +43,7 @@ class RealStorages:
         key = storage_key(checked)
         if key in _storages_of_harnesses():
             return True
-        if isinstance(checked, PostgresStorage):
+        if is_postgres(checked):
             return _is_djangos_test_database(checked)
         return self._is_temporary(Path(str(key)))
 
@@ -105,7 +104,9 @@ def _storages_of_harnesses() -> list[Hashable]:
     return [storage_key(each._source) for each in open_managers() if each._is_of_harness]
 
 
-def _is_djangos_test_database(storage: PostgresStorage) -> bool:
+def _is_djangos_test_database(storage: bunqueue_py.PostgresStorage) -> bool:
+    from bunqueue_py.storage.postgres import AliasStorage
+
     if isinstance(storage, AliasStorage):
         return _is_test_database(storage._alias)
     settings = getattr(sys.modules.get("django.conf"), "settings", None)
@@ -120,6 +121,8 @@ def _is_djangos_test_database(storage: PostgresStorage) -> bool:
 
 
 def _is_test_database(alias: str) -> bool:
+    from bunqueue_py.storage.django_databases import DjangoDatabase
+
     try:
         return DjangoDatabase(alias).is_for_tests
     except ValidationError:  # The settings for tests may use SQLite.

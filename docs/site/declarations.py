@@ -34,7 +34,7 @@ def attribute_text(attribute: Documented) -> str:
 
 
 def type_text(annotation: str | griffe.Expr) -> str:
-    return str(annotation).replace("lazy_types.", "")
+    return str(annotation).replace("lazy_types.", "").replace("bunqueue_py.", "")
 
 
 def parameters(function: Documented) -> str:

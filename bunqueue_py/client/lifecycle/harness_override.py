@@ -8,7 +8,7 @@ from collections.abc import Callable, Collection, Hashable
 from importlib import import_module
 from typing import Any, Literal, NamedTuple, Protocol
 
-from bunqueue_py import _public_types as lazy_types
+import bunqueue_py
 from bunqueue_py._util.callers import DJANGO_TEST_MODULE, in_django_test
 from bunqueue_py.clock import SystemClock
 from bunqueue_py.config import ManagerConfig
@@ -39,14 +39,14 @@ class Suite(Protocol):
     def storages(self) -> object: ...
     def takes_over(
         self,
-        manager: lazy_types.QueueManager,
+        manager: bunqueue_py.QueueManager,
         storage: object,
         config: ManagerConfig,
         share: bool | Literal["join"],
     ) -> bool: ...
-    def stand_in_for(self, application: Application) -> lazy_types.QueueManager | None: ...
-    def actual_manager(self, stand_in: Any) -> lazy_types.QueueManager: ...
-    def manager_in_use(self, stand_in: Any) -> lazy_types.QueueManager | None: ...
+    def stand_in_for(self, application: Application) -> bunqueue_py.QueueManager | None: ...
+    def actual_manager(self, stand_in: Any) -> bunqueue_py.QueueManager: ...
+    def manager_in_use(self, stand_in: Any) -> bunqueue_py.QueueManager | None: ...
 
 
 running_suites: list[Suite] = []
