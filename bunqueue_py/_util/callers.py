@@ -6,16 +6,6 @@ from traceback import walk_stack
 DJANGO_TEST_MODULE = "django.test.utils"
 
 
-def level_of_application() -> int:
-    """Returns the `stacklevel` of the nearest frame outside this package."""
-    level = 1
-    frame = sys._getframe(1)
-    while frame.f_back and frame.f_globals.get("__name__", "").startswith("bunqueue_py."):
-        level += 1
-        frame = frame.f_back
-    return level
-
-
 def is_importing() -> bool:
     """Returns whether the calling thread is importing a module."""
     files = (frame.f_code.co_filename for frame, _ in walk_stack(sys._getframe()))

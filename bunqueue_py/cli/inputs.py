@@ -5,9 +5,8 @@ from __future__ import annotations
 import json
 import re
 import sys
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
-from difflib import get_close_matches
 from typing import Any, NoReturn
 
 from bunqueue_py.client.base_manager import BaseManager
@@ -19,13 +18,6 @@ from bunqueue_py.model.selection import Load, Order, Scope, Window
 from bunqueue_py.model.state_words import ALL_STATES
 
 MAX_INPUT = 64 * 1024 * 1024
-
-
-def similar_name(name: str, existing: Iterable[str]) -> str | None:
-    """The existing name of which `name` may be a misspelling."""
-    by_lower_case = {other.lower(): other for other in existing}
-    matches = get_close_matches(name.lower(), by_lower_case, n=1, cutoff=0.75)
-    return by_lower_case[matches[0]] if matches else None
 
 
 def some_of(names: Sequence[str]) -> str:
