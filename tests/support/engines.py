@@ -9,7 +9,7 @@ import os
 import threading
 
 from bunqueue_py import ManagerConfig, PostgresStorage, QueueManager, SqliteStorage
-from bunqueue_py.client import manager as manager_module
+from bunqueue_py import manager as manager_module
 from bunqueue_py.engines.shared.connected.waits import _Watch
 from bunqueue_py.engines.shared.engine import SharedEngine
 from bunqueue_py.engines.shared.links import SocketLink
