@@ -7,7 +7,7 @@ if TYPE_CHECKING:
     from bunqueue_py.client.base_manager import BaseManager as BaseManager
     from bunqueue_py.client.manager import QueueManager as QueueManager
     from bunqueue_py.client.queue import Queue as Queue
-    from bunqueue_py.storage.base import MemoryStorage as MemoryStorage
+    from bunqueue_py.storage.base import Storage as Storage
     from bunqueue_py.storage.postgres import PostgresStorage as PostgresStorage
     from bunqueue_py.storage.sqlite.storage import SqliteStorage as SqliteStorage
 else:

@@ -46,7 +46,8 @@ class RealStorages:
             return True
         if isinstance(checked, PostgresStorage):
             return _is_djangos_test_database(checked)
-        return self._is_temporary(Path(str(key)))
+        # Only the author of another storage knows where it keeps its jobs.
+        return isinstance(key, str) and self._is_temporary(Path(key))
 
     def note_older(self, storage: object) -> None:
         """Notes a storage that was open before the suite began, so its folder is not a test's."""

@@ -24,7 +24,7 @@ from bunqueue_py import (
     StorageError,
     StorageLockedError,
 )
-from bunqueue_py.storage.sqlite.writer import Writer
+from bunqueue_py.storage.writer import Writer
 from bunqueue_py.testing.pytest_plugin import no_thread_left
 from tests.support.faulty_disk import Disk
 from tests.support.internals import memory_engine
@@ -95,8 +95,7 @@ def test_an_interrupted_close_can_be_repeated_and_loses_nothing(
 ) -> None:
     with no_thread_left(TIMEOUT):
         manager = QueueManager(path)
-        storage: Any = memory_engine(manager).state.storage
-        writer = storage._writer
+        writer = memory_engine(manager).state.writer
         go, held = threading.Event(), threading.Event()
 
         def hold() -> None:

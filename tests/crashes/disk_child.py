@@ -15,7 +15,8 @@ from contextlib import suppress
 from itertools import count
 
 from bunqueue_py import ManagerConfig, QueueManager, StorageError, WaitTimeoutError, Worker
-from bunqueue_py.storage.sqlite import commit_coordinator, journal
+from bunqueue_py.storage import commit_coordinator
+from bunqueue_py.storage.sqlite import journal
 
 path, seed, shares = sys.argv[1], int(sys.argv[2]), sys.argv[3] == "share"
 

@@ -400,7 +400,7 @@ class ScheduleMachine(RuleBasedStateMachine):
             self.manager.flush()
             for shard in memory_engine(self.manager).state.shards.shards:
                 shard.status = CLOSED
-            self.storage._abandon()
+            self.storage._session.writer.abandon()
             self.manager.close()
             self.come_back(ms, LATE)
 

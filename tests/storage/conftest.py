@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from bunqueue_py.storage.sqlite.writer import Writer
+from bunqueue_py.storage.writer import Writer
 
 
 @pytest.fixture

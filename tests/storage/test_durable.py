@@ -54,8 +54,7 @@ def manager(disk: Disk, path: Path) -> Iterator[QueueManager]:
 
 
 def commits(manager: QueueManager) -> int:
-    assert memory_engine(manager).state.storage is not None
-    return memory_engine(manager).state.storage.health().commits
+    return memory_engine(manager).state.writer.health().commits
 
 
 # -- pushes --------------------------------------------------------------------------------------
@@ -261,9 +260,8 @@ def test_durable_pushes_work_again_when_the_disk_does(
     manager.flush()
     job = manager.push("q", durable=True)
     assert {between.id, job.id} <= on_disk(path).keys()
-    assert memory_engine(manager).state.storage is not None
     manager.push("q")
-    assert not memory_engine(manager).state.storage.troubled
+    assert not memory_engine(manager).state.writer.troubled
 
 
 def test_an_ack_whose_commit_fails_is_accepted_and_raises(
@@ -366,7 +364,7 @@ def test_bulk_calls_wait_while_the_writer_is_far_behind(disk: Disk, path: Path) 
             before = threading.Thread(target=manager.push, args=("x",))
             before.start()
             assert disk.reached.wait(60), name
-            while storage.health().lag_ms < 5:
+            while storage._session.writer.health().lag_ms < 5:
                 before.join(0.001)
             thread = threading.Thread(target=call)
             thread.start()
@@ -401,7 +399,7 @@ def test_a_slow_disk_does_not_block_an_event_loop(disk: Disk, path: Path) -> Non
         asyncio.run(push_all())
         # An ordinary thread must be blocked. The writer checks its backlog only once per
         # millisecond, so reset that timer to make this push check it.
-        storage._writer._throttle_at = 0.0
+        storage._session.writer._throttle_at = 0.0
         blocked = threading.Thread(target=manager.push, args=("q",))
         blocked.start()
         blocked.join(0.05)

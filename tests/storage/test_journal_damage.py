@@ -26,7 +26,7 @@ def killed_after(path, *calls):
     has written there."""
     spans = []
     with never_committing(path) as manager:
-        log = manager.backend.current().state.storage.writer.journal
+        log = manager.backend.current().state.writer.session.journal
         for call in calls:
             start = log._offset
             call(manager)

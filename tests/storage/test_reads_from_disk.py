@@ -28,7 +28,7 @@ from bunqueue_py import (
     StorageError,
 )
 from bunqueue_py.engines.memory.shard.dirty import Dirty
-from bunqueue_py.storage.sqlite.reader import OwnerReader
+from bunqueue_py.storage.reader import Reader
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import break_off, check
 from tests.support.faulty_disk import Disk
@@ -146,8 +146,8 @@ def test_a_failing_read_of_the_file_raises(path: str, monkeypatch: pytest.Monkey
 
         monkeypatch.setattr(
             type(memory_engine(manager).state.storage),
-            "read_result",
-            lambda self, job_id: broken(job_id),
+            "read",
+            lambda self, kind, keys: broken(*keys),
         )
         with pytest.raises(StorageError, match="the disk is gone"):
             manager.get_result(job.id)
@@ -455,7 +455,7 @@ def test_an_evicted_result_can_be_read_while_its_commit_fails(path, disk, result
 def test_a_damaged_result_does_not_refuse_a_new_dependent(path) -> None:
     with opened(path, keep_results=0) as manager:
         job = finish(manager, result=LONG)
-        with patch.object(OwnerReader, "read_result", side_effect=StorageCorruptError("damaged")):
+        with patch.object(Reader, "read_result", side_effect=StorageCorruptError("damaged")):
             dependent = manager.push("q", depends_on=[job.id])
             assert manager.pull("q").id == dependent.id
             with pytest.raises(StorageCorruptError):

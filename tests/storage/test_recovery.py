@@ -437,8 +437,9 @@ class Twice(SqliteStorage):
 
     def open(self, *arguments: Any) -> Any:
         found = super().open(*arguments)
-        rows = list(found.jobs)
-        return found._replace(jobs=[*rows, rows[0]])
+        rows = list(found.recovered.jobs)
+        found.recovered = found.recovered._replace(jobs=[*rows, rows[0]])
+        return found
 
 
 def test_an_id_that_a_damaged_storage_returns_twice_is_one_job(bench: Bench) -> None:
@@ -699,12 +700,11 @@ def test_changes_are_kept_in_memory_while_the_file_is_full(bench: Bench) -> None
         manager.push("big", "y" * 20_000)
     with pytest.raises(StorageFullError, match="free some space"):
         manager.flush()
-    assert memory_engine(manager).state.storage is not None
-    assert memory_engine(manager).state.storage.health().error is not None
+    assert memory_engine(manager).state.writer.health().error is not None
     assert manager.push("q", 20).id
     make_room()
     manager.flush()
-    assert memory_engine(manager).state.storage.health().error is None
+    assert memory_engine(manager).state.writer.health().error is None
     manager = bench.reopen(manager)
     assert [pulled(manager).data for _ in range(21)] == list(range(21))
 
@@ -818,7 +818,7 @@ def opened(path: Path, clock: VirtualClock) -> QueueManager:
 def killed(manager: QueueManager) -> None:
     manager.flush()
     storage = memory_engine(manager).state.storage
-    storage._abandon()  # type: ignore[union-attr]
+    storage._session.writer.abandon()
 
 
 def said_of(manager: QueueManager) -> dict[str, object]:

@@ -23,7 +23,8 @@ from bunqueue_py import (
     Worker,
 )
 from bunqueue_py.model.job_record import ACTIVE
-from bunqueue_py.storage.sqlite import journal, writer
+from bunqueue_py.storage import writer
+from bunqueue_py.storage.sqlite import journal
 from tests.support.faulty_disk import on_disk
 from tests.support.journal import journal_of, never_committing, rows_after_kill
 from tests.support.waiting import TIMEOUT, until
@@ -208,7 +209,7 @@ def test_the_writer_logs_nothing_under_its_lock(path, monkeypatch, suffix):
     monkeypatch.setattr(writer, "_GUARD_EVERY", 0)
     storage, was_locked = SqliteStorage(path, flush_interval=3600), []
     handler = logging.Handler(logging.WARNING)
-    handler.emit = lambda record: was_locked.append(storage.writer._write_lock.locked())
+    handler.emit = lambda record: was_locked.append(storage._session.writer._write_lock.locked())
     with QueueManager(storage) as manager:
         monkeypatch.setattr(logging.getLogger("bunqueue_py.storage"), "handlers", [handler])
         os.unlink(f"{path}{suffix}")

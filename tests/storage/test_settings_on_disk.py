@@ -67,7 +67,7 @@ def test_changing_a_setting_waits_for_a_writer_that_is_far_behind(
     assert storage is not None
     change(queue)
     # This manager has no writer thread, so the call itself has written the change.
-    assert storage.health().rows_waiting == 0
+    assert storage._session.writer.health().rows_waiting == 0
     check_storage(manager, storage._path)  # type: ignore[attr-defined]
 
 

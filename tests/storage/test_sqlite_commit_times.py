@@ -3,8 +3,8 @@
 import pytest
 
 from bunqueue_py import StorageError
-from bunqueue_py.storage.sqlite import commit_coordinator as coordinator_module
-from bunqueue_py.storage.sqlite.commit_coordinator import GROUP_WAIT, TIDY, WRITE, CommitCoordinator
+from bunqueue_py.storage import commit_coordinator as coordinator_module
+from bunqueue_py.storage.commit_coordinator import GROUP_WAIT, TIDY, WRITE, CommitCoordinator
 from tests.support.sqlite_files import HurriedClock
 
 

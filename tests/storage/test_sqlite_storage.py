@@ -18,9 +18,11 @@ from bunqueue_py import (
     PickleSerializer,
     QueueManager,
     SqliteStorage,
+    StorageChanges,
     StorageCorruptError,
     StorageError,
     StorageLockedError,
+    StorageScan,
     ValidationError,
 )
 from tests.support.faulty_disk import Disk
@@ -50,7 +52,7 @@ def storage(path: Path) -> SqliteStorage:
 @pytest.fixture
 def watchful(monkeypatch: pytest.MonkeyPatch) -> None:
     """The writer looks before each commit whether the file is still its own, not once a second."""
-    monkeypatch.setattr("bunqueue_py.storage.sqlite.writer._GUARD_EVERY", 0)
+    monkeypatch.setattr("bunqueue_py.storage.writer._GUARD_EVERY", 0)
 
 
 # -- arguments -------------------------------------------------------------------------------------
@@ -120,19 +122,10 @@ def test_a_storage_cannot_be_copied_or_pickled(
 
 
 NEEDS_A_MANAGER: list[Callable[[SqliteStorage], object]] = [
-    lambda s: s.start(lambda _: None, lambda: 0, threaded=False),
-    lambda s: s.next_commit,
-    lambda s: s.troubled,
-    lambda s: s.marked(),
-    lambda s: s.wait_for_writer(),
-    lambda s: s.wait_committed(1),
-    lambda s: s.on_committed(1, lambda: None),
-    lambda s: s.flush(),
-    lambda s: s.step(),
-    lambda s: s.unwritten(),
-    lambda s: s.health(),
-    lambda s: s.read_job("a"),
-    lambda s: s.read_result("a"),
+    lambda s: s.commit(StorageChanges(1, ())),
+    lambda s: s.read("job", ["a"]),
+    lambda s: s.read("result", ["a"]),
+    lambda s: s.scan(StorageScan("job", "emails")),
 ]
 
 

@@ -14,20 +14,23 @@ from typing import Any
 
 import pytest
 
-from bunqueue_py import StorageError, StorageFullError, WaitTimeoutError
+from bunqueue_py import StorageChanges, StorageError, StorageFullError, WaitTimeoutError
 from bunqueue_py._util.concurrency.locks import SHARD, LockOrderError, make_lock
 from bunqueue_py._util.concurrency.threads import spawn
 from bunqueue_py.engines.memory.shard.dirty import Dirty
 from bunqueue_py.model.job_record import COMPLETED, JobRecord
 from bunqueue_py.model.options import Options
 from bunqueue_py.model.rows import INLINE_BYTES, Marks
-from bunqueue_py.storage.sqlite import commit_coordinator, commits
-from bunqueue_py.storage.sqlite.commit_coordinator import WRITE
+from bunqueue_py.storage import commit_coordinator
+from bunqueue_py.storage.commit_coordinator import WRITE
+from bunqueue_py.storage.session import Session
+from bunqueue_py.storage.sqlite import commits
 from bunqueue_py.storage.sqlite.commits import Committer
-from bunqueue_py.storage.sqlite.connection import connect_writable
+from bunqueue_py.storage.sqlite.connection import connect_writable, explained
 from bunqueue_py.storage.sqlite.database import open_database
 from bunqueue_py.storage.sqlite.rows import MAX_ROWS
-from bunqueue_py.storage.sqlite.writer import Writer
+from bunqueue_py.storage.sqlite.storage import StorageSession
+from bunqueue_py.storage.writer import Writer
 from tests.support.sqlite_files import HurriedClock
 
 BIG = b"x" * (INLINE_BYTES + 1)
@@ -80,6 +83,37 @@ class Queue:
 OPTIONS = Options()
 
 
+class CommitterAlone(Session):
+    """A storage and its session that write to a file as SQLite's do, without owning the file."""
+
+    own_errors = StorageSession.own_errors
+    survives_interrupts = StorageSession.survives_interrupts
+
+    def __init__(
+        self,
+        path: str,
+        committer: Committer,
+        guard: Callable[[], None] | None,
+        settings: dict[str, int],
+    ) -> None:
+        super().__init__(path, committer)
+        self.guard = guard and (lambda commits_fail: guard())
+        vars(self).update(settings)
+
+    def open(self, *arguments: object) -> Session:
+        return self
+
+    def record(self, changes: StorageChanges) -> bool:
+        return False
+
+    def commit(self, changes: StorageChanges) -> None:
+        self.upkeep.commit(*changes._parts)  # type: ignore[attr-defined]
+
+    def explained(self, error: Exception) -> StorageError:
+        is_of_file = isinstance(error, (sqlite3.Error, OSError))
+        return explained(error, self.name) if is_of_file else super().explained(error)
+
+
 class Bench:
     """A writer, and one shard whose changes it writes."""
 
@@ -98,15 +132,10 @@ class Bench:
         self.changes: list[StorageError | None] = []
         opened = open_database(self.path).connection
         self.clock = HurriedClock()
-        self.writer = Writer(
-            Committer(self._faulty(opened), self._connect),  # type: ignore[arg-type]
-            self.path,
-            0,
-            self.clock,
-            guard=guard,
-            now=lambda: self.clock.now,
-            **settings,
-        )
+        committer = Committer(self._faulty(opened), self._connect)  # type: ignore[arg-type]
+        storage = CommitterAlone(self.path, committer, guard, settings)
+        self.writer = Writer(storage, self.clock, now=lambda: self.clock.now)  # type: ignore[arg-type]
+        self.writer.open("json")
         self.lock = make_lock("shard 0", SHARD)
         self.dirty = Dirty(self.writer.marked)
         self.writer.start(
@@ -115,7 +144,7 @@ class Bench:
             threaded=threaded,
             changed=self.changes.append,
         )
-        self.writer._committer.checkpoints_rarely = False  # The tests play the thread's part.
+        self.writer._upkeep.checkpoints_rarely = False  # The tests play the thread's part.
 
     def _faulty(self, connection: sqlite3.Connection) -> FaultyConnection:
         connection.execute("PRAGMA synchronous = OFF").fetchall()
@@ -479,7 +508,7 @@ def test_a_file_taken_by_another_owner_is_not_written_to(make: Callable[..., Ben
 def test_the_first_check_of_the_ownership_needs_no_commit(
     make: Callable[..., Bench], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("bunqueue_py.storage.sqlite.writer.spawn", lambda *_, **__: None)
+    monkeypatch.setattr("bunqueue_py.storage.writer.spawn", lambda *_, **__: None)
     asked: list[None] = []
     make(threaded=True, guard=lambda: asked.append(None))
     assert len(asked) == 1
@@ -870,7 +899,7 @@ def test_waiting_changes_continue_at_close(threaded: Bench) -> None:
 
 @pytest.fixture
 def ten_rows_are_many(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("bunqueue_py.storage.sqlite.writer.MAX_UNWRITTEN", 10)
+    monkeypatch.setattr("bunqueue_py.storage.writer.MAX_UNWRITTEN", 10)
 
 
 @pytest.mark.usefixtures("ten_rows_are_many")
@@ -951,7 +980,7 @@ def write_much(bench: Bench, rounds: int, content: bytes = b"x") -> None:
     for number in range(rounds):
         bench.add(*(f"{number}-{i}" for i in range(50)), data=1000 * content)
         assert bench.writer.step()
-        bench.writer._maintain(bench.writer._committer.after_commit)
+        bench.writer._maintain(bench.writer._upkeep.after_commit)
 
 
 @pytest.mark.usefixtures("small_bounds")
@@ -988,7 +1017,7 @@ def test_a_log_that_grows_because_of_a_long_read_is_reported(
         reader.close()
         write_much(bench, 10, b"y")
         assert wal_bytes(bench) <= commits.LOG_BOUND_BYTES
-        bench.writer._committer.tidy()
+        bench.writer._upkeep.tidy()
         assert wal_bytes(bench) == 0
 
 
@@ -1067,7 +1096,7 @@ def test_overlapping_readers_do_not_prevent_a_checkpoint_forever(
 @pytest.mark.usefixtures("small_bounds")
 @pytest.mark.slow
 def test_unused_space_in_the_file_is_freed_when_idle(bench: Bench) -> None:
-    committer = bench.writer._committer
+    committer = bench.writer._upkeep
     write_much(bench, 100)
     committer.tidy()
     before = os.path.getsize(bench.path)
@@ -1122,7 +1151,7 @@ def test_freeing_much_space_can_stop_after_a_few_pages(
     leave_unused_space(bench)
     before = unused_pages(bench)
     monkeypatch.setattr(commits, "_VACUUM_SEARCH", 10 * before)
-    task(bench.writer._committer, iter([True, False]).__next__)
+    task(bench.writer._upkeep, iter([True, False]).__next__)
     assert before - unused_pages(bench) == 20
 
 
@@ -1153,7 +1182,7 @@ def test_shrinking_does_not_commit_an_interrupted_transaction(bench: Bench) -> N
     bench.add("a")
     bench.writer.step()
     bench.connection.executescript("BEGIN; DELETE FROM jobs")
-    bench.writer._committer.shrink()
+    bench.writer._upkeep.shrink()
     assert bench.ids() == ["a"]
 
 
@@ -1165,7 +1194,7 @@ def test_shrinking_pauses_while_a_reader_keeps_the_log_long(bench: Bench) -> Non
     reader.execute("SELECT * FROM jobs").fetchall()
     write_much(bench, 10)
     before = wal_bytes(bench)
-    bench.writer._committer.shrink()
+    bench.writer._upkeep.shrink()
     reader.close()
     assert wal_bytes(bench) == before
 
@@ -1180,5 +1209,5 @@ def test_a_failed_checkpoint_does_not_affect_commits(
     assert threaded.ids() == ["a"]
     assert threaded.writer.health().error is None
     assert "tidy" in caplog.text
-    assert "tidy" in threaded.writer.maintenance_errors()[0]
+    assert "tidy" in threaded.writer.problems()[0]
     threaded.connection.fault = None

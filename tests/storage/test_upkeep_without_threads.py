@@ -9,7 +9,8 @@ from unittest.mock import Mock
 import pytest
 
 from bunqueue_py import Queue, QueueManager
-from bunqueue_py.storage.sqlite import commit_coordinator, commits
+from bunqueue_py.storage import commit_coordinator
+from bunqueue_py.storage.sqlite import commits
 from bunqueue_py.testing import Harness
 from tests.support.faulty_disk import before_statement
 

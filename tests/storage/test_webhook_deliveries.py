@@ -12,7 +12,7 @@ from bunqueue_py.engines.memory.ops.persistence.journaling import journal_shard
 from bunqueue_py.engines.memory.shard.dirty import Dirty
 from bunqueue_py.model.deliveries import RESERVED, StoredEvent
 from bunqueue_py.model.payloads import OnDisk
-from bunqueue_py.storage.sqlite.journal import Journal
+from bunqueue_py.storage.writer import Recorder
 from tests.support.internals import memory_engine
 from tests.support.journal import never_committing, rows_after_kill
 from tests.support.webhook_server import URL, FakeReceiver
@@ -119,7 +119,7 @@ def test_a_damaged_delivery_does_not_stop_the_others(path, open_file, receiver, 
 def test_a_delivery_is_in_the_journal_record_of_its_cause(path, receiver, monkeypatch):
     """Another thread's call may write the journal at any time, so try that before each mark."""
     records = []
-    write, mark = Journal.write, Dirty.mark
+    write, mark = Recorder.write, Dirty.mark
 
     def note_and_write(journal, parts):
         records.append([job_id for marks in parts for job_id in marks.jobs])
@@ -135,7 +135,7 @@ def test_a_delivery_is_in_the_journal_record_of_its_cause(path, receiver, monkey
         state = memory_engine(manager).state
         monkeypatch.setattr(memory_engine(manager).webhooks, "claim", lambda per_webhook: None)
         manager.webhooks.add(URL, ["job.pushed", "job.started", "job.failed"])
-        monkeypatch.setattr(Journal, "write", note_and_write)
+        monkeypatch.setattr(Recorder, "write", note_and_write)
         monkeypatch.setattr(Dirty, "mark", mark_after_another_thread)
         job = manager.push("q", attempts=1)
         manager.fail(manager.pull("q"), "no")

@@ -8,6 +8,8 @@ import itertools
 import os
 import threading
 
+import pytest
+
 from bunqueue_py import ManagerConfig, PostgresStorage, QueueManager, SqliteStorage
 from bunqueue_py.client import manager as manager_module
 from bunqueue_py.engines.shared.connected.waits import _Watch
@@ -18,7 +20,7 @@ from bunqueue_py.engines.shared.owner.takeover import Takeover
 from bunqueue_py.engines.shared.protocol import PROTOCOL, Greeting, this_process
 from bunqueue_py.storage.sqlite.database import VERSION as SCHEMA
 from bunqueue_py.storage.sqlite.presence import new_process_number
-from bunqueue_py.storage.sqlite.writer import Writer
+from bunqueue_py.storage.writer import Writer
 from bunqueue_py.testing import Harness
 from tests.support.checks import check, is_open
 from tests.support.internals import memory_engine, postgres_engine
@@ -58,6 +60,24 @@ def use_files(patch, folder):
     patch.setattr(Writer, "start", start_without_syncing)
     _before_close(patch, compare_with_file)
     return storages
+
+
+def use_own_storages(patch, folder):
+    """Each manager gets a new storage of the page `docs/own_storage.md`. A test is skipped when it
+    asks such a manager for a feature that only SQLite and PostgreSQL have."""
+    from tests.support.own_storage import TableStorage
+
+    checked, numbers = manager_module.checked_storage, itertools.count()
+
+    def checked_storage(given):
+        return TableStorage(folder / f"{next(numbers)}.db") if given is None else checked(given)
+
+    def skip(feature, storage_name):
+        pytest.skip(f"a storage of your own has no {feature}")
+
+    patch.setattr(manager_module, "checked_storage", checked_storage)
+    for module in ("storage.session", "engines.memory.engine"):
+        patch.setattr(f"bunqueue_py.{module}.unsupported", skip)
 
 
 def use_shared_files(patch, folder):

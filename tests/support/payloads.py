@@ -4,7 +4,8 @@ from bunqueue_py.engines.memory.registries import payloads
 from bunqueue_py.engines.memory.shard import dirty, tail
 from bunqueue_py.model import payloads as placeholders
 from bunqueue_py.model import rows
-from bunqueue_py.storage.sqlite import commits, journal_records, reader
+from bunqueue_py.storage import reader
+from bunqueue_py.storage.sqlite import commits, journal_records
 from bunqueue_py.storage.sqlite import rows as sqlite_rows
 from tests.support import storage_check
 

@@ -47,7 +47,7 @@ def joined(threads: list[threading.Thread]) -> None:
 
 def waiting(manager: QueueManager, number: int) -> None:
     """Waits until that number of calls waits for a commit."""
-    coordinator = memory_engine(manager).state.storage._writer._coordinator  # type: ignore[union-attr]
+    coordinator = memory_engine(manager).state.writer._coordinator
     pause = threading.Event()
     for _ in range(6000):
         if len(coordinator._waits) >= number:
@@ -67,7 +67,7 @@ def stall_writer(manager: QueueManager, disk: Disk) -> None:
 def test_concurrent_durable_pushes_share_a_commit(disk: Disk, tmp_path: Path) -> None:
     with QueueManager(SqliteStorage(tmp_path / "jobs.db", max_lag=HOUR)) as manager:
         manager.push("warm", durable=True)
-        before = memory_engine(manager).state.storage.health().commits  # type: ignore[union-attr]
+        before = memory_engine(manager).state.writer.health().commits
         stall_writer(manager, disk)
         threads = together(lambda i: manager.push("q", i, durable=True))
         waiting(manager, THREADS)
@@ -75,7 +75,7 @@ def test_concurrent_durable_pushes_share_a_commit(disk: Disk, tmp_path: Path) ->
         disk.gate.set()
         joined(threads)
         # One commit was already running when the calls arrived, and one more serves all of them.
-        assert memory_engine(manager).state.storage.health().commits <= before + 2  # type: ignore[union-attr]
+        assert memory_engine(manager).state.writer.health().commits <= before + 2
         assert len(on_disk(tmp_path / "jobs.db")) == THREADS + 1
 
 
@@ -99,7 +99,7 @@ def test_continuous_durable_pushes_need_far_fewer_commits_than_pushes(
 
         joined(together(push))
         assert not missing
-        commits = memory_engine(manager).state.storage.health().commits  # type: ignore[union-attr]
+        commits = memory_engine(manager).state.writer.health().commits
         assert commits <= THREADS * each / 3, commits
 
 
@@ -109,13 +109,13 @@ def test_concurrent_durable_acks_share_a_commit(disk: Disk, tmp_path: Path) -> N
         jobs = [manager.push("d", i, durable=True) for i in range(THREADS)]
         held = manager.pull_batch("d", THREADS)
         manager.flush()
-        before = memory_engine(manager).state.storage.health().commits  # type: ignore[union-attr]
+        before = memory_engine(manager).state.writer.health().commits
         stall_writer(manager, disk)
         threads = together(lambda i: manager.ack(held[i], i))
         waiting(manager, THREADS)
         disk.gate.set()
         joined(threads)
-        assert memory_engine(manager).state.storage.health().commits <= before + 2  # type: ignore[union-attr]
+        assert memory_engine(manager).state.writer.health().commits <= before + 2
         states = on_disk(tmp_path / "jobs.db")
         assert {states[job.id] for job in jobs} == {COMPLETED}
 
@@ -200,7 +200,7 @@ def test_any_mix_of_durable_jobs_run_by_workers_is_saved_to_disk(
 def test_a_slow_disk_refuses_no_job(
     disk: Disk, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("bunqueue_py.storage.sqlite.writer.MAX_UNWRITTEN", 20)
+    monkeypatch.setattr("bunqueue_py.storage.writer.MAX_UNWRITTEN", 20)
     storage = SqliteStorage(tmp_path / "jobs.db", max_lag=HOUR)
     with QueueManager(storage) as manager:
 
@@ -315,7 +315,7 @@ def test_a_commit_requeues_the_job_of_an_abandoned_coroutine_without_waiting_for
         coroutine = pull._prepare_to_run_async(state, state.queues["q"], jobs, never_ends)
         coroutine.send(None)
         coroutine.close()
-        memory_engine(manager).state.storage._writer.step()  # type: ignore[union-attr]
+        memory_engine(manager).state.writer.step()
         assert manager.health().ok
         assert manager.counts("q").waiting == 1
 

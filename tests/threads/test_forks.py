@@ -90,7 +90,7 @@ def add():
 
 def open_storage():
     # The writer's first pass would commit the jobs, if it came late.
-    while not tasks.manager.backend.state.storage.writer._guard_at:
+    while not tasks.manager.backend.state.writer._guard_at:
         os.sched_yield()
 
 def add_after_main_thread():

@@ -16,7 +16,7 @@ from bunqueue_py.clock import SystemClock
 from bunqueue_py.engines.runtime.alarms import Alarm
 from bunqueue_py.engines.runtime.loop import MaintenanceLoop, MaintenanceTask, PassResult
 from bunqueue_py.model.mailbox import Mailbox
-from bunqueue_py.storage.sqlite.commit_coordinator import CommitCoordinator
+from bunqueue_py.storage.commit_coordinator import CommitCoordinator
 
 HERE = tuple(
     map(

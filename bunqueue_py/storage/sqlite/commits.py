@@ -12,6 +12,7 @@ from typing import Any
 from bunqueue_py.model.payloads import PendingCopy
 from bunqueue_py.model.rows import DATA, INLINE_BYTES, RESULT, JobRow, Marks, with_data
 from bunqueue_py.model.steps import STEP_KIND
+from bunqueue_py.storage.session import Upkeep
 from bunqueue_py.storage.sqlite.connection import CORRUPT, Connection, code_of, sqlite3
 from bunqueue_py.storage.sqlite.rows import (
     RowEncoder,
@@ -67,18 +68,14 @@ _HARMLESS_TO_CONNECTION = frozenset((5, 6, 9, 13))
 FilledStatement = tuple[str, list[Any]]
 
 
-class Committer:
-    """Holds the connection that writes. `Writer` ensures that one thread at a time uses it.
-
-    `log_bytes`: estimated length of the write-ahead log.
-    """
+class Committer(Upkeep):
+    """Holds the connection that writes. `Writer` ensures that one thread at a time uses it."""
 
     def __init__(self, connection: Connection, connect: Callable[[], Connection]) -> None:
+        super().__init__()
         self._connect = connect
         self._encoder = RowEncoder()
         self._broken = False
-        #: False between `disconnect` and the next successful `reconnect`.
-        self.is_connected = True
         self._syncs = True
         self._truncate_at_bytes = LOG_BOUND_BYTES
         self._warned_at_bytes = 0
@@ -88,16 +85,10 @@ class Committer:
         self._log_per_byte = 2.0
         #: The length of the log at the last checkpoint.
         self._checked_log_bytes = 0
-        self.log_bytes = 0
-        self.checkpoints_rarely = False
-        #: The writer logs these warnings and errors after it has released its lock.
-        self.warnings: list[str] = []
-        self.errors: list[str] = []
         self._use(connection)
 
     def warn(self, text: str) -> None:
-        """Has the writer log a warning after it has released its lock. A log handler may add a job,
-        and committing that job needs the lock."""
+        """Has the writer log a warning after it has released its lock."""
         self.warnings.append(text)
 
     def _use(self, connection: Connection) -> None:

@@ -26,6 +26,7 @@ from bunqueue_py import (
     WaitTimeoutError,
     Worker,
 )
+from bunqueue_py.storage.writer import Writer
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import check
 from tests.support.internals import memory_engine
@@ -124,7 +125,7 @@ def test_a_pull_cancelled_while_its_job_is_written_releases_the_job(
             assert go_on.wait(TIMEOUT)
             waits(self, *arguments)
 
-        monkeypatch.setattr(SqliteStorage, "wait_committed", slow)
+        monkeypatch.setattr(Writer, "wait_committed", slow)
         pull = asyncio.create_task(manager.aio.pull("q", timeout=None))
         while not reached.is_set():
             await asyncio.sleep(0.002)
@@ -155,7 +156,7 @@ def test_a_durable_push_does_not_block_the_loop(
             assert go_on.wait(TIMEOUT)
             waits(self, *arguments)
 
-        monkeypatch.setattr(SqliteStorage, "wait_committed", slow)
+        monkeypatch.setattr(Writer, "wait_committed", slow)
 
         async def main() -> bool:
             push = asyncio.create_task(manager.aio.push("q", durable=True))

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from bunqueue_py.engines.memory.engine import MemoryEngine
-from bunqueue_py.storage.sqlite.writer import Writer
+from bunqueue_py.storage.writer import Writer
 from tests.engines.shared.sharers import Sharers
 
 

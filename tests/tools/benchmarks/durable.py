@@ -53,7 +53,7 @@ def pushed(threads: int, jobs: int, served: list[float]) -> float:
                     manager.push("q", PAYLOAD, durable=True)
 
             others = [threading.Thread(target=push) for _ in range(threads - 1)]
-            before = storage.health().commits
+            before = storage._session.writer.health().commits
             start = perf_counter()
             for thread in others:
                 thread.start()
@@ -61,7 +61,7 @@ def pushed(threads: int, jobs: int, served: list[float]) -> float:
             for thread in others:
                 thread.join()
             elapsed = perf_counter() - start
-            served.append(each * threads / (storage.health().commits - before))
+            served.append(each * threads / (storage._session.writer.health().commits - before))
     return elapsed / (each * threads)
 
 

@@ -150,7 +150,7 @@ def lag_while_pushing() -> dict[str, float]:
             for thread in threads:
                 thread.start()
             while any(thread.is_alive() for thread in threads):
-                ages.append(storage.health().lag_ms)
+                ages.append(storage._session.writer.health().lag_ms)
                 sleep(SAMPLE_S)
             elapsed = perf_counter() - began
             assert manager.counts("q").total == LIVE_JOBS

@@ -50,8 +50,7 @@ def _add_failure_call(
     # The highest priority keeps the `on_failure` call from waiting behind the queue's other jobs.
     call = JobRecord(call_id, queue, name, options, MAX_PRIORITY, failed.data)
     if isinstance(failed.data, OnDisk):
-        assert state.storage is not None
-        call.data = state.storage._reader().copy_later(failed.id, call.id, len(failed.data))
+        call.data = state.reader.copy_later(failed.id, call.id, len(failed.data))
     its_extras = failed.extras
     assert its_extras is not None
     extras = call.ensure_own_extras()

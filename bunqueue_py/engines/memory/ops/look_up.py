@@ -25,7 +25,7 @@ from bunqueue_py.engines.memory.shard.tail import Numbered, Tail, TailView
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.errors import StorageError
 from bunqueue_py.model.rows import QUEUE, SEQ, JobRow
-from bunqueue_py.storage.sqlite.storage import SqliteStorage
+from bunqueue_py.storage.session import Pager
 
 _log = get_logger("bunqueue_py.storage")
 T = TypeVar("T")
@@ -84,11 +84,12 @@ def _find_in_tails(state: State, job_ids: Iterable[str]) -> dict[Tail, list[Numb
     return {tail: sorted(jobs, key=itemgetter(0)) for tail, jobs in found.items()}
 
 
-def _read_file(state: State, query: Callable[[SqliteStorage], T]) -> T:
-    assert state.storage is not None
+def _read_file(state: State, query: Callable[[Pager], T]) -> T:
+    pager = state.reader.pager
+    assert pager is not None
     check_open(state)
     try:
-        return query(state.storage)
+        return query(pager)
     except StorageError:
         check_open(state)  # A manager that was closed meanwhile reports that, and no disk error.
         raise

@@ -29,9 +29,9 @@ PAGE = 256
 Numbered = tuple[int, JobRecord]
 """A job's admission number and its record."""
 Scan = Callable[[int, int, int, bool], Sequence[JobRow]]
-"""Reads a page of one queue's tail; see `SqliteStorage.scan_tail`."""
+"""Reads a page of one queue's tail; see `Pager.scan_tail`."""
 Count = Callable[[range, Sequence[int], int, bool], tuple[int, int]]
-"""Counts rows of one queue's tail; see `SqliteStorage.count_tail`."""
+"""Counts rows of one queue's tail; see `Pager.count_tail`."""
 _seq = itemgetter(0)
 
 

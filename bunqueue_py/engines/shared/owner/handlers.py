@@ -36,7 +36,6 @@ from bunqueue_py.engines.shared.protocol import (
 from bunqueue_py.engines.values import AckItems
 from bunqueue_py.errors import BulkAddError, BunqueueError, StorageError, ValidationError
 from bunqueue_py.job import Job
-from bunqueue_py.storage.sqlite.storage import SqliteStorage
 from bunqueue_py.types import JobState
 
 PAGE = 100
@@ -60,8 +59,6 @@ class PeerChanges:
         self._engine = engine
         self._state = state
         self._current = current
-        storage = state.storage
-        self._writer = storage.writer if isinstance(storage, SqliteStorage) else None
 
     @message
     def ping(self) -> None:
@@ -136,11 +133,10 @@ class PeerChanges:
     def journal(self) -> bool:
         """Journals all changes so far, and returns whether they would survive a kill. Returns True
         if the owner has no file, as in some tests."""
-        return self._writer is None or locking.journal_changes(self._engine.state)
+        return locking.journal_changes(self._engine.state)
 
     def _unsaved_error(self) -> StorageError:
-        assert self._writer is not None
-        return self._writer.unsaved_error(accepted=True)
+        return self._state.writer.unsaved_error(accepted=True)
 
 
 class RemoteWorker:

@@ -79,7 +79,7 @@ def revive(
         discard_completed(queue, record)
         if record.result_size >= 0:
             state.results.drop(record.id)
-    if state.storage is not None:
+    if state.is_stored:
         # A job that was only in the file has a tombstone, whose outcome no longer holds.
         if record.id in state.tombstones.pinned:
             unpin_tombstone(state, queue.shard, record.id)

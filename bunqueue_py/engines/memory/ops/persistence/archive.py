@@ -6,7 +6,6 @@ Functions that read the disk are called without a lock.
 
 from __future__ import annotations
 
-import json
 from contextlib import suppress
 from enum import Enum, auto
 
@@ -47,19 +46,17 @@ class NoRow(Enum):
 def read_archived_job(state: State, job_id: str) -> JobRow | None:
     """Reads the row, including the data, of a completed job that is only in the database file.
     Returns `None` if there is no such job, or if the job is in memory."""
-    storage = state.storage
-    if storage is None or not file_keeps_completed(state):
+    if not file_keeps_completed(state):
         return None
     newest = newest_mark(state, job_id)
     if newest is NoRow.DELETED:
         return None
-    row = storage.read_job(job_id)
+    row = state.reader.read_job(job_id)
     if row is None:
         return None
     if row[DATA] is None:
-        # The storage has returned a row that still waits to be written. Such a row lacks the job's
-        # data if the data is only in the file.
-        row = with_data(row, storage._reader().read_payload(job_id))
+        # The data has a row of its own, or the job's row still waits to be written.
+        row = with_data(row, state.reader.read_payload(job_id))
         if row[DATA] is None:
             return None
     if newest is not NoRow.UNMARKED:
@@ -84,8 +81,7 @@ def find_result(state: State, job_id: str) -> bytes | None:
 def read_kept_result(state: State, job_id: str) -> bytes | None:
     """Reads the encoded result of a job from the changes that wait to be written, or else from the
     disk. Returns `None` if no result is kept."""
-    storage = state.storage
-    if storage is None:
+    if not state.is_stored:
         return None
     # A result moves from the shard's unwritten changes to the writer, and then to the disk. Look in
     # the same order, so that a result that moves meanwhile is not missed.
@@ -100,7 +96,7 @@ def read_kept_result(state: State, job_id: str) -> bytes | None:
             return None
         if row[RESULT] is not None:
             return row[RESULT]
-    return storage.read_result(job_id)
+    return state.reader.read_result(job_id)
 
 
 def archived_snapshot(state: State, row: JobRow) -> Job:
@@ -128,11 +124,10 @@ def fetch_archived_job(
 
 def archived_steps(state: State, job_id: str) -> JobSteps | None:
     """The steps of a job that is only in the file. Skips damaged ones, which `verify` reports."""
-    assert state.storage is not None
     numbered = []
-    for key, text in state.storage.read_metadata(STEP_KIND, job_id):
+    for key, body in state.reader.read_steps(job_id):
         with suppress(ValueError, TypeError, LookupError):
-            row = moved_metadata(STEP_KIND, key, json.loads(text), -state.system_lead_ms())
+            row = moved_metadata(STEP_KIND, key, body, -state.system_lead_ms())
             numbered.append(read_step(*row))
     return JobSteps(numbered) if numbered else None
 

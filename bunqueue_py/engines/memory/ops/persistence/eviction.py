@@ -16,12 +16,12 @@ from bunqueue_py.model.rows import DEDUP, EXTRAS, Marks, row_of
 
 def file_keeps_completed(state: State) -> bool:
     """Whether the database file may have completed jobs that are not in memory."""
-    return state.storage is not None and state.retention.has_kept_all
+    return state.is_stored and state.retention.has_kept_all
 
 
 def stays_in_file(state: State, record: JobRecord) -> bool:
     """Whether the file keeps this completed job after the job is evicted from memory."""
-    keeps_all = state.storage is not None and state.retention.keep_completed is None
+    keeps_all = state.is_stored and state.retention.keep_completed is None
     return keeps_all and record.options.remove_on_complete is False
 
 

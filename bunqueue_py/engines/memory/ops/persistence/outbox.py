@@ -41,8 +41,7 @@ def register_outbox(state: State, database: str) -> str:
         )
     if database not in outboxes.databases:
         _store(state, OUTBOX_KIND, [database], True)
-        if state.storage is not None:
-            state.storage.flush()
+        state.writer.flush()
         outboxes.databases.add(database)
     return outboxes.name
 

@@ -81,7 +81,7 @@ def take_row(
     # The ids stay in `postponed` after any error, so that the dependents of these jobs wait too.
     postponed |= own_ids
     done_on_file = completed_on_file(state, outside)
-    if state.storage is not None and state.storage.troubled:
+    if state.writer.troubled:
         check_storage_writable(state, durable=False)
     records = [record for record, _ in jobs]
     shards = {record.queue.shard for record in records}

@@ -37,16 +37,15 @@ def stored_retention(recovered: Recovered) -> NamedRetention:
 def open_retention(state: State, recovered: Recovered) -> None:
     """Stores the settings that this process names, and applies all stored settings. Called before
     the jobs are loaded."""
-    storage = state.storage
-    assert storage is not None
+    session = state.writer.session
     stored = stored_retention(recovered)
     named = state.retention.named
-    if storage._is_for_command and not stored:
+    if session.is_for_command and not stored:
         # An earlier release may have written the file, under limits that it did not store.
         state.retention.fallback = KEEP_ALL
     state.follow_retention(stored | named)
     rows = [(RETENTION_KIND, name, [value]) for name, value in named.items()]
-    storage.prepare_loading(state.options.default, rows)
+    session.prepare_loading(state.options.default, rows)
 
 
 def change_retention(state: State, named: NamedRetention) -> NamedRetention:

@@ -114,7 +114,7 @@ def _commit_with_outcome(state: State, job_id: str, queue: QueueState | None) ->
     """Returns the number of the commit that the caller must wait for before it reports the job's
     outcome, or 0. Unless the job is durable, it is enough that this call writes the outcome to the
     journal. `queue` is `None` if the job is not in memory."""
-    if state.storage is None:
+    if not state.is_stored:
         return 0
     if queue is None:
         tombstone = state.tombstones.get(job_id)
@@ -132,7 +132,7 @@ def _commit_with_outcome(state: State, job_id: str, queue: QueueState | None) ->
         needs_commit = not is_closed  # Without threads, only the closing call may commit now.
     else:
         needs_commit = is_durable or not journal_without_waiting(state)
-    writer = state.storage.writer
+    writer = state.writer
     if needs_commit and (is_marked or any(job_id in marks.jobs for marks in writer.unwritten())):
         return writer.last_marked_commit()
     return 0
@@ -144,9 +144,8 @@ def _is_marked(shard: Shard, job_id: str) -> bool:
 
 
 def _wait_for_commit(state: State, commit: int, job_id: str, deadline: int | None) -> None:
-    assert state.storage is not None
     left_ms = None if deadline is None else max(deadline - state.now(), _MIN_COMMIT_WAIT_MS)
-    state.storage.writer.wait_committed(commit, job_id, left_ms)
+    state.writer.wait_committed(commit, job_id, left_ms)
 
 
 def call_when_done(
@@ -172,8 +171,8 @@ def call_when_done(
         if not first_call.acquire(blocking=False):
             return  # After Ctrl-C, the shard's rebuild may report the outcome a second time.
         commit = _commit_with_outcome(state, job_id, queue)
-        if commit and state.storage is not None:
-            state.storage.writer.call_when_committed(commit, job_id, partial(report, outcome))
+        if commit:
+            state.writer.call_when_committed(commit, job_id, partial(report, outcome))
         else:
             report(outcome)
 

@@ -32,7 +32,7 @@ def completed_on_file(state: State, job_ids: Iterable[str]) -> CompletedInputs:
     Each id maps to the job's encoded result, which the caller keeps in memory for a new dependent.
     The value is `None` if the job has no readable result or is only in the file. Without a file,
     returns no jobs. Loads the jobs that are in a tail, so that a dependent may refer to them."""
-    if state.storage is None:
+    if not state.is_stored:
         return NO_INPUTS
     job_ids = list(job_ids)
     load_jobs(state, job_ids)

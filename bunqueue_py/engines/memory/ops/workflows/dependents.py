@@ -173,8 +173,7 @@ def pin_tombstone(state: State, shard: Shard, job_id: str, tombstone: Tombstone)
         unpin_tombstone(state, shard, job_id)
     elif dirty is not None:
         result = state.results.get(job_id) if tombstone.has_result else None
-        storage = state.storage
-        if result and storage and len(result) > longest_in_json(storage.max_value_bytes):
+        if result and len(result) > longest_in_json(state.max_value_bytes):
             # The result is too long to store. After a restart, it is reported as expired.
             result = None
         dirty.mark_metadata(TOMBSTONE_KIND, job_id, tombstone_body(tombstone, result))

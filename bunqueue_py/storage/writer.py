@@ -1,4 +1,4 @@
-"""The writer thread, which commits all changes to the file, and the threads that wait for it.
+"""The writer thread, which commits all changes to the storage, and the threads that wait for it.
 
 Each commit has a number, counted from 1. The changes of a failed commit are written with the next.
 Times are seconds of the real monotonic clock.
@@ -13,12 +13,13 @@ lone caller has begun and not finished.
 from __future__ import annotations
 
 import threading
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
 from time import monotonic  # noqa: TID251 - the lag is real, whatever clock the engine was given
 
-from bunqueue_py._util.concurrency.locks import STORAGE, make_lock
+from bunqueue_py._util.concurrency import forks
+from bunqueue_py._util.concurrency.locks import LEAF, make_lock
 from bunqueue_py._util.concurrency.threads import (
     library_thread,
     on_main_thread,
@@ -30,17 +31,26 @@ from bunqueue_py._util.loggers import get_logger
 from bunqueue_py._util.reprs import shown
 from bunqueue_py.clock import Clock
 from bunqueue_py.errors import StorageCorruptError, StorageError, StorageFullError, WaitTimeoutError
-from bunqueue_py.model.rows import Marks, no_marks
-from bunqueue_py.storage.base import Changed, Collect, CommitWait, Count, StorageHealth
-from bunqueue_py.storage.sqlite.commit_coordinator import (
-    COMMIT_ROWS,
-    TIDY,
-    WRITE,
-    CommitCoordinator,
+from bunqueue_py.model.rows import (
+    ID,
+    RESULT,
+    RESULT_SIZE,
+    JobRow,
+    Marks,
+    no_marks,
+    with_older_result,
 )
-from bunqueue_py.storage.sqlite.commits import Committer
-from bunqueue_py.storage.sqlite.connection import SQLITE_ERRORS, explained, sqlite3
-from bunqueue_py.storage.sqlite.journal import Journal
+from bunqueue_py.storage.base import (
+    Changed,
+    Collect,
+    CommitWait,
+    Count,
+    Storage,
+    StorageChanges,
+    StorageHealth,
+)
+from bunqueue_py.storage.commit_coordinator import COMMIT_ROWS, TIDY, WRITE, CommitCoordinator
+from bunqueue_py.storage.session import RowSession, Session, Upkeep
 
 _log = get_logger("bunqueue_py.storage")
 
@@ -56,42 +66,114 @@ _SHRINK_SHARE = 0.1
 """A busy writer spends at most this share of its time on freeing unused space."""
 
 
+class Recorder:
+    """Passes changes to `Storage.record`, in an order in which a commit could have written them.
+    A caller that journals a shard's changes must hold that shard's lock.
+
+    - `behind`: the indexes of the shards that have changes which are not journaled yet.
+    - `journaled`: the changes that were journaled since the last commit began. Journaling moves
+      changes here from their shard.
+    - `owed`: the changes that a commit took from the shards before they were journaled. The next
+      record includes them unless the commit is on disk by then. Otherwise a kill could lose a
+      change and keep a later one.
+    """
+
+    def __init__(self, storage: Storage, own_errors: tuple[type[Exception], ...]) -> None:
+        self._storage = storage
+        self._own_errors = own_errors
+        self._lock = make_lock("recorder", LEAF)
+        self._is_disowned = False
+        self._next_commit = 1
+        self.behind: set[int] = set()
+        self.journaled = no_marks()
+        self.owed: list[Marks] = []
+
+    def write(self, changes: Sequence[Marks]) -> bool:
+        """Journals `owed` and `changes` as one record, and keeps `changes` in `journaled` for the
+        next commit. Returns `False` if the storage has not taken the record."""
+        forks.notice()
+        with self._lock:
+            parts = [*self.owed, *changes]
+            try:
+                if any(map(Marks.size, parts)) and (
+                    self._is_disowned
+                    or not self._storage.record(StorageChanges(self._next_commit, parts))
+                ):
+                    return False
+            except self._own_errors:
+                return False  # The commit saves the changes, or reports why it cannot.
+            self.owed = []
+            for marks in changes:
+                marks.merge_into(self.journaled)
+            return True
+
+    def write_row(self, row: JobRow) -> bool:
+        """Journals the row of one job, faster than `write` would. Also returns `False` if `owed`
+        has changes. Only for `transact`, which has already looked for a fork."""
+        with self._lock:
+            if self.owed:
+                return False
+            try:
+                if not self._storage.record(StorageChanges(self._next_commit, (), row)):
+                    return False
+            except self._own_errors:
+                return False
+            jobs = self.journaled.jobs
+            if row[RESULT_SIZE] >= 0 and row[RESULT] is None:
+                row = with_older_result(row, jobs.get(row[ID]))
+            jobs[row[ID]] = row
+            return True
+
+    def begin_commit(self, next_commit: int, into: list[Marks]) -> None:
+        """Appends the journaled changes to `into`, the changes of the commit that is beginning.
+        `next_commit` is the number of the following commit. The caller has locked all shards."""
+        self._next_commit = next_commit
+        if any(self.journaled):
+            into.append(self.journaled)
+            self.journaled = no_marks()
+
+    def add_to_next_record(self, marks: Marks) -> None:
+        """Remembers changes that the current commit has collected before they were journaled."""
+        with self._lock:
+            self.owed.append(marks)
+
+    def committed(self) -> None:
+        """Forgets `owed`, since its commit is on disk and no later commit has begun."""
+        with self._lock:
+            self.owed = []
+
+    def disown(self) -> None:
+        """Stops journaling in a forked child."""
+        # The thread that held the old lock may not exist in this process.
+        self._lock = make_lock("recorder", LEAF)
+        self._is_disowned = True
+
+
 class Writer:
-    """Collects the changes from the shards and commits them to the database.
+    """Opens a storage, collects the changes from the shards, and commits them.
 
     Usually the writer thread commits. If only one thread waits for a commit, that thread may write
-    it itself. Without a writer thread, callers commit through `step`.
+    it itself. Without a writer thread, callers commit through `step`. The writer of a
+    `MemoryStorage` is never opened and gets no changes, so all its waits end at once.
 
-    - `guard`: raises if the manager no longer owns the file. It is called about once a second while
-      there are commits, once a minute otherwise, and before each retry of a failed commit.
+    - `session`: the opening of the storage. Its `guard` is called about once a second while there
+      are commits, once a minute otherwise, and before each retry of a failed commit.
+    - `is_open`: true from `open` until the storage is closed.
     - `troubled`: writing may be failing, so a change must call `refuse_unless` first.
     - `hung`: a commit was still running when `close` timed out.
     """
 
     def __init__(
-        self,
-        committer: Committer,
-        path: str,
-        opening: int,
-        clock: Clock,
-        *,
-        flush_interval_ms: int = 10,
-        max_lag_ms: int = 100,
-        guard: Callable[[], None] | None = None,
-        now: Callable[[], float] = monotonic,
+        self, storage: Storage, clock: Clock, *, now: Callable[[], float] = monotonic
     ) -> None:
-        self._committer = committer
-        self._path = path
+        self.storage = storage
         self._clock = clock
-        self._guard = guard
         self._on_status_change: Changed | None = None
         self._now = now
-        self._coordinator = CommitCoordinator(flush_interval_ms / 1000, max_lag_ms / 1000)
-        #: The thread that writes to the database holds this lock.
-        self._write_lock = make_lock("storage writer", STORAGE)
+        self._use(Session(type(storage).__name__, Upkeep()))
+        self.is_open = False
         #: Changes that were collected from the shards, and not merged into `_merged` yet.
         self._collected: list[Marks] = []
-        self.journal = Journal(path, opening)
         #: The changes of the commit that is being written, or that has failed.
         self._merged = no_marks()
         self._collect: Collect = _nothing_to_collect
@@ -116,22 +198,55 @@ class Writer:
         self.commits = 0
         self.rows_written = 0
 
+    def _use(self, session: Session) -> None:
+        self.session = session
+        self._upkeep = session.upkeep
+        self._guard = session.guard
+        self._write_lock = session.write_lock
+        self._coordinator = CommitCoordinator(
+            session.flush_interval_ms / 1000, session.max_lag_ms / 1000
+        )
+        self.journal = Recorder(self.storage, session.own_errors)
+        session.writer = self
+
+    def open(self, serializer: str) -> Session:
+        """Opens the storage. After an error, the storage is closed and unchanged."""
+        rows = self.storage.open(serializer, self._clock)
+        try:
+            if isinstance(rows, Session):
+                self._use(rows)
+            else:
+                self._use(RowSession(self.storage, rows, serializer))
+            self.is_open = True
+        except BaseException:
+            self.storage.close()
+            raise
+        return self.session
+
     def start(
         self, collect: Collect, count: Count, *, threaded: bool, changed: Changed | None = None
     ) -> None:
-        """See `SqliteStorage.start`."""
+        """Starts committing changes.
+
+        - `collect`: gathers the changes for one commit.
+        - `count`: returns about how many changes wait to be collected.
+        - `threaded`: whether a background thread commits. Otherwise calls such as `step` do.
+        - `changed`: called with the error when writing starts to fail, and with `None` when it
+          recovers. It runs on the writing thread, with no lock held.
+        """
+        self.session.is_complete = False
         self._on_status_change = changed
         self._collect = collect
         self._count = count
         self._threaded = threaded
-        self._committer.checkpoints_rarely = not threaded
+        self._upkeep.checkpoints_rarely = not threaded
         if threaded:
             # Check now that this manager still owns the file. If the check were still due, the new
             # writer thread would start a commit just to make the check, without waiting for
             # `flush_interval`. If the check fails, the thread repeats it and reports the error.
             with suppress(StorageError, OSError):
                 self._call_guard(self._now())
-            for text in self._committer.warnings:
+            for text in self._upkeep.warnings:
                 _log.warning("%s", text)
             self._thread = spawn("storage", self._run, never_waits=True)
 
@@ -139,11 +254,13 @@ class Writer:
 
     @property
     def next_commit(self) -> int:
-        """See `SqliteStorage.next_commit`."""
+        """The number of the commit that changes made now will be in. Read it under the shard's
+        lock."""
         return self._coordinator.next_commit
 
     def marked(self) -> None:
-        """See `SqliteStorage.marked`."""
+        """Records that there is a change for the next commit. One call per shard and commit is
+        enough. The caller holds the shard's lock, so this never waits for the disk."""
         if self._coordinator.marked_since is None:
             self._coordinator.marked(self._now())
 
@@ -168,7 +285,7 @@ class Writer:
         if self._last_failure() is None:
             return
         # A journal saves nothing if it is deleted, or if its database is no longer in place.
-        if self._has_lost_file or not (is_journaled and self.journal.is_in_place()):
+        if self._has_lost_file or not (is_journaled and self.session.keeps_records()):
             raise self.unsaved_error(accepted=False)
 
     def _last_failure(self) -> StorageError | None:
@@ -221,7 +338,9 @@ class Writer:
     def wait_committed(
         self, commit: int, job_id: str | None = None, timeout_ms: int | None = None
     ) -> None:
-        """See `SqliteStorage.wait_committed`. Raises `WaitTimeoutError` after `timeout_ms`."""
+        """Waits until that commit is on disk, and raises `WaitTimeoutError` after `timeout_ms`. If
+        writing fails, raises `StorageError` with `accepted` set: the change stays in memory, and is
+        written later."""
         error = self._wait(commit, timeout_ms, force=False)
         if error is not None:
             raise _not_on_disk(error, job_id)
@@ -259,7 +378,7 @@ class Writer:
             report()
 
     def on_committed(self, commit: int, callback: Callable[[], object]) -> CommitWait | None:
-        """See `SqliteStorage.on_committed`."""
+        """See `CommitCoordinator.wait_for`. `callback` runs on any thread, with no lock held."""
         return self._coordinator.wait_for(commit, callback, force=False)
 
     def flush(self, timeout_ms: int | None = None) -> None:
@@ -273,8 +392,8 @@ class Writer:
         """Waits until the commit is on disk. Returns the error if it failed."""
         if timeout_ms is None and self._reserve_for_lone_caller(commit):
             if self.step(by_caller=True):
-                if self._committer.needs_checkpoint:
-                    self._maintain(self._committer.after_commit)
+                if self._upkeep.needs_checkpoint:
+                    self._maintain(self._upkeep.after_commit)
                 return None
             force = False  # The commit has just failed, so do not try it again at once.
         finished = threading.Lock()
@@ -297,7 +416,8 @@ class Writer:
         # the file. The caller must not make that check: on the main thread, a `TimeoutError` from a
         # signal handler could be mistaken for an error of the disk.
         is_guard_due = self._guard is not None and now >= self._guard_at
-        return self._threaded and not is_guard_due and self._coordinator.take_if_alone(commit, now)
+        may_commit = self._threaded and self.session.survives_interrupts and not is_guard_due
+        return may_commit and self._coordinator.take_if_alone(commit, now)
 
     def _sleep_until_released(self, finished: threading.Lock, timeout_ms: int | None) -> None:
         left_ms = timeout_ms
@@ -312,13 +432,15 @@ class Writer:
                     )
 
     def unwritten(self) -> list[Marks]:
-        """See `SqliteStorage.unwritten`."""
+        """Returns the changes that have left their shards and may not be on disk yet, newest first.
+        To find the latest version of a job, look at its shard's changes first, then at these, then
+        on disk."""
         # Changes move from the journal to `_collected` to `_merged`, and enter each place before
         # they leave the previous one. Reading in the same order therefore misses none.
         return [self.journal.journaled, *reversed(self._collected), self._merged]
 
     def health(self) -> StorageHealth:
-        """See `SqliteStorage.health`."""
+        """Returns how far the writer is behind, and whether writing fails."""
         coordinator = self._coordinator
         return StorageHealth(
             self._unwritten_rows(),
@@ -327,12 +449,15 @@ class Writer:
             coordinator.failing,
             self.commits,
             self.rows_written,
-            self._committer.log_bytes,
+            self._upkeep.log_bytes,
         )
 
-    def maintenance_errors(self) -> list[str]:
-        """The errors of checkpoints and vacuuming, if their last attempt failed."""
-        return list(self._maintenance_errors.values())
+    def problems(self) -> list[str]:
+        """Returns what is wrong with the open storage, apart from a failed commit."""
+        if not self.is_open:
+            return []
+        problems = self.session.problems(commits_fail=self._coordinator.failing is not None)
+        return [*problems, *self._maintenance_errors.values()]
 
     def _unwritten_rows(self) -> int:
         return self._count() + self.journal.journaled.size() + self._merged.size()
@@ -351,8 +476,8 @@ class Writer:
                 return False  # The connection may be closed or broken by now.
             # Collect this commit's error messages in a new list, and log them after the lock is
             # released.
-            errors = self._committer.errors = list[str]()
-            warnings = self._committer.warnings = list[str]()
+            errors = self._upkeep.errors = list[str]()
+            warnings = self._upkeep.warnings = list[str]()
             coordinator.begin_attempt()
             try:
                 self._collect(self._begin_commit)
@@ -361,17 +486,16 @@ class Writer:
                 rows = self._merged.size()
                 if not by_caller:
                     self._call_guard(began)
-                marks = self.journal.with_position(self._merged)
-                if not self._committer.is_connected:
-                    self._committer.reconnect()
-                if rows or marks.metadata:
-                    self._committer.commit(marks)
-                    self.after_commit(marks)
+                if not self._upkeep.is_connected:
+                    self._upkeep.reconnect()
+                if rows:
+                    self.storage.commit(StorageChanges(commit, (self._merged,)))
+                    self.after_commit(self._merged)
                     self._merged = no_marks()
                     self.commits += 1
                     self.rows_written += rows
             except Exception as error:  # Catch everything: the writer thread must survive.
-                if not coordinator.closing and _may_be_from_signal_handler(error):
+                if not coordinator.closing and self._may_be_from_signal_handler(error):
                     raise
                 problem = self._explained(error)
                 self.troubled = True
@@ -381,7 +505,7 @@ class Writer:
                 self.troubled = True  # `_last_failure` may have reset the flag meanwhile.
             else:
                 self._failing_since_ms = None
-                self.journal.committed(commit)
+                self.journal.committed()
                 waits = coordinator.succeeded(commit, rows, began, self._now(), by_caller=by_caller)
         for wait in waits:
             _call(wait.callback)
@@ -394,21 +518,19 @@ class Writer:
             _log.error("%s", text)
         return problem is None
 
-    def reconnect(self) -> None:
-        """Opens the connection again after a fork. If that fails, the next commit tries again and
-        reports the failure. The caller holds `_write_lock`."""
-        try:
-            self._committer.reconnect()
-        except (StorageError, *SQLITE_ERRORS, OSError):
-            self._guard_at = 0.0
-            self.marked()
+    def check_soon(self) -> None:
+        """Makes the writer call the guard and attempt a commit, which reports any failure."""
+        self._guard_at = 0.0
+        self.marked()
 
     def step_and_maintain(self) -> bool:
         """Writes all changes made so far, and returns whether they are on disk. Without a writer
         thread, also makes a checkpoint and frees unused space if that is due."""
+        if not self.is_open:
+            return True
         is_written = self.step()
         if is_written and not self._threaded:
-            self._maintain(self._committer.after_commit)
+            self._maintain(self._upkeep.after_commit)
             self._shrink_if_due()
             if self._coordinator.next_action(self._now()) == (TIDY, 0):
                 self._tidy()
@@ -431,26 +553,27 @@ class Writer:
             now >= self._guard_at or self._coordinator.failing is not None
         ):
             try:
-                self._guard()
+                self._guard(self._coordinator.failing is not None)
             except StorageError:
                 self._has_lost_file = True
                 raise
             self._has_lost_file = False
-            if self._coordinator.failing is None:
-                self.journal.restore_file(self._committer.warn)
             self._guard_at = now + _GUARD_EVERY
 
     def _explained(self, error: Exception) -> StorageError:
         if isinstance(error, StorageError):
             return error
-        if isinstance(error, (sqlite3.Error, OSError)):
-            problem = explained(error, self._path)
-        else:
-            problem = StorageError(
-                f"{shown(self._path)}: writing failed with {type(error).__name__}: {error}"
-            )
+        problem = self.session.explained(error)
         problem.__cause__ = error
         return problem
+
+    def _may_be_from_signal_handler(self, error: Exception) -> bool:
+        """Whether the error may come from the application's signal handler rather than from the
+        storage. Signal handlers run on the main thread, and their `OSError` has no `errno`."""
+        if isinstance(error, OSError) and error.errno is not None:
+            return False
+        own_errors = (*self.session.own_errors, StorageError, MemoryError)
+        return on_main_thread() and not isinstance(error, own_errors)
 
     def _report(self, before: StorageError | None, problem: StorageError | None) -> None:
         if problem is not None and (before is None or str(before) != str(problem)):
@@ -461,7 +584,7 @@ class Writer:
                 exc_info=problem.__cause__,
             )
         if problem is None and before is not None:
-            _log.warning("%s is writable again", self._path)
+            _log.warning("%s is writable again", self.session.name)
         if self._on_status_change is not None and (problem is None) is not (before is None):
             _call(partial(self._on_status_change, problem))
 
@@ -484,14 +607,18 @@ class Writer:
                 elif action == TIDY:
                     self._tidy()
                 elif self.step():
-                    self._maintain(self._committer.after_commit)
+                    self._maintain(self._upkeep.after_commit)
             if not self.hung:
-                self.step()
+                self._last_step()
         finally:
             self._ended.set()
 
+    def _last_step(self) -> None:
+        self._collected.extend(self.session.last_changes())
+        self.step()
+
     def _tidy(self) -> None:
-        more = self._maintain(self._committer.tidy, self._is_idle)
+        more = self._maintain(self._upkeep.tidy, self._is_idle)
         self._coordinator.tidied(self._now(), more=bool(more))
 
     def _is_idle(self) -> bool:
@@ -500,7 +627,7 @@ class Writer:
     def _shrink_if_due(self) -> None:
         began = self._now()
         if began >= self._shrink_at and self._coordinator.failing is None:
-            self._maintain(self._committer.shrink, lambda: self._now() < began + _SHRINK_FOR)
+            self._maintain(self._upkeep.shrink, lambda: self._now() < began + _SHRINK_FOR)
             took = self._now() - began
             self._shrink_at = began + max(_SHRINK_EVERY, took / _SHRINK_SHARE)
 
@@ -508,13 +635,13 @@ class Writer:
         result = None
         with self._write_lock:
             is_over = self._ended.is_set() or self._coordinator.closing
-            if is_over or not self._committer.is_connected:
+            if is_over or not self._upkeep.is_connected:
                 return None
-            warnings = self._committer.warnings = list[str]()
+            warnings = self._upkeep.warnings = list[str]()
             try:
                 result = task(*arguments)
             except Exception as error:  # Failed maintenance loses no data, and is retried later.
-                if _may_be_from_signal_handler(error):
+                if self._may_be_from_signal_handler(error):
                     raise
                 text = f"{task.__name__}: {self._explained(error)}"
                 if task.__name__ not in self._maintenance_errors:
@@ -530,27 +657,74 @@ class Writer:
 
     # -- closing -----------------------------------------------------------------------------
 
+    def close_storage(self, timeout_ms: int | None = None) -> None:
+        """Writes the remaining changes and closes the storage. Raises `StorageError` if not all of
+        them could be written. If a commit is still running after the timeout, the storage stays
+        open, and another call tries again."""
+        if not self.is_open:
+            return
+        problem = None
+        try:
+            self.close(timeout_ms)
+        except StorageError as error:
+            problem = error
+        if not self.join(timeout_ms if problem is None else 0):
+            # No other manager may open the storage while the writer thread may still write.
+            raise problem or StorageError(
+                f"{shown(self.session.name)}: a commit that was under way when the storage was "
+                "closed has not ended yet"
+            )
+        self.session.is_complete = not self.hung and not any(map(Marks.size, self.unwritten()))
+        late_problem = self._release()
+        if problem := problem or late_problem:
+            raise problem
+
+    def abandon(self) -> None:
+        """Leaves the storage as a kill of the process would. The writer must not have a thread."""
+        self._release()
+
+    def _release(self) -> StorageError | None:
+        problem = None
+        try:
+            if self.is_open and not self.session.ended:
+                self.storage.close()
+        except Exception as error:
+            if self._may_be_from_signal_handler(error):
+                raise
+            problem = self._explained(error)
+        self.session.ended = True
+        self.is_open = False
+        return problem
+
+    def disown(self) -> None:
+        """In a forked child: leaves the storage to the parent."""
+        self.journal.disown()
+        if self.is_open:
+            self.is_open = False
+            self.session.ended = True
+            self.session.disown()
+
     def close(self, timeout_ms: int | None = None) -> None:
-        """Writes all changes and ends the thread; the connection stays open. The caller has made
+        """Writes all changes and ends the thread; the storage stays open. The caller has made
         sure that no more changes follow. A second call does nothing, unless the first was
         interrupted.
 
         Raises `StorageError` if not all can be written in time. If a commit is still running then,
-        `hung` is true: neither close the connection nor give up the file.
+        `hung` is true: the storage must not be closed yet.
         """
         coordinator = self._coordinator
         thread = self._thread
         if not coordinator.close() and self._closed:
             return
         if thread is None or thread is threading.current_thread():
-            self.step()
+            self._last_step()
         else:
             self.hung = not self.join(timeout_ms)
         if self.hung:
             # The hung thread still holds `_write_lock`. Collecting without that lock is safe,
             # because the thread collects no more changes.
             self._collect(self._begin_commit)
-            late = StorageError(f"{shown(self._path)}: a commit did not end in time")
+            late = StorageError(f"{shown(self.session.name)}: a commit did not end in time")
             for wait in coordinator.failed(late, self._now(), last=True):
                 _call(wait.callback)
         problem = self._error_of_unwritten()
@@ -565,7 +739,7 @@ class Writer:
         failing = self._coordinator.failing
         if failing is None or not any(map(Marks.size, self.unwritten())):
             return None
-        if self.journal.write_last():
+        if self.journal.write(()) and self.session.record_close(self.next_commit):
             outcome = "They are in its journal, which the next opening applies"
         else:
             outcome = (
@@ -574,7 +748,7 @@ class Writer:
             )
         return _with_message(
             failing,
-            f"the last changes could not be written to {shown(self._path)}. {outcome}. "
+            f"the last changes could not be written to {shown(self.session.name)}. {outcome}. "
             f"The reason: {failing}",
             accepted=True,
         )
@@ -594,14 +768,6 @@ class Writer:
 
 def _nothing_to_collect(begin: Callable[[], list[Marks]]) -> None:
     begin()
-
-
-def _may_be_from_signal_handler(error: Exception) -> bool:
-    """Whether the error may come from the application's signal handler rather than from the disk.
-    Signal handlers run on the main thread, and an `OSError` that they raise has no `errno`."""
-    if isinstance(error, OSError) and error.errno is not None:
-        return False
-    return on_main_thread() and not isinstance(error, (sqlite3.Error, StorageError, MemoryError))
 
 
 def _may_wait(*, full: bool) -> bool:
