@@ -8,4 +8,5 @@ from bunqueue_py.testing.harness import hang as hang
 from bunqueue_py.testing.history import CrashReport as CrashReport
 from bunqueue_py.testing.history import RunReport as RunReport
 from bunqueue_py.testing.marker import real_storage as real_storage
+from bunqueue_py.testing.storage_contract import StorageContract as StorageContract
 from bunqueue_py.testing.suite import current_harness as current_harness

@@ -27,8 +27,11 @@ from bunqueue_py import (
     SqliteStorage,
     ValidationError,
 )
+from bunqueue_py.storage.base import unescaped
 from bunqueue_py.testing import SeededIds, VirtualClock
 from tests.support.checks import break_off, check
+from tests.support.internals import memory_engine
+from tests.support.own_storage import TableStorage
 from tests.support.storage_check import check_storage
 
 LARGE = "x" * 5000
@@ -42,7 +45,8 @@ KEYS = [
 class RestartableApp:
     """A manager on a virtual clock that can be closed and opened again."""
 
-    def __init__(self, path: Path | None) -> None:
+    def __init__(self, path: Path | None, kind: Callable[[Path], Any] = SqliteStorage) -> None:
+        self.kind = kind
         self.path = path
         self.clock = VirtualClock()
         self.ids = SeededIds()
@@ -50,7 +54,7 @@ class RestartableApp:
 
     def open(self) -> None:
         self.manager = QueueManager(
-            None if self.path is None else SqliteStorage(self.path),
+            None if self.path is None else self.kind(self.path),
             clock=self.clock,
             background=False,
             config=ManagerConfig(shards=1),
@@ -60,7 +64,7 @@ class RestartableApp:
 
     def close(self) -> None:
         check(self.manager)
-        if self.path is not None:
+        if self.path is not None and self.kind is SqliteStorage:
             check_storage(self.manager, str(self.path))
         self.manager.close()
 
@@ -80,9 +84,9 @@ class RestartableApp:
         self.manager.run_pending()
 
 
-@pytest.fixture
-def app(tmp_path: Path) -> Iterator[RestartableApp]:
-    app = RestartableApp(tmp_path / "jobs.db")
+@pytest.fixture(params=[SqliteStorage, TableStorage])
+def app(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[RestartableApp]:
+    app = RestartableApp(tmp_path / "jobs.db", request.param)
     yield app
     app.close()
 
@@ -433,6 +437,9 @@ def test_a_back_off_function_stored_by_name_is_used_after_a_restart(app: Restart
 
 def rows_of(app: RestartableApp, kind: str) -> list[str]:
     app.manager.flush()
+    if app.kind is TableStorage:
+        storage = memory_engine(app.manager).state.storage
+        return [unescaped(row.key) for row in storage.select("kind = ?", kind)]
     with closing(sqlite3.connect(f"file:{app.path}?mode=ro", uri=True)) as connection:
         rows = connection.execute("SELECT key FROM rest WHERE kind = ?", [kind]).fetchall()
     return [key for (key,) in rows]
