@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from operator import attrgetter
 from typing import Any, NoReturn, Protocol
 
-from bunqueue_py._util.concurrency.locks import STORAGE, make_forks_wait, make_lock
+from bunqueue_py._util.concurrency.locks import LEAF, STORAGE, make_forks_wait, make_lock
 from bunqueue_py._util.lists import consume
 from bunqueue_py._util.loggers import get_logger
 from bunqueue_py._util.reprs import shown
@@ -144,6 +144,8 @@ class Session:
         self.recovered = Recovered(True, (), [])
         #: The thread that commits or does the upkeep holds this lock.
         self.write_lock = make_lock("storage writer", STORAGE)
+        #: The thread that calls `Storage.record` holds this lock.
+        self.record_lock = make_lock("journal", LEAF)
         self.writer: SessionWriter | None = None
         self.is_complete = True
         self.ended = False

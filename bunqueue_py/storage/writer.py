@@ -78,12 +78,13 @@ class Recorder:
       change and keep a later one.
     """
 
-    def __init__(self, storage: Storage, own_errors: tuple[type[Exception], ...]) -> None:
+    def __init__(self, storage: Storage, session: Session) -> None:
         self._storage = storage
-        self._own_errors = own_errors
-        self._lock = make_lock("recorder", LEAF)
+        self._own_errors = session.own_errors
+        self._lock = session.record_lock
         self._is_disowned = False
-        self._next_commit = 1
+        #: `write_row` reuses this object, whose number is that of the next commit.
+        self._one_row = StorageChanges(1, ())
         self.behind: set[int] = set()
         self.journaled = no_marks()
         self.owed: list[Marks] = []
@@ -97,7 +98,7 @@ class Recorder:
             try:
                 if any(map(Marks.size, parts)) and (
                     self._is_disowned
-                    or not self._storage.record(StorageChanges(self._next_commit, parts))
+                    or not self._storage.record(StorageChanges(self._one_row.commit, parts))
                 ):
                     return False
             except self._own_errors:
@@ -111,10 +112,10 @@ class Recorder:
         """Journals the row of one job, faster than `write` would. Also returns `False` if `owed`
         has changes. Only for `transact`, which has already looked for a fork."""
         with self._lock:
-            if self.owed:
-                return False
+            changes = self._one_row
+            changes._job_row = row
             try:
-                if not self._storage.record(StorageChanges(self._next_commit, (), row)):
+                if self.owed or not self._storage.record(changes):
                     return False
             except self._own_errors:
                 return False
@@ -127,7 +128,7 @@ class Recorder:
     def begin_commit(self, next_commit: int, into: list[Marks]) -> None:
         """Appends the journaled changes to `into`, the changes of the commit that is beginning.
         `next_commit` is the number of the following commit. The caller has locked all shards."""
-        self._next_commit = next_commit
+        self._one_row.commit = next_commit
         if any(self.journaled):
             into.append(self.journaled)
             self.journaled = no_marks()
@@ -141,11 +142,12 @@ class Recorder:
         """Forgets `owed`, since its commit is on disk and no later commit has begun."""
         with self._lock:
             self.owed = []
+            self._one_row._job_row = None
 
     def disown(self) -> None:
         """Stops journaling in a forked child."""
         # The thread that held the old lock may not exist in this process.
-        self._lock = make_lock("recorder", LEAF)
+        self._lock = make_lock("journal", LEAF)
         self._is_disowned = True
 
 
@@ -206,7 +208,7 @@ class Writer:
         self._coordinator = CommitCoordinator(
             session.flush_interval_ms / 1000, session.max_lag_ms / 1000
         )
-        self.journal = Recorder(self.storage, session.own_errors)
+        self.journal = Recorder(self.storage, session)
         session.writer = self
 
     def open(self, serializer: str) -> Session:
