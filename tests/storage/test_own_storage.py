@@ -2,8 +2,13 @@
 
 import asyncio
 import logging
+import os
 import pickle
+import re
+import signal
 import sqlite3
+import subprocess
+import sys
 import threading
 from contextlib import closing, suppress
 
@@ -33,6 +38,7 @@ from tests.support.payloads import force_backlog_to_disk
 from tests.support.waiting import TIMEOUT, until
 
 METHODS = [name for name in vars(Storage) if not name.startswith("_")]
+CORE_OF_STORAGE = ("base", "commit_coordinator", "reader", "session", "writer")
 ARCHIVE = ManagerConfig(keep_completed=None, max_completed_bytes=0, keep_results=0)
 
 
@@ -155,6 +161,27 @@ def test_the_protocol_and_its_page_are_short():
     assert len(page.split()) < 600
 
 
+def test_the_core_knows_neither_sqlite_nor_a_missing_storage():
+    package = ROOT / "bunqueue_py"
+    files = [
+        *(package / "engines" / "memory").rglob("*.py"),
+        *(package / "storage" / f"{name}.py" for name in CORE_OF_STORAGE),
+    ]
+    mistake = re.compile(r"storage\.sqlite|import sqlite3|state\.storage is\b")
+    assert [file.name for file in files if mistake.search(file.read_text(encoding="utf-8"))] == []
+
+
+def test_a_subclass_of_memory_storage_that_commits_gets_the_changes():
+    class Kept(MemoryStorage):
+        def commit(self, changes):
+            kinds.update(kind for kind, _, row in changes if row)
+
+    kinds = set()
+    with QueueManager(Kept()) as manager:
+        manager.push("q")
+    assert {"job", "data"} <= kinds
+
+
 def test_a_memory_storage_has_the_methods_and_keeps_nothing():
     storage = MemoryStorage()
     changes = bunqueue_py.StorageChanges(1, ())
@@ -254,6 +281,42 @@ def test_a_call_returns_after_its_commit_unless_the_storage_has_recorded_it(path
         manager.push("q")
         assert len(rows_in(path, "job")) == 2
     assert len(rows_in(path, "job")) == 3
+
+
+KILLED = """
+import os, sys, threading
+from bunqueue_py import QueueManager
+from tests.storage import test_own_storage
+
+manager = QueueManager(getattr(test_own_storage, sys.argv[1])(sys.argv[2]))
+
+def work(queue):
+    while True:
+        os.write(1, f"added {manager.push(queue, 1).id}\\n".encode())
+        job = manager.pull(queue)
+        manager.ack(job, 2)
+        os.write(1, f"completed {job.id}\\n".encode())
+
+for queue in "abc":
+    threading.Thread(target=work, args=[queue]).start()
+threading.Event().wait()
+"""
+
+
+@pytest.mark.slow
+@pytest.mark.posix
+@pytest.mark.parametrize("kind", [TableStorage, Recording])
+def test_a_kill_loses_no_change_whose_call_has_returned(path, kind):
+    command = [sys.executable, "-c", KILLED, kind.__name__, str(path)]
+    for lines in (50, 170, 400):
+        with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, cwd=ROOT) as child:
+            reported = [child.stdout.readline() for _ in range(lines)]
+            os.kill(child.pid, signal.SIGKILL)
+            reported += child.stdout.readlines()
+        with QueueManager(kind(path), background=False) as manager:
+            for what, job_id in map(str.split, reported):
+                assert manager.get_job(job_id).data == 1
+                assert what == "added" or manager.get_result(job_id) == 2
 
 
 def test_a_record_that_raises_leaves_the_change_to_the_commit(path):

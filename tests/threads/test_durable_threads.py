@@ -230,7 +230,7 @@ def test_a_lone_durable_call_commits_on_its_own_thread(disk: Disk, tmp_path: Pat
 
 @pytest.mark.slow
 def test_the_writer_takes_over_a_commit_that_ctrl_c_stops_at_any_line(tmp_path: Path) -> None:
-    path, swept = tmp_path / "jobs.db", (os.path.join(PACKAGE, "storage", "sqlite"),)
+    path, swept = tmp_path / "jobs.db", (os.path.join(PACKAGE, "storage"),)
     with QueueManager(SqliteStorage(path, flush_interval=0.002)) as manager:
         stopped_in = set()
         for at in range(1, 10_000):
