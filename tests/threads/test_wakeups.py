@@ -24,8 +24,8 @@ HERE = tuple(
         (
             "engines/runtime/alarms.py",
             "model/mailbox.py",
-            "sqlite/writer.py",
-            "sqlite/commit_coordinator.py",
+            "storage/writer.py",
+            "storage/commit_coordinator.py",
         ),
     )
 )
