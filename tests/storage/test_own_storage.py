@@ -3,14 +3,13 @@
 import asyncio
 import logging
 import os
-import pickle
 import re
 import signal
 import sqlite3
 import subprocess
 import sys
 import threading
-from contextlib import closing, suppress
+from contextlib import closing
 
 import pytest
 
@@ -33,7 +32,7 @@ from bunqueue_py.client import default_manager
 from bunqueue_py.storage import base
 from bunqueue_py.testing import Harness, StorageContract
 from tests.support import ROOT
-from tests.support.own_storage import CODE, TableStorage
+from tests.support.own_storage import CODE, Recording, TableStorage
 from tests.support.payloads import force_backlog_to_disk
 from tests.support.waiting import TIMEOUT, until
 
@@ -49,34 +48,6 @@ def forwarding(path, *, hides_session=False):
     if hides_session:
         members["open"] = lambda self, *arguments: list(inner.open(*arguments))
     return type("Forwarding", (), members)()
-
-
-class Recording(TableStorage):
-    """Also appends records to a file, so that calls need not wait for their commit."""
-
-    def open(self, serializer, clock):
-        super().open(serializer, clock)
-        done = self.db.execute("PRAGMA user_version").fetchone()[0]
-        with suppress(FileNotFoundError, EOFError), open(f"{self.path}.log", "rb") as log:
-            while True:
-                commit, changes = pickle.load(log)
-                if commit > done:
-                    super().commit(changes)
-        self.log = open(f"{self.path}.log", "wb", buffering=0)  # noqa: SIM115
-        return self.select("TRUE")
-
-    def record(self, changes):
-        self.log.write(pickle.dumps((changes.commit, list(changes))))
-        return True
-
-    def commit(self, changes):
-        super().commit(changes)
-        with self.lock:
-            self.db.execute(f"PRAGMA user_version = {changes.commit}")
-
-    def close(self):
-        self.log.close()
-        super().close()
 
 
 class TestThePage(StorageContract):
@@ -286,9 +257,9 @@ def test_a_call_returns_after_its_commit_unless_the_storage_has_recorded_it(path
 KILLED = """
 import os, sys, threading
 from bunqueue_py import QueueManager
-from tests.storage import test_own_storage
+from tests.support import own_storage
 
-manager = QueueManager(getattr(test_own_storage, sys.argv[1])(sys.argv[2]))
+manager = QueueManager(getattr(own_storage, sys.argv[1])(sys.argv[2]))
 
 def work(queue):
     while True:
