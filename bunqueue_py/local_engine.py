@@ -8,6 +8,7 @@ from bunqueue_py._util.concurrency import forks
 from bunqueue_py._util.loggers import get_logger
 from bunqueue_py.engines.interface import Transaction
 from bunqueue_py.engines.memory.engine import MemoryEngine
+from bunqueue_py.storage.session import file_of, unsupported
 
 if TYPE_CHECKING:
     from bunqueue_py.engines.memory.relay import Relay
@@ -60,7 +61,14 @@ class LocalEngine(MemoryEngine):
 
         state = self.state
         assert state.manager is not None
+        self.check_not_own_storage("joining()")
         return OutboxTransaction(state.manager, connection, state.config, state.clock, state.ids)
+
+    def check_not_own_storage(self, feature: str) -> None:
+        """Refuses a feature that works in memory and with a file, but with no other storage."""
+        storage = self.state.storage
+        if self.state.is_stored and file_of(storage) is None:
+            raise unsupported(feature, type(storage).__name__)
 
     def open(self) -> None:
         super().open()
@@ -84,8 +92,8 @@ class LocalEngine(MemoryEngine):
     def run_pending(self) -> int:
         done = super().run_pending()
         tries = 0 if self._webhooks is None else self._webhooks.step()
-        if tries and self.state.storage is not None:
-            self.state.storage.step()
+        if tries:
+            self.state.writer.step_and_maintain()
         return done + tries
 
     def finish_webhooks(self, deadline: int | None) -> None:

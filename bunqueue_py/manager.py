@@ -32,8 +32,15 @@ from bunqueue_py.errors import ValidationError
 from bunqueue_py.local_engine import LocalEngine
 from bunqueue_py.model.checks import check_clock, checked_bool
 from bunqueue_py.serializers import Serializer
-from bunqueue_py.storage.base import MemoryStorage
-from bunqueue_py.storage.choice import checked_storage, is_postgres, is_sqlite, location_of
+from bunqueue_py.storage.base import Storage
+from bunqueue_py.storage.choice import (
+    checked_storage,
+    is_own_storage,
+    is_postgres,
+    is_sqlite,
+    location_of,
+)
+from bunqueue_py.storage.session import unsupported
 from bunqueue_py.types import PathInput, Report
 
 if TYPE_CHECKING:
@@ -48,7 +55,8 @@ class QueueManager(Manager):
     - `storage`: `None` or `MemoryStorage()` keep jobs in memory only. A path also keeps them in
       that SQLite file, where the next manager finds them; `SqliteStorage(path, ...)` has more
       settings. An address like `postgresql://db/app`, or a `PostgresStorage`, keeps them in that
-      database, for any number of processes and machines.
+      database, for any number of processes and machines. Any other `Storage` keeps them where
+      its author has chosen.
     - `config`: a `ManagerConfig`.
     - `clock`: replaces the system's clock.
     - `background=False`: starts no threads; call `run_pending()` instead.
@@ -92,11 +100,7 @@ class QueueManager(Manager):
 
     def __init__(
         self,
-        storage: MemoryStorage
-        | bunqueue_py.SqliteStorage
-        | bunqueue_py.PostgresStorage
-        | PathInput
-        | None = None,
+        storage: Storage | bunqueue_py.PostgresStorage | PathInput | None = None,
         *,
         config: ManagerConfig | None = None,
         clock: Clock | None = None,
@@ -143,7 +147,7 @@ class QueueManager(Manager):
 
     def _choose_engine(
         self,
-        storage: bunqueue_py.SqliteStorage | bunqueue_py.PostgresStorage | None,
+        storage: Storage | bunqueue_py.PostgresStorage | None,
         clock: Clock,
         background: bool,
         share: bool | Literal["join"],
@@ -155,7 +159,7 @@ class QueueManager(Manager):
             if share != "join":
                 checked_bool(share, "share")
             return self._make_postgres_engine(config, clock, ids(), storage, threaded=background)
-        if storage is not None:
+        if is_sqlite(storage):
             given_path = declared_files.get(storage._path, storage._given_path)
             refuse_mistyped_file(storage._path, given_path)
             self._relative_file = storage._path if was_named_by_relative_path(storage) else None
@@ -224,7 +228,7 @@ class QueueManager(Manager):
         config: ManagerConfig,
         clock: Clock,
         ids: Ids,
-        storage: bunqueue_py.SqliteStorage | None,
+        storage: Storage | None,
         *,
         threaded: bool,
     ) -> LocalEngine:
@@ -421,6 +425,8 @@ class QueueManager(Manager):
                 "open_readonly() takes a file, not an address (postgresql://...): "
                 "use QueueManager(PostgresStorage(address, duties=False))"
             )
+        if is_own_storage(path):
+            raise unsupported("open_readonly()", type(path).__name__)
         with forks.barrier:
             from bunqueue_py.client.readonly import open_readonly
 

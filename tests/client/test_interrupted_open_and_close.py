@@ -25,7 +25,7 @@ from bunqueue_py.engines.memory import engine as engine_module
 from bunqueue_py.engines.memory.ops.persistence import persist as persist_module
 from bunqueue_py.local_engine import LocalEngine
 from bunqueue_py.storage.sqlite import storage as storage_module
-from bunqueue_py.storage.sqlite.writer import Writer
+from bunqueue_py.storage.writer import Writer
 from bunqueue_py.testing.pytest_plugin import no_thread_left
 from tests.support.faulty_disk import Disk
 from tests.support.internals import memory_engine
@@ -96,8 +96,7 @@ def test_an_interrupted_close_can_be_repeated_and_loses_nothing(
 ) -> None:
     with no_thread_left(TIMEOUT):
         manager = QueueManager(path)
-        storage: Any = memory_engine(manager).state.storage
-        writer = storage._writer
+        writer = memory_engine(manager).state.writer
         go, held = threading.Event(), threading.Event()
 
         def hold() -> None:
