@@ -20,6 +20,7 @@ from bunqueue_py import (
     QueueManager,
     SqliteStorage,
     StorageError,
+    Tasks,
 )
 from bunqueue_py.engines.memory.ops.look_up import tail_views
 from bunqueue_py.engines.memory.shard import tail
@@ -82,7 +83,9 @@ def as_after_a_kill(path):
 
 
 @pytest.mark.parametrize(
-    "options", [{}, {"tags": [ON_FAILURE_TAG]}, {"timeout": 5}, {"durable": True}], ids=str
+    "options",
+    [{}, {"tags": [ON_FAILURE_TAG]}, {"timeout": 5}, {"durable": True}, {"group": "g"}],
+    ids=str,
 )
 def test_only_the_head_is_in_memory_after_adding_and_after_opening(path, options):
     with unhurried(path) as manager:
@@ -94,6 +97,63 @@ def test_only_the_head_is_in_memory_after_adding_and_after_opening(path, options
         assert manager.verify().ok
         assert run_all(manager) == list(range(JOBS))
         assert not memory_engine(manager).state.tails
+
+
+def test_calls_of_a_task_with_on_failure_a_timeout_and_long_data_enter_the_tail(path):
+    with unhurried(path) as manager:
+        task = Tasks(manager).task(timeout=5, on_failure=report_failure)(measure)
+        for number in range(JOBS):
+            task.delay("x" * (100_000 + number))
+        manager.flush()
+        assert in_memory(manager) == HEAD
+        assert len(run_all(manager, task.queue)) == JOBS
+
+
+def measure(text):
+    return len(text)
+
+
+def report_failure(failure):
+    pass
+
+
+def test_a_group_with_a_tail_keeps_its_turn_and_its_limits(path):
+    with unhurried(path) as manager:
+        fill(manager, group="long")
+        fill(manager, group="other")
+        assert in_memory(manager) == HEAD + JOBS
+        jobs = [manager.pull("q") for _ in range(JOBS)]
+        assert [job.group for job in jobs] == ["long", "other"] * (JOBS // 2)
+        Queue("q", manager).groups.pause("long")
+        assert run_all(manager) == list(range(JOBS // 2, JOBS))
+        Queue("q", manager).groups.resume("long")
+        assert run_all(manager) == list(range(JOBS // 2, JOBS))
+
+
+@pytest.mark.parametrize(("first", "second"), [(None, "g"), ("g", None), ("g", "h")])
+def test_the_tail_passes_to_another_lane_while_a_loaded_job_still_waits(path, first, second):
+    with unhurried(path) as manager:
+        fill(manager, HEAD + 2, group=first)
+        for job in manager.pull_batch("q", HEAD + 1):
+            manager.ack(job)
+        fill(manager, group=second)
+        assert memory_engine(manager).state.tails["q"].group == second
+        check(manager)
+    with QueueManager(path) as manager:
+        waiting = [(job.group, job.data) for job in Queue("q", manager).get_jobs("waiting")]
+        assert waiting == [(first, HEAD + 1), *((second, number) for number in range(JOBS))]
+        assert len(run_all(manager)) == JOBS + 1
+
+
+def test_a_group_survives_damaged_and_vanished_rows_of_its_tail(path):
+    with unhurried(path) as manager:
+        ids = fill(manager, group="g")
+    change_file(path, "UPDATE jobs SET meta = 'nonsense' WHERE id = ?", ids[HEAD])
+    with QueueManager(path) as manager:
+        change_file(path, "DELETE FROM jobs WHERE id = ?", ids[-1])
+        assert run_all(manager) == [number for number in range(JOBS - 1) if number != HEAD]
+        assert (manager.counts().waiting, manager.counts().failed) == (0, 1)
+        check(manager)
 
 
 def test_opening_finds_the_jobs_between_and_beside_the_rows_of_tails(path, monkeypatch):
@@ -335,14 +395,15 @@ def interrupt_at(line, call):
 # Python 3.14 also traces a line when it finalizes a generator, where no exception can propagate.
 @pytest.mark.filterwarnings("ignore:Exception ignored while closing generator")
 @pytest.mark.parametrize("call", ["add", "load a page", "load by id"])
-def test_ctrl_c_at_any_line_loses_doubles_and_reorders_nothing(path, call):
+@pytest.mark.parametrize("group", [None, "g"])
+def test_ctrl_c_at_any_line_loses_doubles_and_reorders_nothing(path, call, group):
     with unhurried(path) as manager:
         for line in count():
-            ids = fill(manager, 9)
-            manager.push("q", 9)  # This job is not committed.
+            ids = fill(manager, 9, group=group)
+            manager.push("q", 9, group=group)  # This job is not committed.
             data = [job.data for job in manager.pull_batch("q", HEAD)]
             calls = {
-                "add": lambda: manager.push("q", 10),
+                "add": lambda: manager.push("q", 10, group=group),
                 "load a page": manager.health,
                 "load by id": lambda job_id=ids[6]: manager.get_job(job_id).why_waiting(),
             }

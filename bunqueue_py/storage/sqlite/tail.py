@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import closing, contextmanager, suppress
 from typing import Any
 
 from bunqueue_py.errors import StorageError
@@ -16,7 +17,7 @@ from bunqueue_py.model.codec import LIMIT
 from bunqueue_py.model.failure import Failure, bounded
 from bunqueue_py.model.job_record import PENDING, ExtrasRow
 from bunqueue_py.model.payloads import OnDisk
-from bunqueue_py.model.rows import RESULT_SIZE, JobRow, size_in_mark
+from bunqueue_py.model.rows import EXTRAS, RESULT_SIZE, JobRow, size_in_mark
 from bunqueue_py.storage.base import StoredTail
 from bunqueue_py.storage.sqlite.connection import SQLITE_ERRORS, Connection, explained
 from bunqueue_py.storage.sqlite.rows import (
@@ -109,6 +110,7 @@ _NEXT_SEQ = f"SELECT seq {_OF_QUEUE} AND seq > :after ORDER BY seq LIMIT 1"
 _LAST_SEQ = f"SELECT seq {_OF_QUEUE} ORDER BY seq DESC LIMIT 1"
 _SUMS = f"""SELECT COUNT(*), TOTAL(result), MIN(rowid), MAX(rowid) {_OF_QUEUE}
     AND seq >= :first AND seq < :first + {_CHUNK}"""
+_ALL_JOBS = f"{JOB_QUERY} {_OF_QUEUE} ORDER BY seq"
 _ONE_JOB = f"{JOB_QUERY} FROM jobs WHERE id = ? AND ({IN_TAIL}) IS TRUE"
 
 
@@ -134,6 +136,7 @@ class OpeningTails:
 
         found = first_row(_NEXT_SEQ, after=0)
         tail = StoredTail(first_seq=found[0], last_seq=first_row(_LAST_SEQ)[0])
+        tail.group = self._group_of(queue)
         while found is not None:
             count, marks, low, high = first_row(_SUMS, first=found[0])
             tail.count += count
@@ -142,6 +145,15 @@ class OpeningTails:
                 self._skipped.append((low, high))
             found = first_row(_NEXT_SEQ, after=found[0] + _CHUNK - 1)
         return tail
+
+    def _group_of(self, queue: bytes) -> str | None:
+        """Returns the group of the tail's first job that can be decoded."""
+        with self._reading(_ALL_JOBS, {"queue": queue}) as raws:
+            for raw in raws:
+                with suppress(UndecodableRowError):
+                    extras = self._decoder.row(raw)[EXTRAS]
+                    return None if extras is None else extras.group
+        return None
 
     def other_rowids(self) -> Sequence[tuple[int, int]]:
         """Returns the ranges of rowids that may have rows outside the tails, in order."""
@@ -156,7 +168,8 @@ class OpeningTails:
     def take(self, job_ids: Iterable[str]) -> Iterator[JobRow | StorageError]:
         """See `StoredTails.take`."""
         for job_id in job_ids:
-            raws = self._read(job_id)
+            with self._reading(_ONE_JOB, (bindable(job_id),)) as cursor:
+                raws = list(cursor)
             for _, queue, seq, *_, mark in raws:
                 if tail := self.by_queue.get(queue):
                     tail.count -= 1
@@ -164,10 +177,12 @@ class OpeningTails:
                     tail.taken.add(seq)
             yield from self._decoder.rows(raws, with_payload=True)
 
-    def _read(self, job_id: str) -> list[tuple[Any, ...]]:
+    @contextmanager
+    def _reading(self, query: str, values: Any) -> Iterator[Iterable[tuple[Any, ...]]]:
         self._connection.text_factory = text_or_bytes
         try:
-            return self._connection.execute(_ONE_JOB, (bindable(job_id),)).fetchall()
+            with closing(self._connection.execute(query, values)) as cursor:
+                yield cursor
         except SQLITE_ERRORS as error:
             raise explained(error, self._path) from error
         finally:

@@ -130,7 +130,7 @@ def load_next(state: State, queue: QueueState, count: int) -> None:
     """Loads pages of the queue's tail until memory has the lane's next `count` jobs."""
 
     def view_if_lacking(_: int) -> TailView | None:
-        return tail_view(state, queue) if queue.ready.lane.lacks(count) else None
+        return tail_view(state, queue) if queue.lacks(count) else None
 
     while queue.tail is not None and (view := read(state, queue.shard, view_if_lacking)):
         load_view(state, view, pages=1)
@@ -168,6 +168,8 @@ def load(state: State, tail: Tail, jobs: Sequence[Numbered], up_to: int, now: in
         queue.departed += missing
         queue.shard.backlog_bytes -= size
         if missing:
+            if tail.group is not None:
+                tail.update_group(-missing, now)
             text = "%d waiting jobs of queue %r are missing from the file"
             queue.shard.after.append(partial(_log.error, text, missing, queue.name))
             queue.wake_if_idle()

@@ -2,7 +2,8 @@
 
 A job enters the tail when it is added, or never, and leaves it for good when it is loaded. Nothing
 in memory refers to a job in a tail: whatever is about to name the job loads it first. The tail's
-jobs belong to the queue's `Lane`, and keep their admission numbers, which give their order.
+jobs belong to one `Lane`, the queue's own or a group's, and keep their admission numbers, which
+give their order.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ from dataclasses import dataclass
 from operator import itemgetter
 from typing import TYPE_CHECKING, NamedTuple
 
-from bunqueue_py.engines.memory.shard.ready_queue import LIMIT, Stamped
+from bunqueue_py.engines.memory.shard.ready_queue import LIMIT, Lane, Stamped
 from bunqueue_py.engines.memory.shard.records import JobRecord
 from bunqueue_py.model.rows import ENTERED, SEQ, JobRow, record_from, size_in_mark, tail_mark
 
@@ -22,7 +23,7 @@ if TYPE_CHECKING:
     from bunqueue_py.engines.memory.shard.queue_state import QueueState
 
 HEAD = 1000
-"""A queue gets a tail once its lane has this many jobs in memory."""
+"""A queue gets a tail once one of its lanes has this many jobs in memory."""
 PAGE = 256
 """How many jobs are read from the file at a time."""
 
@@ -75,13 +76,16 @@ class Tail:
     """The tail of one queue. Guarded by the shard's lock.
 
     Its jobs are the marked rows whose admission number is above `after` and not in `taken`.
-    `recent` has those that are not committed yet, by id and in order.
+    `recent` has those that are not committed yet, by id and in order. They belong to `lane`, which
+    is that of `group`, or the queue's own if `group` is `None`.
     """
 
     __slots__ = (
         "_last_load",
         "_prune_at",
         "after",
+        "group",
+        "lane",
         "queue",
         "recent",
         "taken",
@@ -91,6 +95,8 @@ class Tail:
 
     def __init__(self, queue: QueueState, after: int, totals: Totals) -> None:
         self.queue = queue
+        self.group = queue.tail_group
+        self.lane = Lane()
         self.after = after
         self.totals = totals
         self.taken: set[int] = set()
@@ -103,7 +109,7 @@ class Tail:
         """Whether the job of a marked row with this admission number is still in the tail."""
         return self.after < seq <= self.totals.last_seq and seq not in self.taken
 
-    def add(self, record: JobRecord, seq: int, size: int) -> None:
+    def add(self, record: JobRecord, seq: int, size: int, now: int) -> None:
         """Adds a new job, which has `size` bytes in the backlog. The caller marks it for the
         file."""
         record.key = seq
@@ -111,7 +117,19 @@ class Tail:
         self.recent[record.id] = seq, record
         jobs, size_before, _ = self.totals
         self.totals = Totals(jobs + 1, size_before + size, seq)
-        self.queue.ready.lane.in_file += 1
+        self.lane.in_file += 1
+        if self.group is not None:
+            self.update_group(1, now)
+
+    def update_group(self, added: int, now: int) -> None:
+        """Tells the tail's group that it has `added` more ready jobs, which may be negative."""
+        assert self.group is not None
+        groups = self.queue.ensure_groups()
+        group = groups.get(self.group)
+        groups.ready += added
+        groups.update(group, now)
+        if added < 0:
+            groups.delete_if_empty(group, now)
 
     def forget_committed(self, rows: Mapping[str, JobRow | None]) -> None:
         """Drops the records of the jobs whose `rows` have just been committed."""
@@ -128,6 +146,8 @@ class Tail:
         """Returns a record for a row of this tail. Needs no lock."""
         record: JobRecord = record_from(row, self.queue)
         record.key = row[SEQ]
+        if self.group is not None:
+            record.ensure_own_extras().group = self.group  # A damaged row has lost its group.
         timings = self.timings
         _, lead_ms, earliest_ms, latest_ms = timings[bisect_right(timings, row[SEQ], key=_seq) - 1]
         time_ms = max(earliest_ms, min(row[ENTERED] - lead_ms, latest_ms))
@@ -147,8 +167,8 @@ class Tail:
         # From this assignment on, `repair` completes the load if an exception interrupts it.
         self._last_load.next = _Load(jobs, max(self.after, up_to), totals)
         self._complete_load(index)
-        self.queue.ready.lane.insert(records)
-        self.show_in_lane()
+        self.lane.insert(records)
+        self._show_in_lane()
         return records
 
     def _complete_load(self, index: dict[str, JobRecord]) -> None:
@@ -174,9 +194,20 @@ class Tail:
         """Whether no job is left to load. `totals` still counts rows that the file has lost."""
         return self.totals.jobs <= 0 or self.after >= self.totals.last_seq
 
-    def show_in_lane(self) -> None:
-        """Tells the queue's lane which of its jobs it lacks."""
-        lane = self.queue.ready.lane
+    def join_lane(self) -> None:
+        """Makes the tail part of its lane. Called for a new tail, and when the lane is new."""
+        if self.group is None:
+            self.lane = self.queue.ready.lane
+        else:
+            groups = self.queue.ensure_groups()
+            self.lane = groups.get(self.group).ready.lane
+            groups.order.set_long_lane(self.lane)
+            groups.ready += self.totals.jobs
+        self._show_in_lane()
+
+    def _show_in_lane(self) -> None:
+        """Tells the lane which of its jobs it lacks."""
+        lane = self.lane
         lane.in_file = 0 if self.is_used_up else self.totals.jobs
         lane.complete_up_to = self.after
 
@@ -185,7 +216,7 @@ class Tail:
         are not committed, since their rows may not be marked for the file. The caller rebuilds the
         queue's lane."""
         self._complete_load(index)
-        self.queue.ready.lane.records.clear()
+        self.lane.records.clear()
         self.load(index, list(self.recent.values()))
         self.recent.clear()
 

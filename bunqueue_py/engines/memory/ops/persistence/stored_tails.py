@@ -38,6 +38,7 @@ def restore_tail(
     stored times are ahead of the timeline."""
     queue = part.queue
     queue.seq = max(queue.seq, stored.last_seq)
+    queue.tail_group = stored.group
     if stored.count <= 0:
         return
     part.move_line_to_others()

@@ -61,7 +61,7 @@ def read_page(state: State, scope: Scope, cursor: Cursor | None) -> Page:
         at = at._replace(section=at.section + 1)
 
     def look(now: int) -> tuple[list[Job], pages.Cursor] | None:
-        if at.section == LANE and queue.tail is not None:
+        if (lane := pages.lane_at(queue, at)) is not None and lane.in_file:
             return None
         wall = state.wall()
         records, after = pages.next_page(queue, at, PAGE)
@@ -81,8 +81,11 @@ def _page_with_tail(
     """Returns the next page of a lane that is partly in the file, and the cursor after it."""
 
     def look(_: int) -> tuple[list[Numbered], TailView | None]:
-        records = queue.ready.lane.after(at.key, PAGE)
-        return [(record.key, record) for record in records], tail_view(state, queue)
+        lane = pages.lane_at(queue, at)
+        if lane is None:
+            return [], None
+        view = tail_view(state, queue) if lane.in_file else None
+        return [(record.key, record) for record in lane.after(at.key, PAGE)], view
 
     loaded, view = transact(state, queue.shard, look, DEFER)
     # More jobs may follow in memory, so the page must not go beyond the last one that it has.
@@ -90,7 +93,7 @@ def _page_with_tail(
     in_order = merge(loaded, () if view is None else view.jobs(after=at.key), key=itemgetter(0))
     page = list(islice(takewhile(lambda job: job[0] <= last_seq, in_order), PAGE))
     if not page:
-        return [], at._replace(section=HEAP, key=-1)
+        return [], pages.after_lane(at)
     jobs = snapshots(state, (record for _, record in page), Load.DATA)
     return [job for job in jobs if job._state in scope.states], at._replace(key=page[-1][0])
 
