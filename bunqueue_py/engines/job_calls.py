@@ -145,12 +145,19 @@ class JobCalls(Operations):
     @once
     def drain(self, queue: str, /, *, delayed: bool) -> int:
         """Deletes the ready jobs, and with `delayed` also the delayed jobs. Returns how many."""
+        from_tail = self._drain_tail(queue)
         scope = Scope(queue, PENDING_STATES if delayed else READY)
         found = self._select_ids(scope, ALL_JOBS, Order.OLDEST)
         first, last = bulk.in_removal_order(found.ids, found.linked)
         drained = scope._replace(skips=_KEPT_BY_DRAIN)
         removed = _in_pages(first, lambda page: self.remove_jobs(page, drained, quietly=True))
-        return len(self._remove_all(last, drained, "drained", earlier=removed))
+        count = from_tail + len(removed)
+        return count + len(self._remove_all(last, drained, "drained", earlier=count))
+
+    def _drain_tail(self, queue: str, /) -> int:
+        """Deletes the ready jobs that the engine can delete without listing their ids first, and
+        returns how many."""
+        return 0
 
     @once
     def clean(
@@ -171,7 +178,7 @@ class JobCalls(Operations):
             )
         limit -= len(first)
         ids = self._first_ids(scope, Order.OLDEST, limit, until_ms)
-        return self._remove_all(ids, scope, "cleaned", limit, first)
+        return first + self._remove_all(ids, scope, "cleaned", limit, len(first))
 
     def _old_among(self, requeued: Sequence[str], scope: Scope, limit: int) -> list[str]:
         """Returns the requeued jobs that are among the `limit` oldest of the scope."""
@@ -207,17 +214,15 @@ class JobCalls(Operations):
         scope: Scope,
         event: str,
         limit: int = NO_LIMIT,
-        earlier: Sequence[str] = (),
+        earlier: int = 0,
     ) -> list[str]:
-        """Deletes the jobs, and emits one event for them and the `earlier` ones together."""
-        removed = [
-            *earlier,
-            *_in_pages(ids, lambda page: self.remove_jobs(page, scope, quietly=True), limit),
-        ]
-        if removed:
+        """Deletes the jobs, and returns their ids. Emits one event, which also counts the `earlier`
+        jobs that the caller has deleted."""
+        removed = _in_pages(ids, lambda page: self.remove_jobs(page, scope, quietly=True), limit)
+        if removed or earlier:
             assert scope.queue is not None
             were_unfinished = scope.states[0] not in FINISHED
-            self.announce_removal(scope.queue, event, len(removed), were_unfinished)
+            self.announce_removal(scope.queue, event, earlier + len(removed), were_unfinished)
         return removed
 
     @once

@@ -4,6 +4,7 @@ import asyncio
 import shutil
 import sqlite3
 import sys
+import tracemalloc
 from collections import Counter
 from contextlib import closing, suppress
 from datetime import timedelta
@@ -14,6 +15,7 @@ import pytest
 from bunqueue_py import (
     BacklogFullError,
     Backoff,
+    BunqueueError,
     JobSpec,
     ManagerConfig,
     Queue,
@@ -23,6 +25,7 @@ from bunqueue_py import (
     Tasks,
 )
 from bunqueue_py.engines.memory.ops.look_up import tail_views
+from bunqueue_py.engines.memory.ops.queries import selection
 from bunqueue_py.engines.memory.shard import tail
 from bunqueue_py.model.failure_calls import ON_FAILURE_TAG
 from bunqueue_py.storage.sqlite import tail as sqlite_tail
@@ -124,9 +127,9 @@ def test_a_group_with_a_tail_keeps_its_turn_and_its_limits(path):
         assert in_memory(manager) == HEAD + JOBS
         jobs = [manager.pull("q") for _ in range(JOBS)]
         assert [job.group for job in jobs] == ["long", "other"] * (JOBS // 2)
-        Queue("q", manager).groups.pause("long")
+        Queue("q", manager).groups["long"].pause()
         assert run_all(manager) == list(range(JOBS // 2, JOBS))
-        Queue("q", manager).groups.resume("long")
+        Queue("q", manager).groups["long"].resume()
         assert run_all(manager) == list(range(JOBS // 2, JOBS))
 
 
@@ -166,6 +169,46 @@ def test_opening_finds_the_jobs_between_and_beside_the_rows_of_tails(path, monke
     with QueueManager(path) as manager:
         assert run_all(manager, "a") == run_all(manager, "b") == list(range(JOBS))
         assert run_all(manager, "c") == list(range(JOBS + 1))
+
+
+BULK_CALLS = {
+    "drain": (lambda queue: queue.drain(), 50),
+    "obliterate": (lambda queue: queue.obliterate(), 50),
+    # This call returns the ids of the jobs, which take some memory.
+    "clean": (lambda queue: len(queue.clean(older_than=0, state="waiting", limit=10**5)), 250),
+}
+
+
+@pytest.mark.parametrize(("call", "most_bytes"), BULK_CALLS.values(), ids=BULK_CALLS)
+def test_a_bulk_call_keeps_no_record_for_each_job_of_a_tail(path, monkeypatch, call, most_bytes):
+    monkeypatch.setattr(selection, "LARGE", 100)
+    monkeypatch.setattr(selection, "_MOST_OLDEST", 1000)
+    monkeypatch.setattr(tail, "PAGE", 100)
+    # The harness commits after each change, so no deletions pile up in memory.
+    with Harness(path) as h:
+
+        def peak_with(jobs):
+            h.queue("q").add_bulk([JobSpec("n", "x" * 100)] * jobs)
+            h.manager.flush()
+            tracemalloc.start()
+            try:
+                assert call(h.queue("q")) == jobs
+                return tracemalloc.get_traced_memory()[1]
+            finally:
+                tracemalloc.stop()
+
+        with_few = peak_with(2000)
+        assert peak_with(5000) - with_few < 3000 * most_bytes
+        check_storage(h.manager, str(path))
+
+
+def test_obliterate_deletes_nothing_of_a_tail_while_a_job_is_active(path):
+    with unhurried(path) as manager:
+        fill(manager)
+        manager.pull("q")
+        with pytest.raises(BunqueueError, match="active"):
+            Queue("q", manager).obliterate()
+        assert manager.counts().waiting == JOBS - 1
 
 
 def test_reading_jobs_does_not_load_them(path):

@@ -24,11 +24,13 @@ from bunqueue_py.engines.memory.shard.tail import TailView
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.values import DeadLetterStats, Page, dead_letter_stats_of
 from bunqueue_py.job import Job
+from bunqueue_py.model import bulk
 from bunqueue_py.model.job_record import PENDING, UNSUCCESSFUL
 from bunqueue_py.model.search import ALL_JOBS, CauseCount, JobFilter, count_causes
 from bunqueue_py.model.selection import (
     NO_LIMIT,
     Cursor,
+    Linked,
     Load,
     Order,
     Scope,
@@ -64,21 +66,34 @@ def select(state: State, scope: Scope, wanted: JobFilter, window: Window) -> Pag
     if window.is_plain_page(scope, wanted):
         return Page(_with_load(state, window, partial(_plain_page, state, scope, window)))
     has_other_terms = wanted != wanted.labels()
-    records, matches, is_cut_short, last = take(
-        window,
-        _candidates(state, scope, wanted, window),
-        (lambda some: matching(state, some, wanted)) if has_other_terms else iter,
-    )
+    candidates = _candidates(state, scope, wanted, window)
+
+    def with_terms(some: Iterable[JobRecord]) -> Iterator[JobRecord]:
+        return matching(state, some, wanted) if has_other_terms else iter(some)
+
+    if window.load is Load.IDS and window.look_at is None:
+        return Page((), *_ids_of(islice(with_terms(candidates), window.offset, window.end)))
+    records, matches, is_cut_short, last = take(window, candidates, with_terms)
     cursor = None if last is None else (_time_of(state, last, window.order), last.id)
     if window.load is Load.IDS:
-        ids = list(map(attrgetter("id"), records))
-        return Page((), ids, linked_among(records), matches, is_cut_short, cursor)
+        return Page((), *_ids_of(iter(records)), matches, is_cut_short, cursor)
 
     def read_jobs() -> list[Job]:
         jobs = snapshots(state, records, window.load)
         return [job for job in jobs if job._state in scope.states]
 
     return Page(_with_load(state, window, read_jobs), (), {}, matches, is_cut_short, cursor)
+
+
+def _ids_of(records: Iterator[JobRecord]) -> tuple[list[str], dict[str, Linked]]:
+    """Returns the ids and the links of the jobs. Keeps only a few records at a time, since those
+    of a tail are made for this call."""
+    ids: list[str] = []
+    linked: dict[str, Linked] = {}
+    while some := list(islice(records, bulk.BATCH)):
+        ids += map(attrgetter("id"), some)
+        linked |= linked_among(some)
+    return ids, linked
 
 
 def _with_load(state: State, window: Window, read_jobs: Callable[[], list[Job]]) -> list[Job]:
@@ -249,15 +264,30 @@ def _all(state: State, scope: Scope, window: Window, keep: _Keep) -> Iterable[Jo
         streams = _copies(state, scope, partial(copy_soonest, needed=NO_LIMIT, keep=keep))
         entries = _after(merge(*streams, key=_position), window.cursor, 1)
         return (r for _, _, r in entries if until_ms is None or r.entered_ms <= until_ms)
-    streams = _copies(state, scope, partial(copy_newest, needed=NO_LIMIT))
+    # Reversing the newest jobs is faster, but would need memory for all jobs of a tail.
+    newest_first = order is Order.NEWEST or not (state.tails and JobState.WAITING in scope.states)
+    copy = partial(copy_newest, needed=NO_LIMIT) if newest_first else _copy_all_oldest
+    streams = _copies(state, scope, copy, newest_first=newest_first)
     if keep is not None:
         streams = [(entry for entry in stream if keep(entry[2])) for stream in streams]
-    # `merge` breaks ties by a stream's position, so this order is the reverse of the oldest first.
-    entries = _after(merge(*reversed(streams), key=_position, reverse=True), window.cursor, -1)
+    if newest_first:
+        streams.reverse()  # `merge` breaks ties by a stream's position.
+    entries = _after(merge(*streams, key=_position, reverse=newest_first), window.cursor, -1)
     if until_ms is not None:
         entries = (entry for entry in entries if entry[0] <= until_ms)
     records = _distinct(map(itemgetter(2), entries))
-    return records if order is Order.NEWEST else reversed(list(records))
+    return reversed(list(records)) if newest_first and order is Order.OLDEST else records
+
+
+def _copy_all_oldest(
+    queue: QueueState, job_state: JobState, now: int, wall: int
+) -> Iterable[Iterator[Stamped]]:
+    """Like `copy_newest`, but each iterator yields its oldest job first."""
+
+    def backwards(stream: Iterator[Stamped]) -> Iterator[Stamped]:
+        yield from reversed(list(stream))  # This runs later, without the lock.
+
+    return map(backwards, copy_newest(queue, job_state, now, wall, NO_LIMIT))
 
 
 def _after(entries: Iterable[Stamped], cursor: Cursor | None, sign: int) -> Iterable[Stamped]:
