@@ -26,6 +26,8 @@ from bunqueue_py.storage.postgres import read_only_copy
 from bunqueue_py.storage.sqlite import ownership
 from bunqueue_py.storage.sqlite import storage as storage_module
 from tests.engines.postgres import tools
+from tests.support.internals import memory_engine
+from tests.support.storage_check import check_storage
 from tests.support.waiting import TIMEOUT, until
 
 pytestmark = [pytest.mark.slow, pytest.mark.posix]
@@ -93,6 +95,19 @@ manager.push("q", "dependent", depends_on=[gone])
 gone.remove()
 manager.push("q", "waiting")
 os._exit(0)
+"""
+BACKLOG_PROGRAM = """
+import sys
+from bunqueue_py import QueueManager
+
+with QueueManager(sys.argv[1]) as manager:
+    ids = []
+    for n in range(1300):
+        options = {0: {"custom_id": str(n)}, 1: {"tags": ["t"]}, 2: {"ttl": 600}}.get(n % 50, {})
+        ids.append(manager.push("q", [n, "x" * (5000 if n % 7 == 0 else 9)], **options).id)
+        manager.push("grouped", [n], group="g", **options)
+    manager.push("q", [1300], depends_on=[ids[-1]])
+print("closed")
 """
 LISTING_PROGRAM = """
 import sys
@@ -230,6 +245,25 @@ def test_a_file_is_left_to_a_suspended_old_worker_whose_owner_has_died(
             opening.result(TIMEOUT)
         assert ask(worker, "finished") == "finished"
     assert not os.path.exists(f"{path}.v4.bak")
+
+
+def test_the_long_queues_of_a_migrated_file_have_tails(old_package, path):
+    with old_process(old_package, path, BACKLOG_PROGRAM) as (process, line):
+        assert line.strip() == "closed"
+        process.wait()
+    with QueueManager(path) as manager:
+        tails = memory_engine(manager).state.tails
+        # Of 1,248 jobs without a custom id or a ttl, 1,000 are the head. One has a dependent.
+        assert {name: tail.totals.jobs for name, tail in tails.items()} == {
+            "q": 247,
+            "grouped": 248,
+        }
+        check_storage(manager, str(path))
+        for queue, count in (("q", 1301), ("grouped", 1300)):
+            for number in range(count):
+                job = manager.pull(queue)
+                assert job.data[0] == number
+                manager.ack(job)
 
 
 def test_a_stale_count_of_peers_only_delays_the_migration(old_package, path, caplog, monkeypatch):

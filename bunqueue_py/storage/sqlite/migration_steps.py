@@ -7,6 +7,8 @@ current encoder. It skips damaged rows, which the manager reports when it loads 
 from __future__ import annotations
 
 import json
+from array import array
+from collections import defaultdict
 from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
@@ -63,13 +65,60 @@ def _give_own_reason(failure: list[Any]) -> None:
 
 def _add_cancelled_jobs_and_tails(connection: Connection) -> None:
     """Migrates to version 6, which has a state for cancelled jobs, and an index for the tails of
-    long queues. The jobs that the file has already enter no tail."""
+    long queues."""
     _give_cancelled_jobs_a_state(connection)
+    _mark_tails(connection)
     connection.execute(
         "CREATE INDEX IF NOT EXISTS tail ON jobs (queue, seq, result) WHERE result < -1 "
         "AND state = 0 AND typeof(queue) = 'text' AND typeof(seq) = 'integer' "
         "AND +seq BETWEEN 1 AND 17592186044415"
     )
+
+
+_HEAD = 1000
+_UNCHANGED_JOBS = """SELECT rowid, CAST(queue AS BLOB), entered,
+        CAST(meta AS BLOB), CASE WHEN typeof(data) = 'blob' THEN length(data)
+            ELSE (SELECT length(p.data) FROM payloads p WHERE p.id = jobs.id) END
+    FROM jobs WHERE state = 0 AND priority = 0 AND run_at = entered ORDER BY rowid"""
+_OWN_ORDER_OR_INDEX = {"lifo", "ttl_ms", "repeat", "series", "planned_ms"}
+
+
+def _mark_tails(connection: Connection) -> None:
+    """Moves the jobs behind the head of each queue's longest lane to the queue's tail."""
+    # For each queue and group, the arrays have the rowid and the mark of each job, in turn.
+    lanes: dict[bytes, dict[str | None, array[int]]] = defaultdict(dict)
+    for rowid, queue, entered, meta, size in connection.execute(_UNCHANGED_JOBS):
+        with suppress(*MALFORMED, AttributeError):
+            if (extras := _extras_if_plain(json.loads(text_of(meta)), entered)) is not None:
+                mark = -2 - size - sum(map(len, extras.get("tags", ())))
+                lanes[queue].setdefault(extras.get("group"), array("q")).extend((rowid, mark))
+    for queue, by_group in lanes.items():
+        jobs = max(by_group.values(), key=len)[2 * _HEAD :]
+        # The queues whose names begin with a slash have the deliveries of webhooks.
+        if jobs and not queue.startswith(b"/") and _has_distinct_numbers(connection, queue):
+            marks = zip(jobs[1::2], jobs[::2], strict=True)
+            connection.executemany("UPDATE jobs SET result = ? WHERE rowid = ?", marks)
+
+
+def _extras_if_plain(meta: Any, entered: int) -> dict[str, Any] | None:
+    """Returns the extras of a job that has been ready since it was added, runs in the order of its
+    arrival, and needs no index but its lane. Returns `None` for any other job."""
+    _, options, *more = meta
+    if not _OWN_ORDER_OR_INDEX.isdisjoint(json.loads(options or "{}")):
+        return None
+    if not more:
+        return {}
+    *fields, extras = more
+    is_new = fields == [entered, None, 0, -1, None, None]
+    return extras if is_new and extras.keys() <= {"tags", "trace", "group"} else None
+
+
+def _has_distinct_numbers(connection: Connection, queue: bytes) -> bool:
+    """Whether no two unfinished jobs of the queue have one admission number. Otherwise the manager
+    must load the jobs, to give them new numbers."""
+    query = """SELECT COUNT(*) = COUNT(DISTINCT seq) AND MIN(seq) > 0 FROM jobs
+        WHERE queue = CAST(? AS TEXT) AND state < 3"""
+    return bool(connection.execute(query, (queue,)).fetchone()[0])
 
 
 def _give_cancelled_jobs_a_state(connection: Connection) -> None:
