@@ -551,6 +551,8 @@ class JobExtras:
     last_retry_ms: int | None = None
     dead_letter: DeadLetterInfo | None = None
     links: Links | None = None
+    #: in a job that has been a dead letter: its attempts and timeline then, in a compact form
+    packed: tuple[bytes, bytes] | None = None
     #: whether a process was lost while it held the job and had not reported its start
     lost_unstarted: bool = False
     progress: int | float = 0
@@ -690,6 +692,7 @@ def extras_from(row: ExtrasRow, max_timeline: int) -> JobExtras:
         extras.unknown,
     ) = row
     extras.common = extras.dead_letter = extras.progress_event_ms = extras.steps = None
+    extras.packed = None
     extras.retired = () if last_run is None else (last_run,)
     extras.timeline = timeline[-max_timeline:] if isinstance(timeline, tuple) else timeline
     extras.links = None if links is None else links_from(links)

@@ -2,11 +2,12 @@
 
 import shutil
 import sqlite3
+import tracemalloc
 from contextlib import closing
 
 import pytest
 
-from bunqueue_py import ManagerConfig, Queue, QueueManager, SqliteStorage
+from bunqueue_py import JobSpec, ManagerConfig, Queue, QueueManager, SqliteStorage
 from bunqueue_py.clock import SystemClock, SystemIds
 from bunqueue_py.engines.memory.ops.persistence.restore import restore
 from bunqueue_py.engines.memory.registries import payloads
@@ -154,6 +155,61 @@ def test_a_search_has_the_short_data_of_its_jobs(path):
         assert set(sizes) == {None, len(A) + 2}
 
 
+def test_results_leave_memory_unless_they_outlast_their_jobs(path):
+    with QueueManager(path, background=False) as manager:
+        results = {A: False, B * 10: False, "c" * 2000: True}
+        jobs = [manager.push("q", remove_on_complete=remove) for remove in results.values()]
+        for result in results:
+            manager.ack(manager.pull("q"), result)
+        manager.flush()
+        assert memory_engine(manager).state.results.ids() == {jobs[2].id}
+        assert [manager.get_result(job.id) for job in jobs] == list(results)
+
+
+def fail_all(manager):
+    while job := manager.pull("q"):
+        manager.fail(job, ConnectionError(f"job {job.data}, {job.attempt}: " + "later " * 150))
+
+
+def test_earlier_attempts_of_dead_letters_take_little_memory(path):
+    jobs = 1500
+
+    def bytes_for_each(call):
+        tracemalloc.start()
+        try:
+            return call(), tracemalloc.get_traced_memory()[0] / jobs
+        finally:
+            tracemalloc.stop()
+
+    with QueueManager(path, background=False) as manager:
+        Queue("q", manager).add_bulk([JobSpec("n", n, attempts=5, backoff=0) for n in range(jobs)])
+        _, size = bytes_for_each(lambda: (fail_all(manager), manager.flush()))
+        assert size < 6000
+    manager, size = bytes_for_each(lambda: QueueManager(path, background=False))
+    manager.close()
+    assert size < 4000
+
+
+def test_a_dead_letter_keeps_its_history_through_retries_and_restarts(path):
+    with Harness(path) as h:
+        job_id = h.manager.push("q", 7, attempts=2, backoff=0).id
+        for rounds in (1, 2):
+            fail_all(h.manager)
+            before = h.manager.get_job(job_id)
+            assert [each.attempt for each in before.failed_attempts] == [1, 2] * rounds
+            h.advance(seconds=1)
+            h.crash_and_restart()
+            after = h.manager.get_job(job_id)
+            assert (after.failed_attempts, after.timeline) == (
+                before.failed_attempts,
+                before.timeline,
+            )
+            after.retry()
+        h.manager.cancel(job_id)
+        assert h.manager.get_job(job_id).failed_attempts == before.failed_attempts
+        check_storage(h.manager, str(path))
+
+
 def test_dead_letters_share_equal_errors_after_an_opening(path):
     with QueueManager(path) as manager:
         for _ in range(2):
@@ -164,4 +220,4 @@ def test_dead_letters_share_equal_errors_after_an_opening(path):
         entries = Queue("q", manager).dlq.entries()
         errors = [attempt.error for entry in entries for attempt in entry.attempts]
         assert len(errors) == 4
-        assert len(set(map(id, errors))) == 1
+        assert len(set(map(id, errors))) <= 2  # The attempts have one, and the last failures.
