@@ -30,6 +30,7 @@ from bunqueue_py.engines.memory.shard import tail
 from bunqueue_py.model.failure_calls import ON_FAILURE_TAG
 from bunqueue_py.storage.sqlite import tail as sqlite_tail
 from bunqueue_py.storage.sqlite.reader import OwnerReader
+from bunqueue_py.storage.sqlite.rows import to_json
 from bunqueue_py.testing import Harness
 from tests.support.checks import check
 from tests.support.internals import claim_with_prefetch, memory_engine
@@ -390,7 +391,9 @@ def test_a_pull_that_cannot_read_the_tail_raises_and_loses_nothing(path, monkeyp
         assert data + run_all(manager) == list(range(JOBS + 1))
 
 
-@pytest.mark.parametrize("damage", ["meta = '[1'", "meta = x'ff'", "data = 0"])
+@pytest.mark.parametrize(
+    "damage", ["meta = '[1'", "meta = x'ff'", "meta = x'5b00'", "meta = 5", "data = 0"]
+)
 def test_a_damaged_row_of_a_tail_becomes_a_dead_letter(path, damage):
     with QueueManager(path) as manager:
         ids = fill(manager)
@@ -398,6 +401,17 @@ def test_a_damaged_row_of_a_tail_becomes_a_dead_letter(path, damage):
     with QueueManager(path) as manager:
         assert run_all(manager) == [number for number in range(JOBS) if number != 9]
         assert manager.get_job(ids[9]).failed_reason == "undecodable"
+
+
+def test_a_page_keeps_texts_that_are_not_valid_unicode(path):
+    traces = ["é", "\udc80\ud800", "a\0b"] * 4
+    with QueueManager(path) as manager:
+        ids = fill(manager, len(traces), tags=["é"])
+    for job_id, trace in zip(ids, traces, strict=True):
+        meta = to_json(["é", "", 1, None, 0, -1, None, None, {"trace": trace}])
+        change_file(path, "UPDATE jobs SET meta = ? WHERE id = ?", meta, job_id)
+    with QueueManager(path) as manager:
+        assert [job._extras.trace for job in manager.pull_batch("q", JOBS)] == traces
 
 
 def test_rows_that_vanish_from_the_file_are_reported_and_do_not_block_the_queue(path, caplog):

@@ -9,6 +9,7 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
+from operator import itemgetter
 from typing import Any
 
 from bunqueue_py.errors import StorageError
@@ -39,10 +40,10 @@ COUNT_OLDEST = f"SELECT COUNT(*), MAX(seq) FROM ({_NUMBERS} ORDER BY seq LIMIT ?
 COUNT_NEWEST = f"SELECT COUNT(*), MIN(seq) FROM ({_NUMBERS} ORDER BY seq DESC LIMIT ?)"
 
 # A page is a single result row, because `sqlite3` releases the GIL for each row, and a busy thread
-# then keeps it for 5 ms. Texts are hexadecimal, so that a damaged one cannot fail the whole page.
+# then keeps it for 5 ms. The casts keep a damaged value from failing the whole page.
 _PAGE = f"""SELECT json_group_array(json_array(
-        hex(id), hex(queue), seq, MAX(0, MIN(CAST(entered AS INTEGER), {LIMIT - 1})), hex(meta),
-        CAST(result AS INTEGER),
+        CAST(id AS TEXT), queue, CAST(meta AS TEXT), seq,
+        MAX(0, MIN(CAST(entered AS INTEGER), {LIMIT - 1})), CAST(result AS INTEGER),
         CASE WHEN typeof(data) != 'blob'
             THEN COALESCE((SELECT length(p.data) FROM payloads p WHERE p.id = jobs.id), 0)
             WHEN length(data) > ? THEN length(data) ELSE hex(data) END
@@ -59,7 +60,7 @@ def page_values(*values: object) -> tuple[object, ...]:
     return payloads.TINY_BYTES, *values
 
 
-def decode_page(text: str, decoder: RowDecoder) -> list[JobRow]:
+def decode_page(text: str | bytes, decoder: RowDecoder) -> list[JobRow]:
     """Decodes the result of a query of a page, in the order of the admission numbers.
 
     Each row has its mark as RESULT_SIZE, and an `OnDisk` in place of all but a tiny payload. A job
@@ -67,28 +68,36 @@ def decode_page(text: str, decoder: RowDecoder) -> list[JobRow]:
     """
     raws = [
         (
-            _text(job_id),
-            _text(queue),
+            job_id,
+            queue,
             seq,
             PENDING,
             0,
             entered,
             entered,
-            bytes.fromhex(meta),
+            meta,
             bytes.fromhex(data) if isinstance(data, str) else OnDisk(data),
             mark,
         )
-        for job_id, queue, seq, entered, meta, mark, data in json.loads(text)
+        for job_id, queue, meta, seq, entered, mark, data in _parse_page(text)
     ]
-    raws.sort(key=lambda raw: raw[2])
+    raws.sort(key=itemgetter(2))
     return [
         (*row[:RESULT_SIZE], raw[-1]) if isinstance(row, tuple) else _substitute(row, decoder)
         for raw, row in zip(raws, decoder.rows(raws, with_payload=True), strict=True)
     ]
 
 
-def _text(hexadecimal: str) -> str:
-    return bytes.fromhex(hexadecimal).decode(errors="replace")
+def _parse_page(text: str | bytes) -> Any:
+    """Parses a page. It comes as bytes if any row has text that is not UTF-8, and `meta` then keeps
+    its stored bytes for the decoder."""
+    if isinstance(text, str):
+        return json.loads(text)
+    jobs = json.loads(text.decode(errors="surrogateescape"))
+    for job in jobs:
+        job_id, queue, meta = (each.encode(errors="surrogateescape") for each in job[:3])
+        job[:3] = job_id.decode(errors="replace"), queue.decode(errors="replace"), meta
+    return jobs
 
 
 def _substitute(error: UndecodableRowError, decoder: RowDecoder) -> JobRow:
