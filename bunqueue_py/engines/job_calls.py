@@ -145,19 +145,19 @@ class JobCalls(Operations):
     @once
     def drain(self, queue: str, /, *, delayed: bool) -> int:
         """Deletes the ready jobs, and with `delayed` also the delayed jobs. Returns how many."""
-        from_tail = self._drain_tail(queue)
         scope = Scope(queue, PENDING_STATES if delayed else READY)
-        found = self._select_ids(scope, ALL_JOBS, Order.OLDEST)
+        found, pages = self._select_in_parts(scope)
         first, last = bulk.in_removal_order(found.ids, found.linked)
         drained = scope._replace(skips=_KEPT_BY_DRAIN)
-        removed = _in_pages(first, lambda page: self.remove_jobs(page, drained, quietly=True))
-        count = from_tail + len(removed)
+        count = len(_in_pages(first, lambda page: self.remove_jobs(page, drained, quietly=True)))
+        for page in pages:
+            count += len(page) - len(self.remove_jobs(page, drained, quietly=True))
         return count + len(self._remove_all(last, drained, "drained", earlier=count))
 
-    def _drain_tail(self, queue: str, /) -> int:
-        """Deletes the ready jobs that the engine can delete without listing their ids first, and
-        returns how many."""
-        return 0
+    def _select_in_parts(self, scope: Scope, /) -> tuple[Page, Iterable[Sequence[str]]]:
+        """Selects the ids of all jobs in a scope that includes the waiting jobs of one queue. An
+        engine may return jobs without links as pages, which it reads only when they are needed."""
+        return self._select_ids(scope, ALL_JOBS, Order.OLDEST), ()
 
     @once
     def clean(

@@ -1,6 +1,6 @@
 """A process adds and runs the jobs of a queue with a long tail, and is killed with SIGKILL.
 
-    python -m tests.crashes.tail_rounds ROUNDS [SEED]
+    python -m tests.crashes.tail_rounds ROUNDS [SEED [GROUP]]
 
 The jobs are numbered, and the process reports each call that has returned. After each kill, the
 waiting jobs must be exactly those that were added and have not started, in order.
@@ -18,21 +18,21 @@ from bunqueue_py import JobSpec, Queue, QueueManager
 BATCH = 40
 
 
-def spec_of(number):
+def spec_of(number, group=None):
     """Most jobs may wait in the tail. Those with a custom id stay in memory between them."""
     options = {0: {"custom_id": str(number)}, 1: {"tags": ["t"]}}.get(number % 29, {})
     text = "x" * (10, 1000, 10, 5000)[number % 4]
-    return JobSpec("n", [number, text], attempts=1, remove_on_complete=True, **options)
+    return JobSpec("n", [number, text], group=group, attempts=1, remove_on_complete=True, **options)
 
 
-def work(path, first, seed):
+def work(path, first, seed, group=None):
     """Runs in the child until it is killed."""
     chance = random.Random(seed)
     manager = QueueManager(path)
     queue = Queue("q", manager)
     while True:
         size = chance.choice([1, BATCH]) if len(queue) > 2000 else BATCH
-        jobs = queue.add_bulk(map(spec_of, range(first, first + size)))
+        jobs = queue.add_bulk(spec_of(number, group) for number in range(first, first + size))
         first += size
         print("added", first, flush=True)
         if chance.random() < 0.2:
@@ -42,8 +42,9 @@ def work(path, first, seed):
             manager.ack(job)
 
 
-def reports_until_kill(path, first, chance):
+def reports_until_kill(path, first, chance, group):
     arguments = ["work", str(path), str(first), str(chance.randrange(10_000))]
+    arguments += [group] if group else []
     command = [sys.executable, "-m", "tests.crashes.tail_rounds", *arguments]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as child:
         lines = [child.stdout.readline() for _ in range(chance.randrange(100, 2000))]
@@ -53,14 +54,14 @@ def reports_until_kill(path, first, chance):
     return [(line.split()[0], int(line.split()[1])) for line in lines if line.endswith("\n")]
 
 
-def run_rounds(rounds, seed):
+def run_rounds(rounds, seed, group=None):
     """Returns the number of jobs that have started, or raises `AssertionError`."""
     chance = random.Random(seed)
     front = end = 0
     with tempfile.TemporaryDirectory() as folder:
         path = Path(folder, "jobs.db")
         for _ in range(rounds):
-            reports = reports_until_kill(path, end, chance)
+            reports = reports_until_kill(path, end, chance, group)
             started = [number for what, number in reports if what == "started"]
             assert started == list(range(front, front + len(started))), "out of order"
             front += len(started)
@@ -80,7 +81,7 @@ def run_rounds(rounds, seed):
 if __name__ == "__main__":
     logging.disable()
     if sys.argv[1] == "work":
-        work(sys.argv[2], int(sys.argv[3]), int(sys.argv[4]))
+        work(sys.argv[2], int(sys.argv[3]), int(sys.argv[4]), *sys.argv[5:])
     chosen = int(sys.argv[2]) if sys.argv[2:] else random.randrange(10_000)
     print("seed", chosen)
-    print(f"{run_rounds(int(sys.argv[1]), chosen):,} jobs have started")
+    print(f"{run_rounds(int(sys.argv[1]), chosen, *sys.argv[3:]):,} jobs have started")

@@ -167,8 +167,9 @@ def test_handlers_get_their_long_payloads_despite_kills(slow_rounds):
 
 @pytest.mark.slow
 @pytest.mark.posix
-def test_kills_lose_double_and_reorder_nothing_in_a_long_queue(slow_rounds):
-    assert run_tail_rounds(slow_rounds(3, 30), seed=1)
+@pytest.mark.parametrize("group", [None, "g"])
+def test_kills_lose_double_and_reorder_nothing_in_a_long_queue(slow_rounds, group):
+    assert run_tail_rounds(slow_rounds(3, 30), seed=1, group=group)
 
 
 @pytest.mark.slow

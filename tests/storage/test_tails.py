@@ -203,6 +203,23 @@ def test_a_bulk_call_keeps_no_record_for_each_job_of_a_tail(path, monkeypatch, c
         check_storage(h.manager, str(path))
 
 
+def test_drain_deletes_the_jobs_that_it_found_wherever_they_go(path, monkeypatch):
+    scan_tail = OwnerReader.scan_tail
+
+    def scan_after_other_calls(*arguments):
+        monkeypatch.setattr(OwnerReader, "scan_tail", scan_tail)
+        manager.get_job(ids[-1]).change_priority(1)
+        manager.push("q", "later")
+        manager.flush()
+        return scan_tail(*arguments)
+
+    with unhurried(path) as manager:
+        ids = fill(manager)
+        monkeypatch.setattr(OwnerReader, "scan_tail", scan_after_other_calls)
+        assert Queue("q", manager).drain() == JOBS
+        assert run_all(manager) == ["later"]
+
+
 def test_obliterate_deletes_nothing_of_a_tail_while_a_job_is_active(path):
     with unhurried(path) as manager:
         fill(manager)

@@ -530,7 +530,10 @@ def test_iter_jobs_continues_when_its_current_group_is_deleted(
         [JobSpec("again", group=f"g{i}") for i in (0, SMALL_PAGE, SMALL_PAGE + 1)]
     )
     seen += walk
-    assert ids(seen) == ids([*jobs[:SMALL_PAGE], *jobs[SMALL_PAGE + 5 :]])
+    # The engine chooses the size of a page, so it may have read a job before its removal.
+    read_early = set(ids(jobs[SMALL_PAGE : SMALL_PAGE + 5]))
+    kept = [job for job in seen if job.id not in read_early]
+    assert ids(kept) == ids([*jobs[:SMALL_PAGE], *jobs[SMALL_PAGE + 5 :]])
     assert not set(ids(again)) & set(ids(seen))
 
 

@@ -7,7 +7,7 @@ looked up here. Unless a function says otherwise, it may read the disk and is ca
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import islice
@@ -132,7 +132,7 @@ def load_next(state: State, queue: QueueState, count: int) -> None:
         return tail_view(state, queue) if queue.lacks(count) else None
 
     while queue.tail is not None and (view := read(state, queue.shard, view_if_lacking)):
-        transact(state, queue.shard, read_first_page(state, view), DEFER)
+        next(load_pages(state, view))
 
 
 def load_oldest(state: State, queue: QueueState) -> None:
@@ -142,22 +142,25 @@ def load_oldest(state: State, queue: QueueState) -> None:
         load_next(state, queue, 1)
 
 
-def read_first_page(state: State, view: TailView) -> Callable[[int], list[JobRecord]]:
-    """Reads the first page of the view, and returns the change that loads it. Use a new view for
-    each page, because a view keeps the records that were loaded since it was made."""
-    jobs = list(islice(view.jobs(), tails.PAGE))
-    up_to = view.last_seq if len(jobs) < tails.PAGE else jobs[-1][0]
-    return partial(load, state, view.tail, jobs, up_to)
+def load_pages(state: State, view: TailView) -> Iterator[list[str]]:
+    """Loads the jobs of the view a page at a time, and yields the ids of each page. These include
+    the jobs that another call has loaded since the view was made."""
+    in_order = view.jobs()
+    is_last = False
+    while not is_last:
+        jobs = list(islice(in_order, tails.PAGE))
+        is_last = len(jobs) < tails.PAGE
+        change = partial(load, state, view.tail, jobs, view.last_seq if is_last else jobs[-1][0])
+        transact(state, view.tail.queue.shard, change, DEFER)
+        yield [record.id for _, record in jobs]
 
 
-def load(
-    state: State, tail: Tail, jobs: Sequence[Numbered], up_to: int, now: int
-) -> list[JobRecord]:
-    """Moves jobs from the tail to memory, and returns them; see `Tail.load`. A job whose row is
-    damaged becomes a dead letter. Called under the shard's lock."""
+def load(state: State, tail: Tail, jobs: Sequence[Numbered], up_to: int, now: int) -> None:
+    """Moves jobs from the tail to memory; see `Tail.load`. A job whose row is damaged becomes a
+    dead letter. Called under the shard's lock."""
     queue = tail.queue
     if queue.tail is not tail:
-        return []
+        return
     records = tail.load(state.index, jobs, up_to)
     if tail.is_used_up:
         missing, size, _ = tail.totals
@@ -173,4 +176,3 @@ def load(
     for record in records:
         if record.extras is not None and record.extras.failure is not None:
             fail_permanently(state, queue, record, record.extras.failure, now)
-    return records

@@ -226,7 +226,7 @@ class Tail:
 
 
 class TailView:
-    """The jobs that a tail had at one time. Made under the shard's lock, and read without it."""
+    """The jobs of a tail at one time. Made under the shard's lock, and read once without it."""
 
     __slots__ = (
         "_after",
@@ -283,14 +283,13 @@ class TailView:
             yield record.created_ms, seq, record
 
     def _committed(self, after: int, before: int, *, newest_first: bool) -> Iterator[Numbered]:
-        load = self._load
         loaded: dict[int, JobRecord] = {}
         while after + 1 < before:
             rows = self._scan(after, before, PAGE, newest_first)
             page = {r[SEQ]: self.tail.copy_from(r) for r in rows if r[SEQ] not in self._taken}
             # A job that has left the tail since this view was made may have lost its mark.
-            while load.next is not None:
-                load = load.next
+            while (load := self._load.next) is not None:
+                self._load = load  # The earlier loads would keep all their records in memory.
                 loaded.update(job for job in load.jobs if after < job[0] < before)
             if len(rows) < PAGE:
                 after = before

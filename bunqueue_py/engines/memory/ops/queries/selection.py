@@ -11,7 +11,7 @@ from operator import attrgetter, itemgetter
 
 from bunqueue_py._util.gc_tuning import call_with_collector_paused
 from bunqueue_py.engines.memory.ops.locking import read
-from bunqueue_py.engines.memory.ops.look_up import tail_view
+from bunqueue_py.engines.memory.ops.look_up import load_pages, tail_view
 from bunqueue_py.engines.memory.ops.persistence.payloads import matching, page_with_payloads
 from bunqueue_py.engines.memory.ops.queries import all_jobs
 from bunqueue_py.engines.memory.ops.queries.query import snapshots, with_load
@@ -83,6 +83,15 @@ def select(state: State, scope: Scope, wanted: JobFilter, window: Window) -> Pag
         return [job for job in jobs if job._state in scope.states]
 
     return Page(_with_load(state, window, read_jobs), (), {}, matches, is_cut_short, cursor)
+
+
+def select_in_parts(state: State, scope: Scope) -> tuple[Page, Iterable[Sequence[str]]]:
+    """Returns the ids of the scope's jobs in memory, and pages that load the queue's tail."""
+    queue = state.queues.get(scope.queue or "")
+    # Take the view first. A job that is loaded in between then comes twice, instead of never.
+    view = None if queue is None else read(state, queue.shard, lambda _: tail_view(state, queue))
+    records = _all(state, scope, Window(Order.OLDEST, Load.IDS), None, with_tails=False)
+    return Page((), *_ids_of(iter(records))), () if view is None else load_pages(state, view)
 
 
 def _ids_of(records: Iterator[JobRecord]) -> tuple[list[str], dict[str, Linked]]:
@@ -209,7 +218,7 @@ def _finished(state: State, scope: Scope, needed: int) -> Iterator[JobRecord]:
 
 
 def _copies(
-    state: State, scope: Scope, copy: _Copy, *, newest_first: bool = True
+    state: State, scope: Scope, copy: _Copy, *, newest_first: bool = True, with_tails: bool = True
 ) -> list[Iterator[Stamped]]:
     """Calls `copy` for each queue and state, each time under the queue's lock. Adds iterators over
     the queues' tails, which read the file as far as they are used."""
@@ -219,7 +228,7 @@ def _copies(
         if not queue.count_listed(job_state, now, wall):
             return []
         streams = list(copy(queue, job_state, now, wall))
-        if job_state is JobState.WAITING and (view := tail_view(state, queue)) is not None:
+        if with_tails and job_state is JobState.WAITING and (view := tail_view(state, queue)):
             streams.append(view.stamped(newest_first=newest_first))
         return streams
 
@@ -256,7 +265,9 @@ def _first(state: State, scope: Scope, order: Order, needed: int) -> list[JobRec
     return list(islice(merged(streams, newest_first=order is Order.NEWEST), needed))
 
 
-def _all(state: State, scope: Scope, window: Window, keep: _Keep) -> Iterable[JobRecord]:
+def _all(
+    state: State, scope: Scope, window: Window, keep: _Keep, *, with_tails: bool = True
+) -> Iterable[JobRecord]:
     """Iterates over a copy of all jobs in the scope for which `keep` holds."""
     order = window.order
     until_ms = scope.until_ms
@@ -265,9 +276,10 @@ def _all(state: State, scope: Scope, window: Window, keep: _Keep) -> Iterable[Jo
         entries = _after(merge(*streams, key=_position), window.cursor, 1)
         return (r for _, _, r in entries if until_ms is None or r.entered_ms <= until_ms)
     # Reversing the newest jobs is faster, but would need memory for all jobs of a tail.
-    newest_first = order is Order.NEWEST or not (state.tails and JobState.WAITING in scope.states)
+    reads_tails = with_tails and state.tails and JobState.WAITING in scope.states
+    newest_first = order is Order.NEWEST or not reads_tails
     copy = partial(copy_newest, needed=NO_LIMIT) if newest_first else _copy_all_oldest
-    streams = _copies(state, scope, copy, newest_first=newest_first)
+    streams = _copies(state, scope, copy, newest_first=newest_first, with_tails=with_tails)
     if keep is not None:
         streams = [(entry for entry in stream if keep(entry[2])) for stream in streams]
     if newest_first:
