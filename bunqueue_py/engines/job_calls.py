@@ -146,11 +146,18 @@ class JobCalls(Operations):
     def drain(self, queue: str, /, *, delayed: bool) -> int:
         """Deletes the ready jobs, and with `delayed` also the delayed jobs. Returns how many."""
         scope = Scope(queue, PENDING_STATES if delayed else READY)
-        found = self._select_ids(scope, ALL_JOBS, Order.OLDEST)
+        found, pages = self._select_in_parts(scope)
         first, last = bulk.in_removal_order(found.ids, found.linked)
         drained = scope._replace(skips=_KEPT_BY_DRAIN)
-        removed = _in_pages(first, lambda page: self.remove_jobs(page, drained, quietly=True))
-        return len(self._remove_all(last, drained, "drained", earlier=removed))
+        count = len(_in_pages(first, lambda page: self.remove_jobs(page, drained, quietly=True)))
+        for page in pages:
+            count += len(page) - len(self.remove_jobs(page, drained, quietly=True))
+        return count + len(self._remove_all(last, drained, "drained", earlier=count))
+
+    def _select_in_parts(self, scope: Scope, /) -> tuple[Page, Iterable[Sequence[str]]]:
+        """Selects the ids of all jobs in a scope that includes the waiting jobs of one queue. An
+        engine may return jobs without links as pages, which it reads only when they are needed."""
+        return self._select_ids(scope, ALL_JOBS, Order.OLDEST), ()
 
     @once
     def clean(
@@ -171,7 +178,7 @@ class JobCalls(Operations):
             )
         limit -= len(first)
         ids = self._first_ids(scope, Order.OLDEST, limit, until_ms)
-        return self._remove_all(ids, scope, "cleaned", limit, first)
+        return first + self._remove_all(ids, scope, "cleaned", limit, len(first))
 
     def _old_among(self, requeued: Sequence[str], scope: Scope, limit: int) -> list[str]:
         """Returns the requeued jobs that are among the `limit` oldest of the scope."""
@@ -207,17 +214,15 @@ class JobCalls(Operations):
         scope: Scope,
         event: str,
         limit: int = NO_LIMIT,
-        earlier: Sequence[str] = (),
+        earlier: int = 0,
     ) -> list[str]:
-        """Deletes the jobs, and emits one event for them and the `earlier` ones together."""
-        removed = [
-            *earlier,
-            *_in_pages(ids, lambda page: self.remove_jobs(page, scope, quietly=True), limit),
-        ]
-        if removed:
+        """Deletes the jobs, and returns their ids. Emits one event, which also counts the `earlier`
+        jobs that the caller has deleted."""
+        removed = _in_pages(ids, lambda page: self.remove_jobs(page, scope, quietly=True), limit)
+        if removed or earlier:
             assert scope.queue is not None
             were_unfinished = scope.states[0] not in FINISHED
-            self.announce_removal(scope.queue, event, len(removed), were_unfinished)
+            self.announce_removal(scope.queue, event, earlier + len(removed), were_unfinished)
         return removed
 
     @once

@@ -4,6 +4,7 @@ import asyncio
 import shutil
 import sqlite3
 import sys
+import tracemalloc
 from collections import Counter
 from contextlib import closing, suppress
 from datetime import timedelta
@@ -14,18 +15,22 @@ import pytest
 from bunqueue_py import (
     BacklogFullError,
     Backoff,
+    BunqueueError,
     JobSpec,
     ManagerConfig,
     Queue,
     QueueManager,
     SqliteStorage,
     StorageError,
+    Tasks,
 )
 from bunqueue_py.engines.memory.ops.look_up import tail_views
+from bunqueue_py.engines.memory.ops.queries import selection
 from bunqueue_py.engines.memory.shard import tail
 from bunqueue_py.model.failure_calls import ON_FAILURE_TAG
 from bunqueue_py.storage.sqlite import tail as sqlite_tail
 from bunqueue_py.storage.sqlite.reader import OwnerReader
+from bunqueue_py.storage.sqlite.rows import to_json
 from bunqueue_py.testing import Harness
 from tests.support.checks import check
 from tests.support.internals import claim_with_prefetch, memory_engine
@@ -82,7 +87,9 @@ def as_after_a_kill(path):
 
 
 @pytest.mark.parametrize(
-    "options", [{}, {"tags": [ON_FAILURE_TAG]}, {"timeout": 5}, {"durable": True}], ids=str
+    "options",
+    [{}, {"tags": [ON_FAILURE_TAG]}, {"timeout": 5}, {"durable": True}, {"group": "g"}],
+    ids=str,
 )
 def test_only_the_head_is_in_memory_after_adding_and_after_opening(path, options):
     with unhurried(path) as manager:
@@ -96,6 +103,63 @@ def test_only_the_head_is_in_memory_after_adding_and_after_opening(path, options
         assert not memory_engine(manager).state.tails
 
 
+def test_calls_of_a_task_with_on_failure_a_timeout_and_long_data_enter_the_tail(path):
+    with unhurried(path) as manager:
+        task = Tasks(manager).task(timeout=5, on_failure=report_failure)(measure)
+        for number in range(JOBS):
+            task.delay("x" * (100_000 + number))
+        manager.flush()
+        assert in_memory(manager) == HEAD
+        assert len(run_all(manager, task.queue)) == JOBS
+
+
+def measure(text):
+    return len(text)
+
+
+def report_failure(failure):
+    pass
+
+
+def test_a_group_with_a_tail_keeps_its_turn_and_its_limits(path):
+    with unhurried(path) as manager:
+        fill(manager, group="long")
+        fill(manager, group="other")
+        assert in_memory(manager) == HEAD + JOBS
+        jobs = [manager.pull("q") for _ in range(JOBS)]
+        assert [job.group for job in jobs] == ["long", "other"] * (JOBS // 2)
+        Queue("q", manager).groups["long"].pause()
+        assert run_all(manager) == list(range(JOBS // 2, JOBS))
+        Queue("q", manager).groups["long"].resume()
+        assert run_all(manager) == list(range(JOBS // 2, JOBS))
+
+
+@pytest.mark.parametrize(("first", "second"), [(None, "g"), ("g", None), ("g", "h")])
+def test_the_tail_passes_to_another_lane_while_a_loaded_job_still_waits(path, first, second):
+    with unhurried(path) as manager:
+        fill(manager, HEAD + 2, group=first)
+        for job in manager.pull_batch("q", HEAD + 1):
+            manager.ack(job)
+        fill(manager, group=second)
+        assert memory_engine(manager).state.tails["q"].group == second
+        check(manager)
+    with QueueManager(path) as manager:
+        waiting = [(job.group, job.data) for job in Queue("q", manager).get_jobs("waiting")]
+        assert waiting == [(first, HEAD + 1), *((second, number) for number in range(JOBS))]
+        assert len(run_all(manager)) == JOBS + 1
+
+
+def test_a_group_survives_damaged_and_vanished_rows_of_its_tail(path):
+    with unhurried(path) as manager:
+        ids = fill(manager, group="g")
+    change_file(path, "UPDATE jobs SET meta = 'nonsense' WHERE id = ?", ids[HEAD])
+    with QueueManager(path) as manager:
+        change_file(path, "DELETE FROM jobs WHERE id = ?", ids[-1])
+        assert run_all(manager) == [number for number in range(JOBS - 1) if number != HEAD]
+        assert (manager.counts().waiting, manager.counts().failed) == (0, 1)
+        check(manager)
+
+
 def test_opening_finds_the_jobs_between_and_beside_the_rows_of_tails(path, monkeypatch):
     with unhurried(path) as manager:
         for number in range(JOBS):
@@ -106,6 +170,63 @@ def test_opening_finds_the_jobs_between_and_beside_the_rows_of_tails(path, monke
     with QueueManager(path) as manager:
         assert run_all(manager, "a") == run_all(manager, "b") == list(range(JOBS))
         assert run_all(manager, "c") == list(range(JOBS + 1))
+
+
+BULK_CALLS = {
+    "drain": (lambda queue: queue.drain(), 50),
+    "obliterate": (lambda queue: queue.obliterate(), 50),
+    # This call returns the ids of the jobs, which take some memory.
+    "clean": (lambda queue: len(queue.clean(older_than=0, state="waiting", limit=10**5)), 250),
+}
+
+
+@pytest.mark.parametrize(("call", "most_bytes"), BULK_CALLS.values(), ids=BULK_CALLS)
+def test_a_bulk_call_keeps_no_record_for_each_job_of_a_tail(path, monkeypatch, call, most_bytes):
+    monkeypatch.setattr(selection, "LARGE", 100)
+    monkeypatch.setattr(selection, "_MOST_OLDEST", 1000)
+    monkeypatch.setattr(tail, "PAGE", 100)
+    # The harness commits after each change, so no deletions pile up in memory.
+    with Harness(path) as h:
+
+        def peak_with(jobs):
+            h.queue("q").add_bulk([JobSpec("n", "x" * 100)] * jobs)
+            h.manager.flush()
+            tracemalloc.start()
+            try:
+                assert call(h.queue("q")) == jobs
+                return tracemalloc.get_traced_memory()[1]
+            finally:
+                tracemalloc.stop()
+
+        with_few = peak_with(2000)
+        assert peak_with(5000) - with_few < 3000 * most_bytes
+        check_storage(h.manager, str(path))
+
+
+def test_drain_deletes_the_jobs_that_it_found_wherever_they_go(path, monkeypatch):
+    scan_tail = OwnerReader.scan_tail
+
+    def scan_after_other_calls(*arguments):
+        monkeypatch.setattr(OwnerReader, "scan_tail", scan_tail)
+        manager.get_job(ids[-1]).change_priority(1)
+        manager.push("q", "later")
+        manager.flush()
+        return scan_tail(*arguments)
+
+    with unhurried(path) as manager:
+        ids = fill(manager)
+        monkeypatch.setattr(OwnerReader, "scan_tail", scan_after_other_calls)
+        assert Queue("q", manager).drain() == JOBS
+        assert run_all(manager) == ["later"]
+
+
+def test_obliterate_deletes_nothing_of_a_tail_while_a_job_is_active(path):
+    with unhurried(path) as manager:
+        fill(manager)
+        manager.pull("q")
+        with pytest.raises(BunqueueError, match="active"):
+            Queue("q", manager).obliterate()
+        assert manager.counts().waiting == JOBS - 1
 
 
 def test_reading_jobs_does_not_load_them(path):
@@ -287,7 +408,9 @@ def test_a_pull_that_cannot_read_the_tail_raises_and_loses_nothing(path, monkeyp
         assert data + run_all(manager) == list(range(JOBS + 1))
 
 
-@pytest.mark.parametrize("damage", ["meta = '[1'", "meta = x'ff'", "data = 0"])
+@pytest.mark.parametrize(
+    "damage", ["meta = '[1'", "meta = x'ff'", "meta = x'5b00'", "meta = 5", "data = 0"]
+)
 def test_a_damaged_row_of_a_tail_becomes_a_dead_letter(path, damage):
     with QueueManager(path) as manager:
         ids = fill(manager)
@@ -295,6 +418,17 @@ def test_a_damaged_row_of_a_tail_becomes_a_dead_letter(path, damage):
     with QueueManager(path) as manager:
         assert run_all(manager) == [number for number in range(JOBS) if number != 9]
         assert manager.get_job(ids[9]).failed_reason == "undecodable"
+
+
+def test_a_page_keeps_texts_that_are_not_valid_unicode(path):
+    traces = ["é", "\udc80\ud800", "a\0b"] * 4
+    with QueueManager(path) as manager:
+        ids = fill(manager, len(traces), tags=["é"])
+    for job_id, trace in zip(ids, traces, strict=True):
+        meta = to_json(["é", "", 1, None, 0, -1, None, None, {"trace": trace}])
+        change_file(path, "UPDATE jobs SET meta = ? WHERE id = ?", meta, job_id)
+    with QueueManager(path) as manager:
+        assert [job._extras.trace for job in manager.pull_batch("q", JOBS)] == traces
 
 
 def test_rows_that_vanish_from_the_file_are_reported_and_do_not_block_the_queue(path, caplog):
@@ -335,14 +469,15 @@ def interrupt_at(line, call):
 # Python 3.14 also traces a line when it finalizes a generator, where no exception can propagate.
 @pytest.mark.filterwarnings("ignore:Exception ignored while closing generator")
 @pytest.mark.parametrize("call", ["add", "load a page", "load by id"])
-def test_ctrl_c_at_any_line_loses_doubles_and_reorders_nothing(path, call):
+@pytest.mark.parametrize("group", [None, "g"])
+def test_ctrl_c_at_any_line_loses_doubles_and_reorders_nothing(path, call, group):
     with unhurried(path) as manager:
         for line in count():
-            ids = fill(manager, 9)
-            manager.push("q", 9)  # This job is not committed.
+            ids = fill(manager, 9, group=group)
+            manager.push("q", 9, group=group)  # This job is not committed.
             data = [job.data for job in manager.pull_batch("q", HEAD)]
             calls = {
-                "add": lambda: manager.push("q", 10),
+                "add": lambda: manager.push("q", 10, group=group),
                 "load a page": manager.health,
                 "load by id": lambda job_id=ids[6]: manager.get_job(job_id).why_waiting(),
             }

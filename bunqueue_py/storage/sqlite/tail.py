@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Iterator, Sequence
+from contextlib import closing, contextmanager, suppress
+from operator import itemgetter
 from typing import Any
 
 from bunqueue_py.errors import StorageError
@@ -16,7 +18,7 @@ from bunqueue_py.model.codec import LIMIT
 from bunqueue_py.model.failure import Failure, bounded
 from bunqueue_py.model.job_record import PENDING, ExtrasRow
 from bunqueue_py.model.payloads import OnDisk
-from bunqueue_py.model.rows import RESULT_SIZE, JobRow, size_in_mark
+from bunqueue_py.model.rows import EXTRAS, RESULT_SIZE, JobRow, size_in_mark
 from bunqueue_py.storage.base import StoredTail
 from bunqueue_py.storage.sqlite.connection import SQLITE_ERRORS, Connection, explained
 from bunqueue_py.storage.sqlite.rows import (
@@ -38,10 +40,10 @@ COUNT_OLDEST = f"SELECT COUNT(*), MAX(seq) FROM ({_NUMBERS} ORDER BY seq LIMIT ?
 COUNT_NEWEST = f"SELECT COUNT(*), MIN(seq) FROM ({_NUMBERS} ORDER BY seq DESC LIMIT ?)"
 
 # A page is a single result row, because `sqlite3` releases the GIL for each row, and a busy thread
-# then keeps it for 5 ms. Texts are hexadecimal, so that a damaged one cannot fail the whole page.
+# then keeps it for 5 ms. The casts keep a damaged value from failing the whole page.
 _PAGE = f"""SELECT json_group_array(json_array(
-        hex(id), hex(queue), seq, MAX(0, MIN(CAST(entered AS INTEGER), {LIMIT - 1})), hex(meta),
-        CAST(result AS INTEGER),
+        CAST(id AS TEXT), queue, CAST(meta AS TEXT), seq,
+        MAX(0, MIN(CAST(entered AS INTEGER), {LIMIT - 1})), CAST(result AS INTEGER),
         CASE WHEN typeof(data) != 'blob'
             THEN COALESCE((SELECT length(p.data) FROM payloads p WHERE p.id = jobs.id), 0)
             WHEN length(data) > ? THEN length(data) ELSE hex(data) END
@@ -58,7 +60,7 @@ def page_values(*values: object) -> tuple[object, ...]:
     return payloads.TINY_BYTES, *values
 
 
-def decode_page(text: str, decoder: RowDecoder) -> list[JobRow]:
+def decode_page(text: str | bytes, decoder: RowDecoder) -> list[JobRow]:
     """Decodes the result of a query of a page, in the order of the admission numbers.
 
     Each row has its mark as RESULT_SIZE, and an `OnDisk` in place of all but a tiny payload. A job
@@ -66,28 +68,36 @@ def decode_page(text: str, decoder: RowDecoder) -> list[JobRow]:
     """
     raws = [
         (
-            _text(job_id),
-            _text(queue),
+            job_id,
+            queue,
             seq,
             PENDING,
             0,
             entered,
             entered,
-            bytes.fromhex(meta),
+            meta,
             bytes.fromhex(data) if isinstance(data, str) else OnDisk(data),
             mark,
         )
-        for job_id, queue, seq, entered, meta, mark, data in json.loads(text)
+        for job_id, queue, meta, seq, entered, mark, data in _parse_page(text)
     ]
-    raws.sort(key=lambda raw: raw[2])
+    raws.sort(key=itemgetter(2))
     return [
         (*row[:RESULT_SIZE], raw[-1]) if isinstance(row, tuple) else _substitute(row, decoder)
         for raw, row in zip(raws, decoder.rows(raws, with_payload=True), strict=True)
     ]
 
 
-def _text(hexadecimal: str) -> str:
-    return bytes.fromhex(hexadecimal).decode(errors="replace")
+def _parse_page(text: str | bytes) -> Any:
+    """Parses a page. It comes as bytes if any row has text that is not UTF-8, and `meta` then keeps
+    its stored bytes for the decoder."""
+    if isinstance(text, str):
+        return json.loads(text)
+    jobs = json.loads(text.decode(errors="surrogateescape"))
+    for job in jobs:
+        job_id, queue, meta = (each.encode(errors="surrogateescape") for each in job[:3])
+        job[:3] = job_id.decode(errors="replace"), queue.decode(errors="replace"), meta
+    return jobs
 
 
 def _substitute(error: UndecodableRowError, decoder: RowDecoder) -> JobRow:
@@ -109,6 +119,7 @@ _NEXT_SEQ = f"SELECT seq {_OF_QUEUE} AND seq > :after ORDER BY seq LIMIT 1"
 _LAST_SEQ = f"SELECT seq {_OF_QUEUE} ORDER BY seq DESC LIMIT 1"
 _SUMS = f"""SELECT COUNT(*), TOTAL(result), MIN(rowid), MAX(rowid) {_OF_QUEUE}
     AND seq >= :first AND seq < :first + {_CHUNK}"""
+_ALL_JOBS = f"{JOB_QUERY} {_OF_QUEUE} ORDER BY seq"
 _ONE_JOB = f"{JOB_QUERY} FROM jobs WHERE id = ? AND ({IN_TAIL}) IS TRUE"
 
 
@@ -134,6 +145,7 @@ class OpeningTails:
 
         found = first_row(_NEXT_SEQ, after=0)
         tail = StoredTail(first_seq=found[0], last_seq=first_row(_LAST_SEQ)[0])
+        tail.group = self._group_of(queue)
         while found is not None:
             count, marks, low, high = first_row(_SUMS, first=found[0])
             tail.count += count
@@ -142,6 +154,15 @@ class OpeningTails:
                 self._skipped.append((low, high))
             found = first_row(_NEXT_SEQ, after=found[0] + _CHUNK - 1)
         return tail
+
+    def _group_of(self, queue: bytes) -> str | None:
+        """Returns the group of the tail's first job that can be decoded."""
+        with self._reading(_ALL_JOBS, {"queue": queue}) as raws:
+            for raw in raws:
+                with suppress(UndecodableRowError):
+                    extras = self._decoder.row(raw)[EXTRAS]
+                    return None if extras is None else extras.group
+        return None
 
     def other_rowids(self) -> Sequence[tuple[int, int]]:
         """Returns the ranges of rowids that may have rows outside the tails, in order."""
@@ -156,7 +177,8 @@ class OpeningTails:
     def take(self, job_ids: Iterable[str]) -> Iterator[JobRow | StorageError]:
         """See `StoredTails.take`."""
         for job_id in job_ids:
-            raws = self._read(job_id)
+            with self._reading(_ONE_JOB, (bindable(job_id),)) as cursor:
+                raws = list(cursor)
             for _, queue, seq, *_, mark in raws:
                 if tail := self.by_queue.get(queue):
                     tail.count -= 1
@@ -164,10 +186,12 @@ class OpeningTails:
                     tail.taken.add(seq)
             yield from self._decoder.rows(raws, with_payload=True)
 
-    def _read(self, job_id: str) -> list[tuple[Any, ...]]:
+    @contextmanager
+    def _reading(self, query: str, values: Any) -> Iterator[Iterable[tuple[Any, ...]]]:
         self._connection.text_factory = text_or_bytes
         try:
-            return self._connection.execute(_ONE_JOB, (bindable(job_id),)).fetchall()
+            with closing(self._connection.execute(query, values)) as cursor:
+                yield cursor
         except SQLITE_ERRORS as error:
             raise explained(error, self._path) from error
         finally:

@@ -6,9 +6,8 @@ looked up here. Unless a function says otherwise, it may read the disk and is ca
 
 from __future__ import annotations
 
-import sys
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import islice
@@ -131,10 +130,10 @@ def load_next(state: State, queue: QueueState, count: int) -> None:
     """Loads pages of the queue's tail until memory has the lane's next `count` jobs."""
 
     def view_if_lacking(_: int) -> TailView | None:
-        return tail_view(state, queue) if queue.ready.lane.lacks(count) else None
+        return tail_view(state, queue) if queue.lacks(count) else None
 
     while queue.tail is not None and (view := read(state, queue.shard, view_if_lacking)):
-        load_view(state, view, pages=1)
+        next(load_pages(state, view))
 
 
 def load_oldest(state: State, queue: QueueState) -> None:
@@ -144,16 +143,17 @@ def load_oldest(state: State, queue: QueueState) -> None:
         load_next(state, queue, 1)
 
 
-def load_view(state: State, view: TailView, pages: int = sys.maxsize) -> None:
-    """Loads the jobs of the view a page at a time, up to that many `pages`."""
+def load_pages(state: State, view: TailView) -> Iterator[list[str]]:
+    """Loads the jobs of the view a page at a time, and yields the ids of each page. These include
+    the jobs that another call has loaded since the view was made."""
     in_order = view.jobs()
-    for _ in range(pages):
+    is_last = False
+    while not is_last:
         jobs = list(islice(in_order, tails.PAGE))
         is_last = len(jobs) < tails.PAGE
         change = partial(load, state, view.tail, jobs, view.last_seq if is_last else jobs[-1][0])
         transact(state, view.tail.queue.shard, change, DEFER)
-        if is_last:
-            return
+        yield [record.id for _, record in jobs]
 
 
 def load(state: State, tail: Tail, jobs: Sequence[Numbered], up_to: int, now: int) -> None:
@@ -169,6 +169,8 @@ def load(state: State, tail: Tail, jobs: Sequence[Numbered], up_to: int, now: in
         queue.departed += missing
         queue.shard.backlog_bytes -= size
         if missing:
+            if tail.group is not None:
+                tail.update_group(-missing, now)
             text = "%d waiting jobs of queue %r are missing from the file"
             queue.shard.after.append(partial(_log.error, text, missing, queue.name))
             queue.wake_if_idle()

@@ -11,7 +11,7 @@ from operator import attrgetter, itemgetter
 
 from bunqueue_py._util.gc_tuning import call_with_collector_paused
 from bunqueue_py.engines.memory.ops.locking import read
-from bunqueue_py.engines.memory.ops.look_up import tail_view
+from bunqueue_py.engines.memory.ops.look_up import load_pages, tail_view
 from bunqueue_py.engines.memory.ops.persistence.payloads import matching, page_with_payloads
 from bunqueue_py.engines.memory.ops.queries import all_jobs
 from bunqueue_py.engines.memory.ops.queries.query import snapshots, with_load
@@ -24,11 +24,13 @@ from bunqueue_py.engines.memory.shard.tail import TailView
 from bunqueue_py.engines.memory.state import State
 from bunqueue_py.engines.values import DeadLetterStats, Page, dead_letter_stats_of
 from bunqueue_py.job import Job
+from bunqueue_py.model import bulk
 from bunqueue_py.model.job_record import PENDING, UNSUCCESSFUL
 from bunqueue_py.model.search import ALL_JOBS, CauseCount, JobFilter, count_causes
 from bunqueue_py.model.selection import (
     NO_LIMIT,
     Cursor,
+    Linked,
     Load,
     Order,
     Scope,
@@ -64,21 +66,43 @@ def select(state: State, scope: Scope, wanted: JobFilter, window: Window) -> Pag
     if window.is_plain_page(scope, wanted):
         return Page(_with_load(state, window, partial(_plain_page, state, scope, window)))
     has_other_terms = wanted != wanted.labels()
-    records, matches, is_cut_short, last = take(
-        window,
-        _candidates(state, scope, wanted, window),
-        (lambda some: matching(state, some, wanted)) if has_other_terms else iter,
-    )
+    candidates = _candidates(state, scope, wanted, window)
+
+    def with_terms(some: Iterable[JobRecord]) -> Iterator[JobRecord]:
+        return matching(state, some, wanted) if has_other_terms else iter(some)
+
+    if window.load is Load.IDS and window.look_at is None:
+        return Page((), *_ids_of(islice(with_terms(candidates), window.offset, window.end)))
+    records, matches, is_cut_short, last = take(window, candidates, with_terms)
     cursor = None if last is None else (_time_of(state, last, window.order), last.id)
     if window.load is Load.IDS:
-        ids = list(map(attrgetter("id"), records))
-        return Page((), ids, linked_among(records), matches, is_cut_short, cursor)
+        return Page((), *_ids_of(iter(records)), matches, is_cut_short, cursor)
 
     def read_jobs() -> list[Job]:
         jobs = snapshots(state, records, window.load)
         return [job for job in jobs if job._state in scope.states]
 
     return Page(_with_load(state, window, read_jobs), (), {}, matches, is_cut_short, cursor)
+
+
+def select_in_parts(state: State, scope: Scope) -> tuple[Page, Iterable[Sequence[str]]]:
+    """Returns the ids of the scope's jobs in memory, and pages that load the queue's tail."""
+    queue = state.queues.get(scope.queue or "")
+    # Take the view first. A job that is loaded in between then comes twice, instead of never.
+    view = None if queue is None else read(state, queue.shard, lambda _: tail_view(state, queue))
+    records = _all(state, scope, Window(Order.OLDEST, Load.IDS), None, with_tails=False)
+    return Page((), *_ids_of(iter(records))), () if view is None else load_pages(state, view)
+
+
+def _ids_of(records: Iterator[JobRecord]) -> tuple[list[str], dict[str, Linked]]:
+    """Returns the ids and the links of the jobs. Keeps only a few records at a time, since those
+    of a tail are made for this call."""
+    ids: list[str] = []
+    linked: dict[str, Linked] = {}
+    while some := list(islice(records, bulk.BATCH)):
+        ids += map(attrgetter("id"), some)
+        linked |= linked_among(some)
+    return ids, linked
 
 
 def _with_load(state: State, window: Window, read_jobs: Callable[[], list[Job]]) -> list[Job]:
@@ -194,7 +218,7 @@ def _finished(state: State, scope: Scope, needed: int) -> Iterator[JobRecord]:
 
 
 def _copies(
-    state: State, scope: Scope, copy: _Copy, *, newest_first: bool = True
+    state: State, scope: Scope, copy: _Copy, *, newest_first: bool = True, with_tails: bool = True
 ) -> list[Iterator[Stamped]]:
     """Calls `copy` for each queue and state, each time under the queue's lock. Adds iterators over
     the queues' tails, which read the file as far as they are used."""
@@ -204,7 +228,7 @@ def _copies(
         if not queue.count_listed(job_state, now, wall):
             return []
         streams = list(copy(queue, job_state, now, wall))
-        if job_state is JobState.WAITING and (view := tail_view(state, queue)) is not None:
+        if with_tails and job_state is JobState.WAITING and (view := tail_view(state, queue)):
             streams.append(view.stamped(newest_first=newest_first))
         return streams
 
@@ -241,7 +265,9 @@ def _first(state: State, scope: Scope, order: Order, needed: int) -> list[JobRec
     return list(islice(merged(streams, newest_first=order is Order.NEWEST), needed))
 
 
-def _all(state: State, scope: Scope, window: Window, keep: _Keep) -> Iterable[JobRecord]:
+def _all(
+    state: State, scope: Scope, window: Window, keep: _Keep, *, with_tails: bool = True
+) -> Iterable[JobRecord]:
     """Iterates over a copy of all jobs in the scope for which `keep` holds."""
     order = window.order
     until_ms = scope.until_ms
@@ -249,15 +275,31 @@ def _all(state: State, scope: Scope, window: Window, keep: _Keep) -> Iterable[Jo
         streams = _copies(state, scope, partial(copy_soonest, needed=NO_LIMIT, keep=keep))
         entries = _after(merge(*streams, key=_position), window.cursor, 1)
         return (r for _, _, r in entries if until_ms is None or r.entered_ms <= until_ms)
-    streams = _copies(state, scope, partial(copy_newest, needed=NO_LIMIT))
+    # Reversing the newest jobs is faster, but would need memory for all jobs of a tail.
+    reads_tails = with_tails and state.tails and JobState.WAITING in scope.states
+    newest_first = order is Order.NEWEST or not reads_tails
+    copy = partial(copy_newest, needed=NO_LIMIT) if newest_first else _copy_all_oldest
+    streams = _copies(state, scope, copy, newest_first=newest_first, with_tails=with_tails)
     if keep is not None:
         streams = [(entry for entry in stream if keep(entry[2])) for stream in streams]
-    # `merge` breaks ties by a stream's position, so this order is the reverse of the oldest first.
-    entries = _after(merge(*reversed(streams), key=_position, reverse=True), window.cursor, -1)
+    if newest_first:
+        streams.reverse()  # `merge` breaks ties by a stream's position.
+    entries = _after(merge(*streams, key=_position, reverse=newest_first), window.cursor, -1)
     if until_ms is not None:
         entries = (entry for entry in entries if entry[0] <= until_ms)
     records = _distinct(map(itemgetter(2), entries))
-    return records if order is Order.NEWEST else reversed(list(records))
+    return reversed(list(records)) if newest_first and order is Order.OLDEST else records
+
+
+def _copy_all_oldest(
+    queue: QueueState, job_state: JobState, now: int, wall: int
+) -> Iterable[Iterator[Stamped]]:
+    """Like `copy_newest`, but each iterator yields its oldest job first."""
+
+    def backwards(stream: Iterator[Stamped]) -> Iterator[Stamped]:
+        yield from reversed(list(stream))  # This runs later, without the lock.
+
+    return map(backwards, copy_newest(queue, job_state, now, wall, NO_LIMIT))
 
 
 def _after(entries: Iterable[Stamped], cursor: Cursor | None, sign: int) -> Iterable[Stamped]:
