@@ -16,7 +16,7 @@ import pytest
 from tests.servers.programs import use_backport
 from tests.support import ROOT
 from tests.support.broken_handlers import Trial, read_trials
-from tests.support.manual import TIMEOUT, blocks_of, files_of_the_tutorial, pages, script_of
+from tests.support.manual import TIMEOUT, blocks_of, pages, script_of
 
 pytestmark = [pytest.mark.slow, pytest.mark.posix]  # The rounds are forked.
 
@@ -39,8 +39,6 @@ def sources_with_tests() -> list[str]:
 def files_of_page(page: str) -> dict[str, str]:
     """Returns the page's code by file name. A block belongs to the file that its first line names.
     The other blocks that can run make one script."""
-    if page == "docs/quickstart.md":  # Its reader edits one file step by step.
-        return files_of_the_tutorial()
     blocks = [block for block in blocks_of(text_of(page)) if block.language == "python"]
     unnamed = [block for block in blocks if not FILE_NAME.match(block.code) and not block.no_run]
     files = {"page.py": script_of(unnamed)}

@@ -24,7 +24,6 @@ from bunqueue_py import (
     FlowNode,
     FlowProducer,
     Job,
-    JobSpec,
     ManagerConfig,
     QueueManager,
     Repeat,
@@ -67,13 +66,13 @@ def failing_once_at(number):
 
 @pytest.mark.parametrize("failing_node", [2, 3])
 def test_the_fan_out_has_all_its_parts_after_a_failure_between_them(h, failing_node):
-    definitions, _ = code_with("features/flows.md", "def split").split("\nh.worker")
+    definitions, _ = code_with("core/schedules_and_flows.md", "def split").split("\nwith Worker")
     h.worker("splits", run(definitions, FlowNode=failing_once_at(failing_node))["split"])
-    h.worker("pages", lambda job: job.data["n"] * 10)
+    h.worker("books", lambda job: job.data * 10)
     whole = h.queue("splits").add("whole")
     h.advance(minutes=1)
     assert (whole.result(), whole.refresh().attempts_made) == (30, 1)
-    assert h.manager.counts("pages").completed == 3
+    assert h.manager.counts("books").completed == 3
 
 
 def test_a_document_has_all_its_pages_after_a_failure_between_them(h, tmp_path):
@@ -93,7 +92,7 @@ def test_a_document_has_all_its_pages_after_a_failure_between_them(h, tmp_path):
 
 def test_a_postponed_order_ships_once_it_is_paid(h):
     tasks = Tasks(h.manager)
-    names = run(code_with("guide/failures.md", "def ship"), tasks=tasks)
+    names = run(code_with("addons/tasks.md", "def ship"), tasks=tasks)
     job = names["ship"].delay(7)
     with tasks.workers():
         h.advance(hours=1)
@@ -145,7 +144,7 @@ def test_the_command_for_a_renamed_task_retries_only_the_jobs_that_lacked_a_hand
 
 
 def test_the_debounced_index_ends_with_the_latest_text_after_a_slow_run(h):
-    code = code_with("features/deduplication.md", "debounce=5").split("for _ in")[0]
+    code = code_with("addons/tasks.md", "debounce=5").split("for _ in")[0]
     tasks, work = Tasks(h.manager), Mock(side_effect=[hang(), None])
     index = run(code.replace("None: ...", "None: return work()"), tasks=tasks, work=work)["index"]
     with tasks.workers(concurrency=4, close_timeout=0):
@@ -163,7 +162,7 @@ def test_the_debounced_index_ends_with_the_latest_text_after_a_slow_run(h):
 
 
 def test_a_series_stops_although_its_run_completes_right_after_the_lookup(h):
-    *_, stop = code_with("features/schedulers.md", "current.cancel()").split("\n\n")
+    *_, stop = code_with("core/schedules_and_flows.md", "current.cancel()").split("\n\n")
     polls, runs = h.queue("polls"), []
     h.worker(polls, runs.append)
     polls.add("poll", repeat=Repeat(every=60), custom_id="feed:7")
@@ -173,19 +172,19 @@ def test_a_series_stops_although_its_run_completes_right_after_the_lookup(h):
         h.run_until_idle()
         return job
 
-    run(stop, polls=SimpleNamespace(get_job=get_job), manager=Mock())
+    run(stop, polls=SimpleNamespace(get_job=get_job))
     h.advance(minutes=10)
     assert len(runs) == 1
 
 
 def test_a_series_that_is_stopped_during_an_outage_is_not_revived_with_the_dead_letters(h):
-    *_, stop = code_with("features/schedulers.md", "current.cancel()").split("\n\n")
+    *_, stop = code_with("core/schedules_and_flows.md", "current.cancel()").split("\n\n")
     polls, poll = h.queue("polls"), Mock(side_effect=ConnectionError("the feed is down"))
     h.worker(polls, poll)
     polls.add("poll", repeat=Repeat(every=60), custom_id="feed:7")
     h.advance(minutes=2, raise_errors=False)
     for _ in range(2):
-        run(stop, polls=polls, manager=Mock())
+        run(stop, polls=polls)
     poll.reset_mock(side_effect=True)
     polls.dlq.retry_all(skip_cancelled=True)
     h.advance(hours=1)
@@ -194,29 +193,29 @@ def test_a_series_that_is_stopped_during_an_outage_is_not_revived_with_the_dead_
 
 def test_the_daily_report_covers_the_days_on_which_only_the_workers_were_down():
     days = []
-    code = code_with("features/schedulers.md", "def report_the_day")
+    code = code_with("core/schedules_and_flows.md", "def report_the_day")
     with Harness(start=NOON) as h:
-        code = code.replace('Tasks("jobs.db")', "Tasks(manager)")
-        tasks = run(code, manager=h.manager, print=days.append)["tasks"]
-        with tasks.workers():
+        reports = h.queue("reports")
+        report = run(code, reports=reports, print=days.append)["report_the_day"]
+        with Worker(reports, report):
             h.advance(days=1)
         h.advance(days=3)
-        with tasks.workers():
+        with Worker(reports, report):
             h.advance(days=2)
     assert sorted(day.day for day in days) == [1, 2, 3, 4, 5, 6]
 
 
 def test_the_first_schedule_runs_in_a_program_that_is_closed_at_its_time(path):
-    page = (ROOT / "docs/embedding.md").read_text(encoding="utf-8")
-    (upsert,) = re.findall(r"`(mail\.schedulers\.upsert.+?)`", page)
+    code = code_with("core/schedules_and_flows.md", 'upsert("sync"')
+    (upsert,) = (line for line in code.splitlines() if 'upsert("sync"' in line)
     runs = []
     for day in range(3):
         with Harness(path, start=NOON + timedelta(days=day, seconds=10 * day), seed=day) as h:
-            mail = h.queue("mail")
-            run(upsert, mail=mail, JobSpec=JobSpec, name="digest", data=None)
-            with Worker(mail, runs.append):
+            reports = h.queue("reports")
+            run(upsert, reports=reports)
+            with Worker(reports, runs.append):
                 h.advance(seconds=5)
-    assert len(runs) == 2
+    assert len(runs) == 3
 
 
 # -- operating -------------------------------------------------------------------------------------
@@ -225,7 +224,7 @@ def test_the_first_schedule_runs_in_a_program_that_is_closed_at_its_time(path):
 @pytest.fixture
 def enqueue_alerts(h):
     """Installs the page's log handler. Returns a function that enqueues the records so far."""
-    code, _ = code_with("monitoring/observability.md", "class Alerts").split("\nwith QueueManager")
+    code, _ = code_with("addons/observability.md", "class Alerts").split("\nwith QueueManager")
     names = run(code, manager=h.manager)
 
     def enqueue():
@@ -260,7 +259,7 @@ def test_the_dashboard_uses_the_manager_of_the_application(tmp_path, monkeypatch
     tasks = Tasks("jobs.db", config=ManagerConfig(keep_completed=None))
     monkeypatch.setitem(sys.modules, "shop.jobs", SimpleNamespace(tasks=tasks))
     with patch.object(QueueManager, "__init__", side_effect=AssertionError("opens a manager")):
-        dashboard = run(code_with("monitoring/dashboard.md", "def who_may"))["dashboard"]
+        dashboard = run(code_with("addons/dashboard.md", "def who_may"))["dashboard"]
 
     class Request(dict):
         user = SimpleNamespace(is_superuser=False, is_staff=True)
@@ -280,7 +279,7 @@ def test_a_backup_works_beside_the_application_and_is_kept_if_the_file_is_missin
     pattern, tmp_path, monkeypatch
 ):
     monkeypatch.chdir(tmp_path)
-    page = (ROOT / "docs/operating/durability.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs/addons/sqlite.md").read_text(encoding="utf-8")
     introduction = page.partition("## Backups\n\n")[2].partition("\n\n")[0]
     (code,) = (text for text in introduction.split("`") if re.fullmatch(pattern, text))
 

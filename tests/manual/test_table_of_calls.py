@@ -12,13 +12,11 @@ from tests.support import ROOT
 
 
 def code_in_the_table() -> list[str]:
-    """Returns all code of our column, and the calls, attributes and classes in the notes."""
+    """Returns all code of our column."""
     page = (ROOT / "docs" / "coming_from" / "bunqueue.md").read_text(encoding="utf-8")
     section = page.partition("## Calls and options\n")[2].partition("\n## ")[0]
-    found = []
-    for ours, notes in re.findall(r"^\|.+\|(.+)\|(.+)\|$", section, re.M):
-        found += re.findall(r"`(.+?)`", ours)
-        found += [code for code in re.findall(r"`(.+?)`", notes) if re.search(r"[.A-Z]", code)]
+    cells = re.findall(r"^\|.+\|(.+)\|$", section, re.M)
+    found = [code for cell in cells for code in re.findall(r"`(.+?)`", cell)]
     assert found
     return sorted(set(found))
 

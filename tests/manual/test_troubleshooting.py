@@ -15,13 +15,12 @@ import pytest
 from bunqueue_py import Backoff, PostgresStorage, Queue, QueueManager, Worker
 from tests.support import ROOT
 from tests.support.commands import COMMAND, clock_in_the_past, lasting_lines, running, steps_of
-from tests.support.faulty_disk import Disk
 from tests.support.manual import blocks_of
 from tests.support.waiting import TIMEOUT, until
 
 pytestmark = [pytest.mark.slow, pytest.mark.posix]
 
-PAGE = (ROOT / "docs/guide/troubleshooting.md").read_text(encoding="utf-8")
+PAGE = (ROOT / "docs/operating/troubleshooting.md").read_text(encoding="utf-8")
 SECTIONS = dict(part.split("\n", 1) for part in re.split(r"(?m)^## ", PAGE)[1:])
 
 
@@ -101,18 +100,6 @@ def hung_handler(manager):
         yield
 
 
-def full_disk(manager):
-    manager.close()
-    with pytest.MonkeyPatch.context() as patch:
-        disk = Disk(patch)
-        with QueueManager("jobs.db", share=True) as manager:
-            free_space = disk.fill()
-            manager.push("uploads", "x" * 100_000)
-            until(lambda: manager.health().storage.error, "the write has failed")
-            yield
-            free_space()
-
-
 def back_off(manager):
     manager.push("payouts", name="transfer", custom_id="7731", backoff=Backoff.fixed(600))
     manager.fail(manager.pull("payouts"), TimeoutError("no answer"))
@@ -125,22 +112,14 @@ def dead_service(manager):
     yield
 
 
-def dead_letter(manager):
-    manager.push("payouts", name="transfer", attempts=1)
-    manager.fail(manager.pull("payouts"), TimeoutError("no answer"))
-    yield
-
-
 SYMPTOMS = {
     "The queue is falling behind": slow_task,
     "A job hangs": hung_handler,
     "A schedule was missed": dead_service,
-    "The disk is filling": full_disk,
     "Jobs wait, and nothing runs": no_worker,
     "Jobs wait beside idle workers": paused_group,
     "Jobs start slowly": rate_limit,
     "A job waits for its retry": back_off,
-    "Jobs have failed": dead_letter,
 }
 
 

@@ -39,7 +39,7 @@ def assert_firing(folder, series, alerts_by_minute):
     case["input_series"].append({"series": "bunqueue_workers", "values": f"1x30 {RESTART} 1x120"})
     file = folder / "test.yml"
     file.write_text(
-        json.dumps({"rule_files": [str(ROOT / "docs/monitoring/alerts.yml")], "tests": [case]})
+        json.dumps({"rule_files": [str(ROOT / "docs/addons/alerts.yml")], "tests": [case]})
     )
     done = subprocess.run(
         ["promtool", "test", "rules", file], capture_output=True, text=True, timeout=TIMEOUT

@@ -560,7 +560,7 @@ def test_jobs_can_be_added_while_a_statement_returns_rows(manager, shop):
 
 
 def test_two_queues_share_an_outbox_table_created_by_a_migration(open_manager, shop):
-    page = (ROOT / "docs" / "features/transactions.md").read_text("utf-8")
+    page = (ROOT / "docs" / "addons/transactions.md").read_text("utf-8")
     shop.execute(re.search(r"```sql\n(.*?)```", page, re.DOTALL)[1])
     with open_manager("a.db") as a, open_manager("b.db") as b:
         with shop, a.joining(shop), b.joining(shop):
@@ -700,7 +700,7 @@ def test_the_recipe_keeps_alembic_from_dropping_the_table(manager, shop, tmp_pat
     migration = pytest.importorskip("alembic.migration")
     with shop, manager.joining(shop):
         manager.push("q")
-    page = (ROOT / "docs" / "features/transactions.md").read_text("utf-8")
+    page = (ROOT / "docs" / "addons/transactions.md").read_text("utf-8")
     recipe = {}
     exec(re.search(r"def include_name.*?\n\n", page, re.DOTALL)[0], recipe)
     url = f"sqlite:///{tmp_path}/shop.db"

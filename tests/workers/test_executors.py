@@ -54,7 +54,7 @@ DIFFERENCES = {
         "logging that is set up after the imports", "result", True, in_processes(False)
     ),
     "refresh": Difference(
-        "`job.refresh()` and [most other methods of the job](#processes)",
+        "`job.refresh()` and most other methods of the job",
         "result",
         "active",
         in_processes("refused"),
@@ -64,7 +64,7 @@ DJANGO_ROW = "Django's test database"
 
 
 def test_the_manual_has_a_row_for_each_difference_and_no_other() -> None:
-    page = (ROOT / "docs" / "queue_and_worker/workers.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs" / "addons/processes.md").read_text(encoding="utf-8")
     section = page.split("## Differences between executors")[1].split("\n## ")[0]
     rows = [line.split("|")[1].strip() for line in section.splitlines() if line.startswith("|")]
     assert rows[2:] == [*(difference.row for difference in DIFFERENCES.values()), DJANGO_ROW]

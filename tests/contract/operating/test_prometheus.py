@@ -247,8 +247,8 @@ def test_workers_and_maintenance_tasks_are_counted() -> None:
 
 
 def test_the_dashboard_of_the_docs_can_be_imported_and_its_metrics_exist(tmp_path: Path) -> None:
-    page = (ROOT / "docs" / "monitoring/observability.md").read_text("utf-8")
-    dashboard = json.loads((ROOT / "docs" / "monitoring/grafana.json").read_text("utf-8"))
+    page = (ROOT / "docs" / "addons/observability.md").read_text("utf-8")
+    dashboard = json.loads((ROOT / "docs" / "addons/grafana.json").read_text("utf-8"))
     config = ManagerConfig(measure_times=True)
     with Harness(tmp_path / "jobs.db", config=config) as h:
         h.worker("mail", lambda job: None)
@@ -262,7 +262,7 @@ def test_the_dashboard_of_the_docs_can_be_imported_and_its_metrics_exist(tmp_pat
     assert len(targets) == len(
         {(p["id"], t["refId"]) for p in dashboard["panels"] for t in p["targets"]}
     )
-    alerts = (ROOT / "docs" / "monitoring/alerts.yml").read_text("utf-8")
+    alerts = (ROOT / "docs" / "addons/alerts.yml").read_text("utf-8")
     targets += [{"expr": each} for each in re.findall(r"expr:(.*?)for:", alerts, re.S)]
     for target in targets:
         used = re.findall(r"bunqueue_\w+", target["expr"])

@@ -1,4 +1,4 @@
-"""The claims of "A limit or a pause for one task" in docs/features/groups_and_limits.md."""
+"""A group of its own limits or pauses one task of a shared queue."""
 
 from types import SimpleNamespace
 
