@@ -11,9 +11,11 @@ import runpy
 import shlex
 import subprocess
 import sys
+import threading
 from contextlib import suppress
 from datetime import datetime, timedelta, timezone
 from hashlib import shake_128
+from http.server import BaseHTTPRequestHandler, HTTPServer
 from types import SimpleNamespace
 from unittest.mock import Mock, patch
 from wsgiref.util import setup_testing_defaults
@@ -251,6 +253,29 @@ def test_an_alert_that_cannot_be_sent_adds_no_further_alert(h, enqueue_alerts, l
         h.advance(seconds=10, raise_errors=False)
     (alert,) = h.manager.iter_jobs("alerts")
     assert "the bank does not answer" in alert.data
+
+
+def test_the_signature_check_accepts_a_real_delivery_and_no_other_body():
+    pytest.importorskip("urllib3", reason="needs the extra `webhooks`")
+    names = run(code_with("addons/webhooks.md", "def register"))
+    names = run(code_with("addons/webhooks.md", "def is_genuine"), **names)
+    verdicts = []
+
+    class Receiver(BaseHTTPRequestHandler):
+        def do_POST(self):
+            body = self.rfile.read(int(self.headers["Content-Length"]))
+            verdicts.extend(names["is_genuine"](self.headers, each) for each in (body, body + b" "))
+            self.send_response(204)
+            self.end_headers()
+
+    config = ManagerConfig(allow_private_webhooks=True)
+    with HTTPServer(("127.0.0.1", 0), Receiver) as server, QueueManager(config=config) as manager:
+        server.timeout = TIMEOUT
+        answering = threading.Thread(target=server.handle_request)
+        answering.start()
+        names["register"](manager, f"http://127.0.0.1:{server.server_port}/hooks")
+        answering.join()
+    assert verdicts == [True, False]
 
 
 def test_the_dashboard_uses_the_manager_of_the_application(tmp_path, monkeypatch):
