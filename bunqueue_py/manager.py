@@ -12,41 +12,44 @@ from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, Literal, cast
 
 import bunqueue_py
-from bunqueue_py._util.callers import DJANGO_TEST_MODULE
-from bunqueue_py._util.concurrency import forks
-from bunqueue_py._util.concurrency.locks import delaying_forks
-from bunqueue_py._util.locations import is_postgres_address, refuse_mistyped_file
-from bunqueue_py._util.loggers import enable_loggers
-from bunqueue_py._util.process_role import in_child_of_worker
-from bunqueue_py._util.reprs import shown
-from bunqueue_py.client.base_manager import BaseManager
-from bunqueue_py.client.default_manager import declared_files, was_named_by_relative_path
-from bunqueue_py.client.lifecycle import harness_override
-from bunqueue_py.client.lifecycle.at_exit import EXIT_TIMEOUT, AtExit
-from bunqueue_py.client.lifecycle.inert import DeferredEngine, InertEngine, is_client, must_be_inert
-from bunqueue_py.client.manager import Closable, Manager
-from bunqueue_py.clock import Clock, Ids, SystemClock, SystemIds
-from bunqueue_py.config import ManagerConfig
-from bunqueue_py.engines.interface import Engine
-from bunqueue_py.errors import ValidationError
-from bunqueue_py.local_engine import LocalEngine
-from bunqueue_py.model.checks import check_clock, checked_bool
-from bunqueue_py.serializers import Serializer
-from bunqueue_py.storage.base import Storage
-from bunqueue_py.storage.choice import (
+from bunqueue_py import default_manager
+from bunqueue_py._arguments import shown
+from bunqueue_py._locations import is_postgres_address, refuse_mistyped_file
+from bunqueue_py._storages import (
     checked_storage,
     is_own_storage,
     is_postgres,
     is_sqlite,
     location_of,
 )
-from bunqueue_py.storage.session import unsupported
+from bunqueue_py.core.api.base_manager import BaseManager
+from bunqueue_py.core.api.manager import EXIT_TIMEOUT, AtExit, Closable, Manager
+from bunqueue_py.core.clock import Clock, Ids, SystemClock, SystemIds
+from bunqueue_py.core.config import ManagerConfig
+from bunqueue_py.core.engine.interface import Engine
+from bunqueue_py.core.model.checks import check_clock, checked_bool
+from bunqueue_py.core.serializers import Serializer
+from bunqueue_py.core.session import unsupported
+from bunqueue_py.core.storage import Storage
+from bunqueue_py.core.util import forks
+from bunqueue_py.core.util.locks import delaying_forks
+from bunqueue_py.core.util.logs import enable_loggers
+from bunqueue_py.core.util.process import DJANGO_TEST_MODULE, in_child_of_worker
+from bunqueue_py.default_manager import declared_files, was_named_by_relative_path
+from bunqueue_py.errors import ValidationError
+from bunqueue_py.local_engine import (
+    DeferredEngine,
+    InertEngine,
+    LocalEngine,
+    is_client,
+    must_be_inert,
+)
 from bunqueue_py.types import PathInput, Report
 
 if TYPE_CHECKING:
-    from bunqueue_py.engines.postgres.engine import PostgresEngine
-    from bunqueue_py.engines.shared.sharing import Sharing
-    from bunqueue_py.storage.django_databases import DjangoDatabase
+    from bunqueue_py.postgres.engine import PostgresEngine
+    from bunqueue_py.postgres.storage import DjangoDatabase
+    from bunqueue_py.share.sharing import Sharing
 
 
 class QueueManager(Manager):
@@ -111,7 +114,7 @@ class QueueManager(Manager):
     ) -> None:
         _check_options(config, clock, background)
         config = config or ManagerConfig()
-        suite = None if self._is_of_harness else harness_override.current_suite()
+        suite = None if self._is_of_harness else default_manager.current_suite()
         if suite is not None and suite.takes_over(self, storage, config, share):
             return
         # Forks wait until the manager is open. Otherwise the child would inherit half-imported
@@ -169,7 +172,7 @@ class QueueManager(Manager):
 
         if share is False:
             return memory_engine(config)
-        from bunqueue_py.engines.shared.sharing import Sharing, checked_share
+        from bunqueue_py.share.sharing import Sharing, checked_share
 
         shared = checked_share(share, storage, background=background)
         sharing = Sharing(self, *shared, config, clock, memory_engine)
@@ -243,8 +246,8 @@ class QueueManager(Manager):
         *,
         threaded: bool,
     ) -> PostgresEngine:
-        from bunqueue_py.engines.postgres.engine import PostgresEngine
-        from bunqueue_py.storage.postgres import AliasStorage
+        from bunqueue_py.postgres.engine import PostgresEngine
+        from bunqueue_py.postgres.storage import AliasStorage
 
         if isinstance(storage, AliasStorage):
             self._django_database = storage._database()
@@ -260,7 +263,7 @@ class QueueManager(Manager):
             if not forks.unforked[0]:
                 forks.notice()
             if DJANGO_TEST_MODULE in sys.modules:
-                harness_override.current_suite()  # This may turn the manager into a stand-in.
+                default_manager.current_suite()  # This may turn the manager into a stand-in.
         return self._current_engine
 
     @_engine.setter
@@ -271,7 +274,7 @@ class QueueManager(Manager):
     @property
     def _actual(self) -> BaseManager:
         if DJANGO_TEST_MODULE in sys.modules:
-            harness_override.current_suite()  # This may turn the manager into a stand-in.
+            default_manager.current_suite()  # This may turn the manager into a stand-in.
         return self._actual if self._is_stand_in else self
 
     @property
@@ -301,7 +304,7 @@ class QueueManager(Manager):
         if not isinstance(location, str) or self._storage_location in (None, location):
             return
         # A test may pass the application's `Queue` to its `Harness` to give the queue's name.
-        if not (self._is_of_harness or harness_override.running_suites):
+        if not (self._is_of_harness or default_manager.running_suites):
             raise ValidationError(
                 f"the Queue {queue!r} belongs to another manager than the one that would get these "
                 "jobs: add them with queue.manager, or give only the queue's name"
@@ -331,7 +334,7 @@ class QueueManager(Manager):
 
     def _joining_async(self, connection: Any) -> contextlib.AbstractAsyncContextManager[None]:
         with forks.barrier:
-            from bunqueue_py.client.async_transaction import joining_async
+            from bunqueue_py.transactions.blocks import joining_async
 
         return joining_async(self, connection)
 
@@ -355,7 +358,7 @@ class QueueManager(Manager):
         {'order': 17}
         """
         with forks.barrier:
-            from bunqueue_py.client.async_transaction import joining
+            from bunqueue_py.transactions.blocks import joining
 
         with joining(self, connection):
             yield
@@ -428,7 +431,7 @@ class QueueManager(Manager):
         if is_own_storage(path):
             raise unsupported("open_readonly()", type(path).__name__)
         with forks.barrier:
-            from bunqueue_py.client.readonly import open_readonly
+            from bunqueue_py.sqlite.readonly import open_readonly
 
         return open_readonly(path, serializer, clock=clock)
 

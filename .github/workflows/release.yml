@@ -27,7 +27,7 @@ jobs:
       - name: Check that the tag names the version
         run: |
           if [ ! -f "dist/bunqueue_py-${GITHUB_REF_NAME#v}.tar.gz" ]; then
-            echo "The tag $GITHUB_REF_NAME differs from the version in bunqueue_py/_util/version.py." >&2
+            echo "The tag $GITHUB_REF_NAME differs from the version in bunqueue_py/_version.py." >&2
             exit 1
           fi
       - uses: actions/upload-artifact@v7

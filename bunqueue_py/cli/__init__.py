@@ -6,8 +6,8 @@ import io
 import sys
 from collections.abc import Sequence
 
-from bunqueue_py._util.concurrency.signals import end_on_sigterm_as_process_1
 from bunqueue_py.cli.arguments import parse
+from bunqueue_py.core.util.signals import end_on_sigterm_as_process_1
 
 
 def main(arguments: Sequence[str] | None = None) -> int:

@@ -5,31 +5,95 @@ from __future__ import annotations
 import logging
 from argparse import Namespace
 from collections.abc import Callable
+from contextlib import suppress
 
-from bunqueue_py._util.loggers import get_logger
-from bunqueue_py.cli.commands import (
-    add,
-    job_list,
-    jobs,
-    long_running,
-    monitoring,
-    schedules,
-    storage,
-    task_overview,
+from bunqueue_py.cli import add, jobs, monitoring, schedules, storage
+from bunqueue_py.cli.arguments import APP
+from bunqueue_py.cli.keeping import keep
+from bunqueue_py.cli.location import app_path, find_location
+from bunqueue_py.cli.output import (
+    EXIT_OK,
+    EXIT_USAGE,
+    print_json,
+    print_lines,
+    say,
+    without_password,
 )
-from bunqueue_py.cli.output import EXIT_USAGE, say, without_password
-from bunqueue_py.cli.service.shutdown import exit_code_of
+from bunqueue_py.cli.running import load_service, named_target
+from bunqueue_py.cli.shutdown import exit_code_of
+from bunqueue_py.core.util.logs import get_logger
 from bunqueue_py.errors import BunqueueError, SerializationError, ValidationError
+
+# -- long running ----------------------------------------------------------------------------------
+# The long-running commands, which run until they are stopped.
+
+
+def run_workers(args: Namespace) -> int:
+    load_service(_application("run", args), vars(args)).run(say, owns_process=args.owns_process)
+    return EXIT_OK
+
+
+def keep_file(args: Namespace) -> int:
+    keep(_application("keep", args), vars(args), say)
+    return EXIT_OK
+
+
+def _application(command: str, args: Namespace) -> str | None:
+    """The application's MODULE:NAME, or `None` for a Django backend."""
+    if args.at or args.json or args.serializer:
+        raise ValidationError(
+            f"{command} takes no --at, --json or --serializer: the module configures the storage"
+        )
+    path = named_target(vars(args))
+    if path is None and not args.backend:
+        path = app_path(args)
+        if path is None:
+            raise ValidationError(
+                f"name the application, as in: {command} shop:tasks. Or set {APP}"
+            )
+    return path
+
+
+def serve_dashboard(args: Namespace) -> int:
+    location = find_location(args)
+    # A comma may separate keys or be part of one key, so both readings are hidden.
+    listed = [part.strip() for key in args.hide if "," in key for part in key.split(",")]
+    try:
+        from bunqueue_py.web.server import LocalServer
+
+        server = LocalServer(
+            location.open_for_reading,
+            args.port,
+            [*args.hide, *filter(None, listed)],
+            read_only=args.read_only,
+            connect_for_action=location.connect_if_possible,
+        )
+    except ImportError as error:
+        raise ValidationError(str(error)) from None
+    except (OSError, OverflowError) as error:
+        raise ValidationError(f"port {args.port} cannot be used: {error}") from None
+    with server, suppress(KeyboardInterrupt):
+        if args.json:
+            print_json({"url": server.url})
+        else:
+            print_lines([server.url])
+        say("anybody on this machine who has this link can use it; press Ctrl-C to stop")
+        server.serve_forever()
+    return EXIT_OK
+
+
+# -- dispatch --------------------------------------------------------------------------------------
+
 
 EXIT_INTERRUPTED = 130
 
 COMMANDS: dict[str, Callable[[Namespace], int]] = {
     "status": monitoring.show_status,
-    "tasks": task_overview.show_tasks,
+    "tasks": monitoring.show_tasks,
     "health": monitoring.show_health,
     "workers": monitoring.show_workers,
     "events": monitoring.follow_events,
-    "jobs": job_list.show_jobs,
+    "jobs": jobs.show_jobs,
     "job": jobs.show_job,
     "add": add.add_jobs,
     "retry": jobs.retry_jobs,
@@ -44,9 +108,9 @@ COMMANDS: dict[str, Callable[[Namespace], int]] = {
     "restore": storage.restore_backup,
     "upgrade": storage.upgrade_storage,
     "move": storage.move_queues,
-    "run": long_running.run_workers,
-    "keep": long_running.keep_file,
-    "web": long_running.serve_dashboard,
+    "run": run_workers,
+    "keep": keep_file,
+    "web": serve_dashboard,
 }
 
 

@@ -5,14 +5,14 @@ from __future__ import annotations
 from functools import partial
 from typing import Any
 
-from bunqueue_py.client.base_manager import BaseManager
-from bunqueue_py.client.held_adds import HeldAdd, HoldingTransaction, JoinedTransaction
-from bunqueue_py.client.lifecycle.harness_override import is_harness
+from bunqueue_py._storages import checked_storage
+from bunqueue_py.core.api.base_manager import BaseManager
+from bunqueue_py.core.engine.interface import Transaction
+from bunqueue_py.default_manager import is_harness
 from bunqueue_py.django.atomic_blocks import AtomicBlock, Waiting
-from bunqueue_py.engines.interface import Transaction
 from bunqueue_py.errors import ValidationError
-from bunqueue_py.storage.choice import checked_storage
-from bunqueue_py.storage.postgres import AliasStorage, PostgresStorage
+from bunqueue_py.postgres.storage import AliasStorage, PostgresStorage
+from bunqueue_py.transactions.held_adds import HeldAdd, HoldingTransaction, JoinedTransaction
 
 _OPT_OUT = "`with bunqueue_py.django.ignoring_atomic():`, which adds the job at once"
 

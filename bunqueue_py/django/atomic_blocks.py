@@ -21,12 +21,12 @@ from typing import TYPE_CHECKING, Any
 
 from django.db.transaction import Atomic, get_connection
 
-from bunqueue_py.client.joining import ImplicitBlock, implicit_blocks
+from bunqueue_py.core.api.adds import ImplicitBlock, implicit_blocks
 
 if TYPE_CHECKING:
-    from bunqueue_py.client.base_manager import BaseManager
-    from bunqueue_py.client.held_adds import HeldAdd
-    from bunqueue_py.engines.interface import Transaction
+    from bunqueue_py.core.api.base_manager import BaseManager
+    from bunqueue_py.core.engine.interface import Transaction
+    from bunqueue_py.transactions.held_adds import HeldAdd
 
 _STACK = "_bunqueue_blocks"
 """The attribute of a Django connection that lists its blocks. A `TestCase`'s block is `None`."""
@@ -101,7 +101,7 @@ class AtomicBlock(ImplicitBlock):
             self.error = self._pass_on(waiting)
 
     def _pass_on(self, waiting: list[Waiting]) -> Exception | None:
-        from bunqueue_py.client.held_adds import release
+        from bunqueue_py.transactions.held_adds import release
 
         if self.outer is not None:
             self.outer.keep(waiting)

@@ -15,20 +15,18 @@ from copy import copy
 from functools import partial
 from typing import Any
 
-from bunqueue_py.engines.interface import Engine, Transaction
-from bunqueue_py.engines.values import FlowParent
+from bunqueue_py.core.engine.interface import Engine, Transaction
+from bunqueue_py.core.engine.operations import FlowParent
+from bunqueue_py.core.job import Job
+from bunqueue_py.core.model.checks import is_function
+from bunqueue_py.core.model.failure import members_of
+from bunqueue_py.core.model.flow_node import FlowNode, FlowPlan
+from bunqueue_py.core.model.functions import Tracing
+from bunqueue_py.core.model.options import MAX_TRACE, TRACE, JobSpec, RowSpec
+from bunqueue_py.core.model.rows import current_snapshot
+from bunqueue_py.core.model.run import ON_TIMEOUT, TIMEOUT
+from bunqueue_py.core.model.steps import Suspension
 from bunqueue_py.errors import DelayJob, RateLimited, RunEnded, WaitForChildren
-from bunqueue_py.job import Job
-from bunqueue_py.model.cancel import TIMEOUT
-from bunqueue_py.model.checks import is_function
-from bunqueue_py.model.failure import members_of
-from bunqueue_py.model.flow_node import FlowNode, FlowPlan
-from bunqueue_py.model.import_path import Tracing
-from bunqueue_py.model.options import MAX_TRACE, TRACE, JobSpec
-from bunqueue_py.model.row_spec import RowSpec
-from bunqueue_py.model.rows import current_snapshot
-from bunqueue_py.model.run import ON_TIMEOUT
-from bunqueue_py.model.steps import Suspension
 
 try:
     from opentelemetry import context as otel_context

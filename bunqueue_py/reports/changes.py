@@ -1,4 +1,4 @@
-"""Changes the jobs that an operator has chosen, and reports which were skipped and why."""
+"""Changes the jobs that an operator has seen, and reports which were skipped and why."""
 
 from __future__ import annotations
 
@@ -6,19 +6,48 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import groupby
 
-from bunqueue_py._util.display import counted
-from bunqueue_py.engines.operations import Operations
-from bunqueue_py.engines.rules.errors import retry_error
-from bunqueue_py.engines.values import Refusal, Refusals
+from bunqueue_py.core.engine.job_calls import retry_error
+from bunqueue_py.core.engine.operations import Operations, Refusal, Refusals
+from bunqueue_py.core.job import Job, not_found_error
+from bunqueue_py.core.model.checks import FINISHED, UNFINISHED, WAITING_STATES
+from bunqueue_py.core.model.failure import cancellation
+from bunqueue_py.core.model.rows import linked_ids
+from bunqueue_py.core.model.search import (
+    ALL_JOBS,
+    Load,
+    Order,
+    Scope,
+    Trait,
+    Unfinished,
+    Window,
+    batches,
+    cancel_all,
+    retry_all,
+)
+from bunqueue_py.core.util.display import counted
 from bunqueue_py.errors import BunqueueError, JobStateError
-from bunqueue_py.job import Job, not_found_error
-from bunqueue_py.model.bulk import Unfinished, batches, cancel_all, retry_all
-from bunqueue_py.model.dependency_status import linked_ids
-from bunqueue_py.model.failure import cancellation
-from bunqueue_py.model.search import ALL_JOBS
-from bunqueue_py.model.selection import Load, Order, Scope, Trait, Window
-from bunqueue_py.model.state_words import UNFINISHED, WAITING_STATES
 from bunqueue_py.types import JobState
+
+# -- seen states -----------------------------------------------------------------------------------
+# The state in which an operator saw a job. An action skips a job that has left that state.
+
+
+SEEN_UNFINISHED = "unfinished"
+"""All unfinished states count as one, because a job passes through them by itself."""
+
+
+def seen_state(job: Job) -> str:
+    return str(job.state) if job.state in FINISHED else SEEN_UNFINISHED
+
+
+def is_as_seen(job: Job, seen: str | None) -> bool:
+    """Whether the job is still in the seen state. Any other value of `seen` means that the operator
+    has named the job without seeing it."""
+    return seen not in (SEEN_UNFINISHED, *FINISHED) or seen == seen_state(job)
+
+
+# -- changes ---------------------------------------------------------------------------------------
+
 
 SKIP_REASONS = {
     "changed": "whose state has changed meanwhile",

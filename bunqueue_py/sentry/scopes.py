@@ -10,9 +10,8 @@ import sentry_sdk
 from sentry_sdk.scope import Scope, ScopeType
 from sentry_sdk.serializer import serialize
 
-from bunqueue_py.job import Job
-from bunqueue_py.model.failure import plain_attribute
-from bunqueue_py.model.tracebacks import is_caller_module
+from bunqueue_py.core.job import Job
+from bunqueue_py.core.model.failure import is_caller_module, plain_attribute
 
 _REPORTED_BY = "_bunqueue_reported_by"
 #: the parts of an event that a worker process passes to its parent

@@ -9,7 +9,7 @@ from functools import partial
 from itertools import count
 from threading import Lock
 
-from bunqueue_py._util.durations import datetime_to_ms, ms_to_datetime
+from bunqueue_py._arguments import datetime_to_ms, ms_to_datetime
 from bunqueue_py.errors import BunqueueError, ValidationError
 
 START = datetime(2030, 1, 1, tzinfo=timezone.utc)

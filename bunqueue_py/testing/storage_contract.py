@@ -11,15 +11,15 @@ from contextlib import contextmanager, suppress
 from itertools import islice
 from pathlib import Path
 
-from bunqueue_py.clock import SystemClock
-from bunqueue_py.config import ManagerConfig
+from bunqueue_py.core.clock import SystemClock
+from bunqueue_py.core.config import ManagerConfig
+from bunqueue_py.core.model.job_record import COMPLETED, PENDING
+from bunqueue_py.core.model.options import Options
+from bunqueue_py.core.model.rows import INLINE_BYTES, JobRow, Marks
+from bunqueue_py.core.session import Session
+from bunqueue_py.core.storage import Storage, StorageChanges, StorageRow, StorageScan
 from bunqueue_py.errors import StorageLockedError
 from bunqueue_py.manager import QueueManager
-from bunqueue_py.model.job_record import COMPLETED, PENDING
-from bunqueue_py.model.options import Options
-from bunqueue_py.model.rows import INLINE_BYTES, JobRow, Marks
-from bunqueue_py.storage.base import Storage, StorageChanges, StorageRow, StorageScan
-from bunqueue_py.storage.session import Session
 
 _Rows = dict[tuple[str, str], StorageRow]
 _TIME = 1_800_000_000_000

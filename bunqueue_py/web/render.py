@@ -12,7 +12,8 @@ from operator import add
 from typing import Any
 from urllib.parse import urlencode
 
-from bunqueue_py._util.display import (
+from bunqueue_py.core.model.checks import FINISHED, STATES_BY_WORD
+from bunqueue_py.core.util.display import (
     counted,
     exact_time,
     run_time,
@@ -20,7 +21,6 @@ from bunqueue_py._util.display import (
     total_run_time,
     visible_lines,
 )
-from bunqueue_py.model.state_words import FINISHED, STATES_BY_WORD
 from bunqueue_py.tasks.registry import PERIODIC_PREFIX
 from bunqueue_py.types import JobCounts, TimelineEntry
 

@@ -10,8 +10,8 @@ from socketserver import ThreadingMixIn
 from typing import Any
 from wsgiref.simple_server import WSGIRequestHandler, WSGIServer
 
-from bunqueue_py.client.base_manager import BaseManager
-from bunqueue_py.clock import new_secret
+from bunqueue_py.core.api.base_manager import BaseManager
+from bunqueue_py.core.clock import new_secret
 from bunqueue_py.web.dashboard import Dashboard
 
 IDLE_TIMEOUT = 60

@@ -10,7 +10,7 @@ from unittest.mock import patch
 import pytest
 
 from bunqueue_py import JobSpec, ManagerConfig, PickleSerializer, QueueManager, Worker
-from bunqueue_py.engines import readonly
+from bunqueue_py.sqlite import readonly
 from bunqueue_py.testing import Harness
 from tests.support.commands import run_command
 from tests.support.waiting import until

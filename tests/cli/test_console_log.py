@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from bunqueue_py import QueueManager
-from tests.engines.shared.keepers import service, write_app
+from tests.share.keepers import service, write_app
 from tests.support.waiting import TIMEOUT
 
 pytestmark = [pytest.mark.slow, pytest.mark.posix]

@@ -5,7 +5,7 @@ from datetime import datetime, timezone
 import pytest
 
 from bunqueue_py import QueueManager
-from bunqueue_py.cli.commands import jobs
+from bunqueue_py.cli import jobs
 from bunqueue_py.cli.output import local_time
 from tests.support.commands import run_command
 

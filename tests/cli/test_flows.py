@@ -9,7 +9,7 @@ from unittest.mock import patch
 import pytest
 
 from bunqueue_py import Queue, QueueManager, Tasks
-from bunqueue_py.client.base_manager import BaseManager
+from bunqueue_py.core.api.base_manager import BaseManager
 from tests.support.commands import run_command
 
 

@@ -8,8 +8,8 @@ from functools import partial
 import pytest
 
 from bunqueue_py import Queue, QueueManager, Worker
+from bunqueue_py.cli import jobs as job_commands
 from bunqueue_py.cli import output
-from bunqueue_py.cli.commands import jobs as job_commands
 from tests.support.commands import run_command
 from tests.support.waiting import TIMEOUT, until
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from bunqueue_py import CronError, Queue, QueueManager
-from tests.engines.shared.keepers import owner, service, write_app
+from tests.share.keepers import owner, service, write_app
 from tests.support.commands import COMMAND
 from tests.support.processes import pause_between_signals
 from tests.support.waiting import TIMEOUT, until
@@ -193,7 +193,7 @@ def test_a_restart_of_keep_alone_does_not_wait_for_a_running_job():
 
 
 def test_the_wait_for_stopping_workers_is_limited():
-    setup = "from bunqueue_py.cli.service import keeping; keeping.STOP_S = 0.5"
+    setup = "from bunqueue_py.cli import keeping; keeping.STOP_S = 0.5"
     with running_job(setup=setup) as (keep, worker):
         worker.send()
         assert keep.stop() == 0
@@ -229,7 +229,7 @@ def test_an_idle_worker_exits_without_waiting_for_an_owner(keep_has_left):
 SLOW_OWNER = """
 import os, time
 from bunqueue_py import QueueManager
-from bunqueue_py.engines.shared.owner.server import Server
+from bunqueue_py.share.server import Server
 
 def listen_late(*arguments, listen=Server.__init__):
     print("loading", flush=True)
@@ -242,7 +242,7 @@ with QueueManager("jobs.db", share=True):
     time.sleep(600)
 """
 SHORT_TIMEOUT = """
-from bunqueue_py.engines.shared import sharing
+from bunqueue_py.share import sharing
 sharing.SLOW_LOAD_MS = 100
 sharing.OWNER_TIMEOUT_MS = 200
 """
@@ -264,7 +264,7 @@ def test_a_worker_waits_for_an_owner_that_is_loading_and_the_owner_points_to_kee
 
 LOAD_ENDS_WHEN_NOTICED = """
 import pathlib, time
-from bunqueue_py.engines.shared import sharing
+from bunqueue_py.share import sharing
 
 def let_the_load_end(path):
     pathlib.Path("loaded").touch()

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.engines.shared.keepers import APP, service, write_app
+from tests.share.keepers import APP, service, write_app
 from tests.support.commands import COMMAND
 from tests.support.waiting import TIMEOUT, until
 

@@ -3,7 +3,7 @@
 import pytest
 
 from bunqueue_py import QueueManager
-from tests.engines.shared.keepers import service, write_app
+from tests.share.keepers import service, write_app
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.slow, pytest.mark.posix]

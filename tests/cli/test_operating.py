@@ -129,7 +129,7 @@ def test_max_wait_counts_from_the_first_skipped_run(run, path):
 def test_status_reads_no_schedulers_without_max_wait(run, path):
     with QueueManager(path, clock=clock_in_the_past(minutes=2), background=False) as manager:
         fail_first_run(manager, "stock", 3_000, every=60)
-    with patch("bunqueue_py.client.schedulers.ManagerSchedulers.list") as read:
+    with patch("bunqueue_py.core.api.schedulers.ManagerSchedulers.list") as read:
         assert run("status")[0] == 0
         read.assert_not_called()
 
@@ -373,8 +373,8 @@ def shop(tmp_path, monkeypatch):
     """Writes the module `shop`."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.syspath_prepend(tmp_path)
-    monkeypatch.setattr("bunqueue_py.client.default_manager._settings", None)
-    monkeypatch.setattr("bunqueue_py.client.default_manager._manager", None)
+    monkeypatch.setattr("bunqueue_py.default_manager._settings", None)
+    monkeypatch.setattr("bunqueue_py.default_manager._manager", None)
     sys.modules.pop("shop", None)
     yield (tmp_path / "shop.py").write_text
     sys.modules.pop("shop", None)
@@ -603,5 +603,5 @@ def test_status_reads_no_scheduler_unless_a_scheduled_job_is_retried_late(run, p
         fail_first_run(manager, "q", 30, every=3_600)
         manager.push("q", backoff=3_000)
         manager.fail(manager.pull("q"), "no")
-    monkeypatch.setattr("bunqueue_py.client.schedulers.ManagerSchedulers.list", None)
+    monkeypatch.setattr("bunqueue_py.core.api.schedulers.ManagerSchedulers.list", None)
     assert run("status")[0] == 0

@@ -13,7 +13,7 @@ from functools import partial
 import pytest
 
 from bunqueue_py import QueueManager, SqliteStorage, StorageCorruptError, StorageLockedError
-from bunqueue_py.storage.sqlite.database import VERSION
+from bunqueue_py.sqlite.database import VERSION
 from tests.released.releases import (
     HERE,
     STORIES,
@@ -210,7 +210,7 @@ def test_a_restore_needs_confirmation_and_owns_the_file_meanwhile(run, path, bac
             QueueManager(path)
         return False
 
-    monkeypatch.setattr("bunqueue_py.cli.commands.storage.confirm", decline)
+    monkeypatch.setattr("bunqueue_py.cli.storage.confirm", decline)
     assert (run("restore", backup)[0], files(path)) == (1, before)
 
 

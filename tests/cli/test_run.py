@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from bunqueue_py import QueueManager, RateLimit, Tasks, Worker
-from bunqueue_py.cli.service.banner import Banner
-from tests.engines.shared.keepers import service, write_app
+from bunqueue_py.cli.running import Banner
+from tests.share.keepers import service, write_app
 from tests.support import ROOT
 from tests.support.commands import COMMAND
 from tests.support.freezing import frozen
@@ -24,7 +24,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.posix]
 RUN = [*COMMAND, "run", "shop:tasks"]
 APP = """
 import asyncio
-from bunqueue_py.cli.service import liveness
+from bunqueue_py.cli import running as liveness
 
 liveness.INTERVAL_S = liveness.LOOP_S = 0.2
 tasks = Tasks("jobs.db", attempts=1)

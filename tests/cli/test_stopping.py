@@ -12,7 +12,7 @@ import psutil
 import pytest
 
 from bunqueue_py import QueueManager
-from tests.engines.shared.keepers import await_exit, service, write_app
+from tests.share.keepers import await_exit, service, write_app
 from tests.support.commands import COMMAND
 from tests.support.postgres_server import Server, needs_programs
 from tests.support.processes import pause_between_signals, signal_every_process
@@ -133,7 +133,7 @@ def pool_in_process():
 """
 # Use this only if an atexit function blocks. Otherwise the timeout can expire while coverage.py
 # saves its data, and the second save in `os._exit` crashes the process.
-SHORT_ATEXIT = "from bunqueue_py.cli.service import shutdown as ending\nending.ATEXIT_S = 1\n"
+SHORT_ATEXIT = "from bunqueue_py.cli import shutdown as ending\nending.ATEXIT_S = 1\n"
 RUNS_WORKERS = """
 import logging, shop
 logging.basicConfig(level="INFO")

@@ -10,7 +10,7 @@ import psutil
 import pytest
 
 from bunqueue_py import QueueManager
-from tests.engines.shared.keepers import await_exit, service, write_app
+from tests.share.keepers import await_exit, service, write_app
 from tests.support.keeper_processes import is_keeper
 from tests.support.waiting import TIMEOUT, until
 

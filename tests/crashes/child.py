@@ -25,10 +25,10 @@ from bunqueue_py import (
     Queue,
     QueueManager,
 )
-from bunqueue_py.engines.memory.ops.persistence import persist
-from bunqueue_py.engines.memory.shard import counters
-from bunqueue_py.engines.memory.shard.dirty import Dirty
-from bunqueue_py.storage.sqlite.commits import Committer
+from bunqueue_py.core.memory.ops import persist
+from bunqueue_py.core.memory.shard import finished
+from bunqueue_py.core.memory.shard.dirty import Dirty
+from bunqueue_py.sqlite.commits import Committer
 from tests.crashes.books import ACTIVE, COMPLETED, FAILED, PENDING, Ledger, Op, line_of, payload
 from tests.support.processes import SIGKILL
 
@@ -426,7 +426,7 @@ def main(plan: dict[str, Any]) -> None:
     journal = Journal(plan["journal"])
     inject(journal, Killer(journal, plan, plan["seed"]))
     # The short interval lets the manager store its counts several times in a round.
-    counters.TICK_MS = 20
+    finished.TICK_MS = 20
     config = ManagerConfig(shards=4, allow_private_webhooks=True)
     manager = QueueManager(plan["path"], config=config)
     actors = [

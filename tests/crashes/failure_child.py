@@ -7,7 +7,7 @@ import sys
 import time
 
 from bunqueue_py import Tasks
-from bunqueue_py.engines.rules import drafts
+from bunqueue_py.core.engine import drafts
 from tests.crashes.in_doubt import noting_doubt
 
 STORAGE, LEDGER = "FAILURE_ROUNDS_STORAGE", "FAILURE_ROUNDS_LEDGER"

@@ -7,10 +7,10 @@ from collections import Counter
 from pathlib import Path
 
 from bunqueue_py import QueueManager
-from bunqueue_py.engines.memory.ops.workflows.dependencies import dependency_status
-from bunqueue_py.engines.memory.registries.dependencies import DEAD, DONE, GONE, LIVE
-from bunqueue_py.model.job_record import BLOCKED, COMPLETED, FAILED, JobRecord, links_of
-from bunqueue_py.model.links import (
+from bunqueue_py.core.memory.ops.dependencies import dependency_status
+from bunqueue_py.core.memory.state import DEAD, DONE, GONE, LIVE
+from bunqueue_py.core.model.job_record import BLOCKED, COMPLETED, FAILED, JobRecord, links_of
+from bunqueue_py.core.model.links import (
     FAIL,
     FAILED_CHILD,
     IGNORED,

@@ -20,8 +20,8 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from bunqueue_py import QueueManager
-from bunqueue_py.storage.sqlite.database import read_meta
-from bunqueue_py.storage.sqlite.journal_recovery import replay
+from bunqueue_py.sqlite.database import read_meta
+from bunqueue_py.sqlite.recovery import replay
 from tests.crashes.books import (
     PENDING,
     Balance,

@@ -13,8 +13,8 @@ pytestmark = pytest.mark.slow
 PROGRAM = """
 import itertools, sys
 from bunqueue_py import QueueManager
-from bunqueue_py.storage import commit_coordinator as coordinator, writer
-from bunqueue_py.storage.sqlite import commits
+from bunqueue_py.core import writer as coordinator, writer
+from bunqueue_py.sqlite import commits
 
 # Make the rare work frequent, so that kills fall into it.
 commits.RARE_CHECKPOINT_BYTES = commits.FREE_BOUND_BYTES = 100_000

@@ -20,7 +20,7 @@ EVENTS = "job.pushed", "job.completed"
 
 
 def short_pauses():
-    return patch.multiple("bunqueue_py.model.deliveries", FIRST_PAUSE_MS=2, MAX_PAUSE_MS=20)
+    return patch.multiple("bunqueue_py.webhooks.model", FIRST_PAUSE_MS=2, MAX_PAUSE_MS=20)
 
 
 def open_manager(kind, place, schema, *, background=True):

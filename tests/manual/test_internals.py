@@ -9,10 +9,15 @@ from typing import Any
 
 import pytest
 
-from bunqueue_py._util.concurrency import locks
-from bunqueue_py.model.failure import Failure, cancellation
-from bunqueue_py.model.job_record import STATE_NAMES, IllegalTransition, JobRecord, new_delivery
-from bunqueue_py.model.options import Options
+from bunqueue_py.core.model.failure import Failure, cancellation
+from bunqueue_py.core.model.job_record import (
+    STATE_NAMES,
+    IllegalTransition,
+    JobRecord,
+    new_delivery,
+)
+from bunqueue_py.core.model.options import Options
+from bunqueue_py.core.util import locks
 from bunqueue_py.types import FailureReason
 from tests.support import ROOT
 from tests.support.postgres_server import has_driver
@@ -51,7 +56,7 @@ def test_every_file_on_a_page_exists(page: str) -> None:
 
 @pytest.mark.parametrize("page", PROSE)
 def test_a_name_cited_with_a_file_is_defined_in_that_file(page: str) -> None:
-    """As in: `Queue.add` (`client/queue.py`)."""
+    """As in: `Queue.add` (`core/api/queue.py`)."""
     for name, path in re.findall(r"`([\w.]+)`\s+\(`([\w/]+)\.py`", PROSE[page]):
         if path.startswith("engines/postgres/") and not has_driver():
             pytest.skip("psycopg cannot be imported")

@@ -1,4 +1,4 @@
-"""Each function of `_util/cpython.py` still finds the private names that it reads.
+"""Each function of `core/util/cpython.py` still finds the private names that it reads.
 
 These tests are not marked `slow`, so that they run on every version of Python.
 """
@@ -14,7 +14,7 @@ from textwrap import dedent
 
 import pytest
 
-from bunqueue_py._util import cpython
+from bunqueue_py.core.util import cpython
 from tests.support import ROOT
 from tests.support.waiting import TIMEOUT, until
 
@@ -22,7 +22,7 @@ from tests.support.waiting import TIMEOUT, until
 def output_of(program):
     """Runs a program that starts processes or ends the interpreter's pools, and returns the words
     that it prints."""
-    source = "from bunqueue_py._util import cpython\n" + dedent(program)
+    source = "from bunqueue_py.core.util import cpython\n" + dedent(program)
     command = [sys.executable, "-c", source]
     done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=TIMEOUT)
     assert done.returncode == 0, done.stderr

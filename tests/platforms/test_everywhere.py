@@ -26,7 +26,7 @@ from bunqueue_py import (
     ValidationError,
     Worker,
 )
-from bunqueue_py.clock import elapsed
+from bunqueue_py.core.clock import elapsed
 from bunqueue_py.testing import Harness
 
 PATIENCE = 30
@@ -74,7 +74,7 @@ def for_async_handler(queue: Queue, stack: ExitStack) -> Wait:
 
 
 def for_postgres(queue: Queue, stack: ExitStack) -> Wait:
-    pytest.importorskip("bunqueue_py.engines.postgres.engine", exc_type=ImportError)
+    pytest.importorskip("bunqueue_py.postgres.engine", exc_type=ImportError)
     port = stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1]
     address = f"postgresql://127.0.0.1:{port}/silent?connect_timeout={PATIENCE}"
     return lambda: QueueManager(address)

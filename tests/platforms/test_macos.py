@@ -6,7 +6,7 @@ import time
 import pytest
 
 from bunqueue_py import Queue, QueueManager
-from bunqueue_py.clock import SUSPENSION_CHECK_NS, elapsed
+from bunqueue_py.core.clock import SUSPENSION_CHECK_NS, elapsed
 
 HOUR_NS = 3600 * 10**9
 

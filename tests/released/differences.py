@@ -6,7 +6,7 @@ Each function here changes a stored story as one upgrade step of the changelog s
 from copy import deepcopy
 from datetime import datetime, timedelta
 
-from bunqueue_py.model.links import REMOVED_CHILD_ERROR
+from bunqueue_py.core.model.links import REMOVED_CHILD_ERROR
 
 
 def as_told_today(stored, *, is_migrated=False):

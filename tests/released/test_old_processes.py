@@ -19,13 +19,13 @@ from bunqueue_py import (
     StorageError,
     StorageLockedError,
 )
-from bunqueue_py.clock import SystemClock
-from bunqueue_py.engines.postgres.schema import CURRENT
-from bunqueue_py.engines.shared import sharing
-from bunqueue_py.storage.postgres import read_only_copy
-from bunqueue_py.storage.sqlite import ownership
-from bunqueue_py.storage.sqlite import storage as storage_module
-from tests.engines.postgres import tools
+from bunqueue_py.core.clock import SystemClock
+from bunqueue_py.postgres.schema import CURRENT
+from bunqueue_py.postgres.storage import read_only_copy
+from bunqueue_py.share import sharing
+from bunqueue_py.sqlite import ownership
+from bunqueue_py.sqlite import storage as storage_module
+from tests.postgres import tools
 from tests.support.internals import memory_engine
 from tests.support.storage_check import check_storage
 from tests.support.waiting import TIMEOUT, until

@@ -6,8 +6,8 @@ import sys
 import pytest
 
 from bunqueue_py import QueueManager
-from tests.engines.postgres import tools
-from tests.engines.postgres.tools import grant_as_in_the_manual
+from tests.postgres import tools
+from tests.postgres.tools import grant_as_in_the_manual
 from tests.support.waiting import TIMEOUT
 
 pytestmark = [pytest.mark.slow, pytest.mark.posix]

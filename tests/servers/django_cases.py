@@ -36,7 +36,7 @@ from bunqueue_py import (
     current_job,
 )
 from bunqueue_py.django import Backend
-from bunqueue_py.django.arguments import args_in
+from bunqueue_py.django.results import args_in
 from bunqueue_py.testing import Harness, current_harness, real_storage
 from tests.support.dashboard import client, crawl
 from tests.support.waiting import until

@@ -33,7 +33,7 @@ async def cancel_workers(tasks, started):
 @needs("anyio")
 @pytest.mark.parametrize("hangs", [False, True])
 def test_a_cancelled_scope_requeues_async_jobs_and_ends_the_lifespan(tasks, hangs, monkeypatch):
-    monkeypatch.setattr("bunqueue_py.workers.lifespan.CLEAN_UP_S", 0.1 if hangs else TIMEOUT)
+    monkeypatch.setattr("bunqueue_py.core.workers.lifespan.CLEAN_UP_S", 0.1 if hangs else TIMEOUT)
     started = threading.Event()
     may_end = asyncio.Event()
     ended = threading.Event()
@@ -62,7 +62,7 @@ def test_a_cancelled_scope_requeues_async_jobs_and_ends_the_lifespan(tasks, hang
 
 @needs("anyio")
 def test_a_cancelled_scope_waits_for_no_thread_and_starts_no_job(tasks, monkeypatch):
-    monkeypatch.setattr("bunqueue_py.workers.lifespan.CLEAN_UP_S", 2 * TIMEOUT)
+    monkeypatch.setattr("bunqueue_py.core.workers.lifespan.CLEAN_UP_S", 2 * TIMEOUT)
     started, go, ended = (threading.Event() for _ in range(3))
 
     @tasks.lifespan

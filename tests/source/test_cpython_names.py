@@ -1,4 +1,4 @@
-"""Only `_util/cpython.py` uses CPython's private names.
+"""Only `core/util/cpython.py` uses CPython's private names.
 
 The check does not know the types of variables. It finds the private names of imported modules, and
 other uses of the names that `cpython.py` already has.
@@ -56,7 +56,7 @@ def test_no_other_module_uses_a_private_name_of_cpython():
         if path != CPYTHON
         for name in misplaced_names(path.read_text("utf-8"))
     ]
-    assert found == [], "Add a function to _util/cpython.py, and a test to test_cpython.py."
+    assert found == [], "Add a function to core/util/cpython.py, and a test to test_cpython.py."
 
 
 @pytest.mark.parametrize(

@@ -20,11 +20,11 @@ def files_with(pattern: str | re.Pattern[str]) -> set[str]:
 
 def test_modules_get_their_loggers_from_get_logger() -> None:
     # `stderr_handler` configures the commands' log handler, and logs nothing.
-    assert files_with(r"\bgetLogger\b") == {"_util/loggers.py", "_util/stderr_handler.py"}
+    assert files_with(r"\bgetLogger\b") == {"core/util/logs.py", "processes/upkeep.py"}
 
 
 def test_only_the_guard_logs_to_a_plain_logger() -> None:
-    assert files_with(UNGUARDED_CALL) == {"_util/loggers.py"}
+    assert files_with(UNGUARDED_CALL) == {"core/util/logs.py"}
 
 
 @pytest.mark.parametrize("line", ["logging.warning(text)", "_log.logger.error(text)"])

@@ -9,8 +9,8 @@ from typing import get_type_hints
 import pytest
 
 from bunqueue_py import ManagerConfig, Worker
-from bunqueue_py.config import ConfigFields
-from bunqueue_py.workers.signatures import WorkerKeywords
+from bunqueue_py.core.config import ConfigFields
+from bunqueue_py.core.workers.options import WorkerKeywords
 from tests.support import ROOT
 from tests.support.type_errors import run_mypy
 

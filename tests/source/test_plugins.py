@@ -86,7 +86,7 @@ def test_no_thread_stalls_without_the_option(run_tests):
 
 
 LEFT_LOCK = """
-from bunqueue_py._util.concurrency.locks import LEAF, make_lock
+from bunqueue_py.core.util.locks import LEAF, make_lock
 
 lock = make_lock("forgotten", LEAF)
 

@@ -8,7 +8,7 @@ import pytest
 from tests.support import ROOT
 
 PACKAGE = ROOT / "bunqueue_py"
-LOCKING = "engines/memory/ops/locking.py"
+LOCKING = "core/memory/ops/locking.py"
 #: the other objects that have an attribute `lock`
 OTHER_OWNERS = re.compile(r"(.*waiter|Waiter\(\)|pool|.*_claim_lock)")
 

@@ -6,7 +6,7 @@ from collections import Counter
 from typing import Any
 
 from bunqueue_py import Job, JobCounts, QueueManager, ResultExpiredError
-from bunqueue_py.client.queue import queue_without_creating
+from bunqueue_py.core.api.queue import queue_without_creating
 from tests.stateful.model import Model, ModelJob, ModelQueue
 from tests.stateful.model.times import datetime_to_ms
 from tests.support.checks import check

@@ -9,7 +9,7 @@ from typing import Any
 from hypothesis import strategies as st
 from hypothesis.stateful import invariant, rule
 
-from bunqueue_py.client.queue import queue_without_creating
+from bunqueue_py.core.api.queue import queue_without_creating
 from tests.stateful.base import STATISTICS, Base, needs, seldom
 from tests.stateful.choices import QUEUES
 from tests.support.webhook_server import SECRET, to

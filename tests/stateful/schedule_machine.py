@@ -1,6 +1,6 @@
 """A state machine for schedulers and repeating jobs, in memory and on a file.
 
-`tests/model/cron_oracle.py` gives the model the times of cron expressions. The simulated days
+`tests/core/model/cron_oracle.py` gives the model the times of cron expressions. The simulated days
 include those on which clocks change.
 """
 
@@ -27,9 +27,9 @@ from bunqueue_py import (
     SqliteStorage,
     ValidationError,
 )
-from bunqueue_py.engines.memory.shard.shard import CLOSED
+from bunqueue_py.core.memory.shard.shard import CLOSED
 from bunqueue_py.testing import SeededIds, VirtualClock
-from tests.model.cron_oracle import following
+from tests.core.model.cron_oracle import following
 from tests.stateful.base import STATISTICS
 from tests.stateful.model.schedules import (
     LATE,

@@ -10,7 +10,7 @@ from typing import Any
 from hypothesis.stateful import rule
 
 from bunqueue_py import QueueManager, SqliteStorage
-from bunqueue_py.client.queue import queue_without_creating
+from bunqueue_py.core.api.queue import queue_without_creating
 from tests.stateful.base import STATISTICS, Base, needs, seldom
 from tests.stateful.choices import DIE, QUEUES
 from tests.support.internals import memory_engine

@@ -1,7 +1,7 @@
 """Clocks for tests that need real threads, and must not depend on how quickly they run."""
 
 from bunqueue_py import QueueManager
-from bunqueue_py.clock import SystemClock
+from bunqueue_py.core.clock import SystemClock
 from tests.support.internals import postgres_engine
 
 

@@ -12,15 +12,15 @@ import pytest
 
 from bunqueue_py import ManagerConfig, PostgresStorage, QueueManager, SqliteStorage
 from bunqueue_py import manager as manager_module
-from bunqueue_py.engines.shared.connected.waits import _Watch
-from bunqueue_py.engines.shared.engine import SharedEngine
-from bunqueue_py.engines.shared.links import SocketLink
-from bunqueue_py.engines.shared.owner.server import Server
-from bunqueue_py.engines.shared.owner.takeover import Takeover
-from bunqueue_py.engines.shared.protocol import PROTOCOL, Greeting, this_process
-from bunqueue_py.storage.sqlite.database import VERSION as SCHEMA
-from bunqueue_py.storage.sqlite.presence import new_process_number
-from bunqueue_py.storage.writer import Writer
+from bunqueue_py.core.writer import Writer
+from bunqueue_py.share.claims import _Watch
+from bunqueue_py.share.engine import SharedEngine
+from bunqueue_py.share.handlers import Takeover
+from bunqueue_py.share.links import SocketLink
+from bunqueue_py.share.protocol import PROTOCOL, Greeting, this_process
+from bunqueue_py.share.server import Server
+from bunqueue_py.sqlite.database import VERSION as SCHEMA
+from bunqueue_py.sqlite.presence import new_process_number
 from bunqueue_py.testing import Harness
 from tests.support.checks import check, is_open
 from tests.support.internals import memory_engine, postgres_engine
@@ -76,7 +76,7 @@ def use_own_storages(patch, folder):
         pytest.skip(f"a storage of your own has no {feature}")
 
     patch.setattr(manager_module, "checked_storage", checked_storage)
-    patch.setattr("bunqueue_py.storage.session.unsupported", skip)
+    patch.setattr("bunqueue_py.core.session.unsupported", skip)
     patch.setattr("bunqueue_py.local_engine.unsupported", skip)
 
 

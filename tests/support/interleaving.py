@@ -7,9 +7,9 @@ from itertools import count
 
 import pytest
 
-from bunqueue_py._util.concurrency.locks import CheckingLock
-from bunqueue_py.engines import memory
-from bunqueue_py.model import job_record
+from bunqueue_py.core import memory
+from bunqueue_py.core.model import job_record
+from bunqueue_py.core.util.locks import CheckingLock
 
 _SOURCES = (os.path.dirname(memory.__file__), job_record.__file__)
 _PATIENCE = 100  # These seconds only end a test that hangs.

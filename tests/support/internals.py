@@ -1,7 +1,7 @@
 """The engine behind a manager, for tests that check a data structure or inject a fault."""
 
-from bunqueue_py.engines.interface import ClaimSpec
-from bunqueue_py.engines.memory.engine import MemoryEngine
+from bunqueue_py.core.engine.interface import ClaimSpec
+from bunqueue_py.core.memory.engine import MemoryEngine
 
 
 def memory_engine(manager):

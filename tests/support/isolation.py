@@ -5,7 +5,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from bunqueue_py._util.concurrency import locks
+from bunqueue_py.core.util import locks
 
 
 @contextmanager

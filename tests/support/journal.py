@@ -16,9 +16,9 @@ from zlib import crc32
 import pytest
 
 from bunqueue_py import ManagerConfig, QueueManager, SqliteStorage, StorageError
-from bunqueue_py.storage.sqlite import database, journal, journal_recovery
-from bunqueue_py.storage.sqlite.commits import Committer
-from bunqueue_py.storage.sqlite.unflushed import last_opening
+from bunqueue_py.sqlite import database, journal, recovery
+from bunqueue_py.sqlite.commits import Committer
+from bunqueue_py.sqlite.unflushed import last_opening
 
 
 def never_committing(path: Path, **options: Any) -> QueueManager:
@@ -60,7 +60,7 @@ def leave_unflushed(
     with closing(sqlite3.connect(path)) as connection:
         opening = last_opening(connection)
         content = journal_of(path).read_bytes()
-        entries = journal_recovery.leftover_in(content, connection, str(path)).entries[:-1]
+        entries = recovery.leftover_in(content, connection, str(path)).entries[:-1]
     journal_of(path).unlink()
     head = {
         "bunqueue_py": "unflushed",
@@ -82,7 +82,7 @@ def rows_after_kill(path: Path) -> dict[str, set[tuple[Any, ...]]]:
     by the minute are left out, because a maintenance task stores them."""
     with closing(sqlite3.connect(":memory:")) as copy:
         _copy_database(path, copy)
-        leftover = journal_recovery.replay(copy, str(path), last_opening(copy))
+        leftover = recovery.replay(copy, str(path), last_opening(copy))
         assert (leftover.is_stale, leftover.loss) == (False, None)
         tables = ("jobs", "payloads", "results", "rest WHERE kind NOT IN ('journal', 'minutes')")
         return {table: set(copy.execute(f"SELECT * FROM {table}")) for table in tables}

@@ -11,7 +11,7 @@ from contextlib import suppress
 import psycopg
 from psycopg import pq
 
-from bunqueue_py.engines.postgres.connection import Connection
+from bunqueue_py.postgres.connection import Connection
 
 #: Unlike `discard all`, this keeps the plans of the functions.
 RESET = b"reset all; deallocate all; unlisten *; select pg_advisory_unlock_all()"

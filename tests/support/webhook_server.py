@@ -170,10 +170,8 @@ class FakeReceiver:
     def __init__(self, monkeypatch: pytest.MonkeyPatch) -> None:
         self.posts: list[Post] = []
         self.answer: Any = lambda post: 200
-        monkeypatch.setattr("bunqueue_py.engines.runtime.http.post", self._post)
-        monkeypatch.setattr(
-            "bunqueue_py.engines.runtime.http.addresses_of", lambda *given: to()("", 0)
-        )
+        monkeypatch.setattr("bunqueue_py.webhooks.http.post", self._post)
+        monkeypatch.setattr("bunqueue_py.webhooks.http.addresses_of", lambda *given: to()("", 0))
 
     def answers(self, answer: Any) -> None:
         self.answer = lambda post: answer

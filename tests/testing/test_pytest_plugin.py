@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from bunqueue_py import Job, QueueManager, SerializationError, ValidationError
-from bunqueue_py._util.concurrency.threads import spawn
+from bunqueue_py.core.util.threads import spawn
 from bunqueue_py.testing import Harness, handler_context, pytest_plugin
 
 START = datetime(2030, 1, 1, tzinfo=timezone.utc)

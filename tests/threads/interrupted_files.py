@@ -10,11 +10,11 @@ from unittest.mock import patch
 import pytest
 
 from bunqueue_py import Job, StorageCorruptError
-from bunqueue_py.engines.interface import ClaimSpec
-from bunqueue_py.engines.memory.ops import start
-from bunqueue_py.engines.memory.ops.cleanup import delete_unused_queue
-from bunqueue_py.engines.memory.shard import tail
-from bunqueue_py.model.payloads import OnDisk
+from bunqueue_py.core.engine.interface import ClaimSpec
+from bunqueue_py.core.memory.ops import start
+from bunqueue_py.core.memory.ops.cleanup import delete_unused_queue
+from bunqueue_py.core.memory.shard import tail
+from bunqueue_py.core.model.job_record import OnDisk
 from tests.support.internals import memory_engine
 from tests.support.webhook_server import URL, FakeReceiver
 from tests.threads.interrupted_jobs import cleaned_up

@@ -12,14 +12,11 @@ from unittest.mock import Mock, patch
 
 import pytest
 
-from bunqueue_py.engines.memory.ops import locking
-from bunqueue_py.engines.memory.ops.queries import query
-from bunqueue_py.engines.memory.ops.workflows import dependents
-from bunqueue_py.engines.memory.registries.dependencies import Dependencies
-from bunqueue_py.workers.executors.acks import PendingAcks
-from bunqueue_py.workers.executors.async_calls import RunningCalls
-from bunqueue_py.workers.executors.base import Slot
-from bunqueue_py.workers.executors.threads import ThreadExecutor
+from bunqueue_py.core.memory.ops import finish, locking, query
+from bunqueue_py.core.memory.state import Dependencies
+from bunqueue_py.core.workers.coroutines import RunningCalls
+from bunqueue_py.core.workers.executor import Slot
+from bunqueue_py.core.workers.threads import PendingAcks, ThreadExecutor
 
 pytestmark = pytest.mark.skipif(
     getattr(sys, "_is_gil_enabled", lambda: True)(), reason="the GIL makes most copies atomic"
@@ -95,13 +92,13 @@ def dependents_of_a_job():
 def dependents_in_a_shard():
     state, ids = SimpleNamespace(index={}), {}
     # The function does not read a larger collection, so the test would check nothing.
-    change = changing_dict(ids, size=dependents._MOST_AT_ONCE - 1)
-    return lambda: dependents._few_dependents_in_shard(state, None, ids), change
+    change = changing_dict(ids, size=finish._MOST_AT_ONCE - 1)
+    return lambda: finish._few_dependents_in_shard(state, None, ids), change
 
 
 def edges_for_a_retry():
     edges = {}
-    return lambda: dependents.in_retry_order([record_with(edges)]), changing_dict(edges)
+    return lambda: finish.in_retry_order([record_with(edges)]), changing_dict(edges)
 
 
 def edges_below_a_job():

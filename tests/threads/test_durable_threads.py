@@ -21,7 +21,7 @@ from bunqueue_py import (
     StorageError,
     Worker,
 )
-from bunqueue_py.engines.memory.ops import pull
+from bunqueue_py.core.memory.ops import pull
 from tests.support.faulty_disk import Disk, on_disk
 from tests.support.internals import memory_engine
 from tests.threads.interruption import PACKAGE, Trap
@@ -200,7 +200,7 @@ def test_any_mix_of_durable_jobs_run_by_workers_is_saved_to_disk(
 def test_a_slow_disk_refuses_no_job(
     disk: Disk, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("bunqueue_py.storage.writer.MAX_UNWRITTEN", 20)
+    monkeypatch.setattr("bunqueue_py.core.writer.MAX_UNWRITTEN", 20)
     storage = SqliteStorage(tmp_path / "jobs.db", max_lag=HOUR)
     with QueueManager(storage) as manager:
 

@@ -25,7 +25,7 @@ from bunqueue_py import (
     RateLimit,
     Worker,
 )
-from bunqueue_py.engines.interface import ClaimSpec
+from bunqueue_py.core.engine.interface import ClaimSpec
 from bunqueue_py.testing import VirtualClock
 from tests.support.internals import memory_engine
 from tests.support.waiting import TIMEOUT, until

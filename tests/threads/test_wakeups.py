@@ -11,21 +11,20 @@ from typing import Any
 
 import pytest
 
-from bunqueue_py._util.concurrency.threads import spawn
-from bunqueue_py.clock import SystemClock
-from bunqueue_py.engines.runtime.alarms import Alarm
-from bunqueue_py.engines.runtime.loop import MaintenanceLoop, MaintenanceTask, PassResult
-from bunqueue_py.model.mailbox import Mailbox
-from bunqueue_py.storage.commit_coordinator import CommitCoordinator
+from bunqueue_py.core.clock import SystemClock
+from bunqueue_py.core.engine.loop import Alarm, MaintenanceLoop, MaintenanceTask, PassResult
+from bunqueue_py.core.model.events import Mailbox
+from bunqueue_py.core.util.threads import spawn
+from bunqueue_py.core.writer import CommitCoordinator
 
 HERE = tuple(
     map(
         os.path.normpath,
         (
-            "engines/runtime/alarms.py",
-            "model/mailbox.py",
-            "storage/writer.py",
-            "storage/commit_coordinator.py",
+            "core/engine/loop.py",
+            "core/model/events.py",
+            "core/writer.py",
+            "core/writer.py",
         ),
     )
 )

@@ -23,7 +23,7 @@ from bunqueue_py import (
     Worker,
     steps,
 )
-from bunqueue_py.serializers import JsonSerializer
+from bunqueue_py.core.serializers import JsonSerializer
 from tests.support.waiting import TIMEOUT
 
 DAY = 86_400

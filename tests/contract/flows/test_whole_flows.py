@@ -17,13 +17,13 @@ from bunqueue_py import (
     ValidationError,
     steps,
 )
-from bunqueue_py.model.links import INLINE_EDGES
+from bunqueue_py.core.model.links import INLINE_EDGES
 from bunqueue_py.testing import Harness
 
 
 @pytest.fixture(autouse=True)
 def small_pages(monkeypatch):
-    monkeypatch.setattr("bunqueue_py.model.bulk.BATCH", 3)
+    monkeypatch.setattr("bunqueue_py.core.model.search.BATCH", 3)
 
 
 def states(job):

@@ -8,7 +8,8 @@ from datetime import timedelta
 import pytest
 
 from bunqueue_py import Backoff, BunqueueError, Queue, Tasks
-from bunqueue_py.testing import Harness, pulls
+from bunqueue_py.testing import Harness
+from bunqueue_py.testing import manager as pulls
 from tests.support.waiting import TIMEOUT
 
 PULLS = {

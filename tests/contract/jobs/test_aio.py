@@ -26,7 +26,7 @@ from bunqueue_py import (
     WaitTimeoutError,
     Worker,
 )
-from bunqueue_py.storage.writer import Writer
+from bunqueue_py.core.writer import Writer
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import check
 from tests.support.internals import memory_engine

@@ -23,7 +23,7 @@ from bunqueue_py import (
     QueueManager,
     ResultExpiredError,
 )
-from bunqueue_py.engines.memory.shard.queue_state import MAX_PROMOTED
+from bunqueue_py.core.memory.shard.queue_state import MAX_PROMOTED
 from bunqueue_py.testing import SeededIds, VirtualClock
 from tests.support.checks import check
 from tests.support.pulling import pulled

@@ -27,7 +27,7 @@ from bunqueue_py import (
     QueueManager,
     ValidationError,
 )
-from bunqueue_py.client.queue import queue_without_creating
+from bunqueue_py.core.api.queue import queue_without_creating
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import break_off, check
 from tests.support.internals import memory_engine

@@ -527,7 +527,7 @@ def test_an_interrupt_while_a_result_is_encoded_leaves_the_job_active(
 
 @pytest.mark.parametrize("fault", FAULTS, ids=lambda fault: type(fault).__name__)
 def test_data_that_cannot_be_decoded_raise_only_where_they_are_read(fault: BaseException) -> None:
-    """`tests/storage/test_file_faults.py` covers data that are damaged in a file."""
+    """`tests/sqlite/test_file_faults.py` covers data that are damaged in a file."""
     serializer = Raising()
     with opened(serializer=serializer) as manager:
         queue = Queue("mail", manager)

@@ -3,8 +3,8 @@
 import pytest
 
 from bunqueue_py import JobOptions, JobSpec, Repeat
-from bunqueue_py.model.job_record import ExtrasRow
-from bunqueue_py.model.options import PER_JOB
+from bunqueue_py.core.model.job_record import ExtrasRow
+from bunqueue_py.core.model.options import PER_JOB
 
 NAMES = sorted(PER_JOB & set(ExtrasRow._fields) & set(JobOptions.__annotations__))
 NOT_TEXT = {"tags": ["x"]}

@@ -6,10 +6,10 @@ from types import SimpleNamespace
 import pytest
 
 from bunqueue_py import JobState, UnrecoverableError
-from bunqueue_py.cli.commands import bulk
-from bunqueue_py.cli.commands import jobs as job_commands
-from bunqueue_py.model.failure import cancellation
-from bunqueue_py.model.selection import Scope
+from bunqueue_py.cli import jobs as bulk
+from bunqueue_py.cli import jobs as job_commands
+from bunqueue_py.core.model.failure import cancellation
+from bunqueue_py.core.model.search import Scope
 from tests.support.commands import run_command
 
 #: A command, the state of the jobs that it selects, and their state afterwards.
@@ -37,7 +37,7 @@ def run(h, capsys, monkeypatch):
     for module in (bulk, job_commands):
         monkeypatch.setattr(module, "find_location", lambda args: location)
     monkeypatch.setattr(job_commands, "confirm", lambda question: True)
-    monkeypatch.setattr("bunqueue_py.model.bulk.BATCH", 2)
+    monkeypatch.setattr("bunqueue_py.core.model.search.BATCH", 2)
 
     def run(command):
         code, _, messages = run_command(capsys, monkeypatch, *command.split(), "--all", "q")

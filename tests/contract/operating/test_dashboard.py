@@ -6,7 +6,7 @@ from contextlib import suppress
 import pytest
 
 from bunqueue_py import FlowNode, Queue, QueueManager, StepFailedError, steps
-from bunqueue_py.engines.shared.connected.calls import OwnerCalls
+from bunqueue_py.share.calls import OwnerCalls
 from bunqueue_py.testing import hang
 from bunqueue_py.web.pages import PAGES
 from bunqueue_py.web.render import link

@@ -6,8 +6,9 @@ import re
 import pytest
 
 from bunqueue_py import Backoff, JobSpec, steps
-from bunqueue_py.model.failure_calls import ON_FAILURE_TAG
-from bunqueue_py.web import bulk, jobs_page
+from bunqueue_py.core.model.failure import ON_FAILURE_TAG
+from bunqueue_py.web import actions as bulk
+from bunqueue_py.web import pages as jobs_page
 from tests.support.dashboard import NASTY, OWN, addresses, client, crawl, fail, press
 
 RETRYING = "?page=jobs&state=retrying"
@@ -87,8 +88,8 @@ def test_selected_jobs_run_now_or_are_cancelled(manager):
     [("Run all now", "waiting"), ("Cancel all", "cancelled"), ("Remove all", "unknown")],
 )
 def test_an_action_changes_only_the_confirmed_matches(manager, monkeypatch, tab, label, state):
-    monkeypatch.setattr("bunqueue_py.model.bulk.BATCH", 1)
-    monkeypatch.setattr("bunqueue_py.model.bulk.MAX_CANCEL_BATCH", 2)
+    monkeypatch.setattr("bunqueue_py.core.model.search.BATCH", 1)
+    monkeypatch.setattr("bunqueue_py.core.model.search.MAX_CANCEL_BATCH", 2)
     meant = [fail_once(manager, queue) for queue in "aab"]
     other = fail_once(manager, name="other")
     web = client(manager)

@@ -6,7 +6,7 @@ import pytest
 
 from bunqueue_py import Backoff
 from bunqueue_py.reports.changes import Changes
-from bunqueue_py.web.bulk import ON_SELECTED
+from bunqueue_py.web.actions import ON_SELECTED
 from tests.support.dashboard import OWN, addresses, client, fail
 
 CHANGED = "whose state has changed meanwhile"

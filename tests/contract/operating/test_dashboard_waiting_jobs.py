@@ -7,7 +7,7 @@ from unittest.mock import patch
 import pytest
 
 from bunqueue_py import JobSpec, KeepJobs
-from bunqueue_py.web.hiding import Hider
+from bunqueue_py.web.redaction import Hider
 from tests.support.dashboard import NASTY, client
 
 

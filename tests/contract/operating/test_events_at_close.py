@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from bunqueue_py import ManagerClosedError, QueueEvents, QueueManager, StorageError, Worker
-from bunqueue_py.client.lifecycle import last_events
+from bunqueue_py.core.api import manager as last_events
 from tests.support.waiting import TIMEOUT, until
 
 
@@ -16,7 +16,7 @@ from tests.support.waiting import TIMEOUT, until
 def long_waits(monkeypatch):
     """On a busy machine, the real limits could decide a test."""
     monkeypatch.setattr(last_events, "CLOSE_TIMEOUT", 2 * TIMEOUT)
-    monkeypatch.setattr("bunqueue_py.engines.shared.connected.waits.NOTICES_S", TIMEOUT)
+    monkeypatch.setattr("bunqueue_py.share.claims.NOTICES_S", TIMEOUT)
 
 
 @pytest.fixture(autouse=True)

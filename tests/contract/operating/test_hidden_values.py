@@ -9,7 +9,7 @@ from unittest.mock import patch
 import pytest
 
 from bunqueue_py import JobFailedError, JobSpec, Tasks, as_completed, steps
-from bunqueue_py.web.hiding import Hider
+from bunqueue_py.web.redaction import Hider
 from tests.support.dashboard import OWN, addresses, client, crawl, fail
 from tests.support.waiting import TIMEOUT, until
 

@@ -9,9 +9,16 @@ from typing import Any
 import pytest
 
 from bunqueue_py import Job, JobEvent, KeepJobs, ManagerConfig, Queue, QueueManager, ValidationError
-from bunqueue_py.engines.runtime.alarms import NEVER, Alarm, DueTime
-from bunqueue_py.engines.runtime.circuit_breaker import MaintenanceRegistry, RetryPolicy
-from bunqueue_py.engines.runtime.loop import MaintenanceLoop, MaintenanceTask, PassResult
+from bunqueue_py.core.engine.loop import (
+    NEVER,
+    Alarm,
+    DueTime,
+    MaintenanceLoop,
+    MaintenanceRegistry,
+    MaintenanceTask,
+    PassResult,
+    RetryPolicy,
+)
 from bunqueue_py.testing import VirtualClock
 from tests.support.internals import memory_engine
 

@@ -5,8 +5,8 @@ from dataclasses import dataclass, field
 import pytest
 
 from bunqueue_py import JsonSerializer
-from bunqueue_py._util.display import as_json_value
-from bunqueue_py._util.serialization.json_tags import for_display
+from bunqueue_py.core.util.display import as_json_value
+from bunqueue_py.core.util.json_tags import for_display
 from tests.support.dashboard import client, crawl
 
 pydantic = pytest.importorskip("pydantic")

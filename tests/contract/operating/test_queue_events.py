@@ -149,7 +149,7 @@ def test_a_listener_may_close_its_own_events_the_worker_and_the_manager() -> Non
 def test_a_slow_reader_loses_the_oldest_events_and_sees_a_gap_in_the_sequence(
     queue: Queue, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("bunqueue_py.client.queue_events.BUFFER_SIZE", 10)
+    monkeypatch.setattr("bunqueue_py.core.api.queue_events.BUFFER_SIZE", 10)
     with QueueEvents(queue) as events:
         reader = iter(events)
         queue.add("n")
@@ -182,7 +182,7 @@ def test_an_unreferenced_iterator_is_unsubscribed(queue: Queue) -> None:
 def test_abandoned_iterators_take_no_memory_and_their_lost_events_stay_counted(
     queue: Queue, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("bunqueue_py.client.queue_events.BUFFER_SIZE", 3)
+    monkeypatch.setattr("bunqueue_py.core.api.queue_events.BUFFER_SIZE", 3)
     subscriptions = memory_engine(queue.manager).state.events  # type: ignore[attr-defined]
 
     def half_read() -> None:

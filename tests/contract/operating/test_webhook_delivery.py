@@ -31,8 +31,8 @@ def server() -> Iterator[HookServer]:
 
 @pytest.fixture
 def manager(monkeypatch: pytest.MonkeyPatch) -> Iterator[QueueManager]:
-    monkeypatch.setattr("bunqueue_py.model.deliveries.FIRST_PAUSE_MS", 1)
-    monkeypatch.setattr("bunqueue_py.engines.runtime.webhook_requests.TIMEOUT", TIMEOUT)
+    monkeypatch.setattr("bunqueue_py.webhooks.model.FIRST_PAUSE_MS", 1)
+    monkeypatch.setattr("bunqueue_py.webhooks.sender.TIMEOUT", TIMEOUT)
     with QueueManager(config=PRIVATE) as manager:
         yield manager
     assert not [t for t in threading.enumerate() if "webhook" in t.name], "webhook threads leaked"
@@ -143,7 +143,7 @@ def test_each_answer_of_a_server_is_handled_as_documented(
     error: str | None,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("bunqueue_py.model.deliveries.FIRST_PAUSE_MS", 300_000)
+    monkeypatch.setattr("bunqueue_py.webhooks.model.FIRST_PAUSE_MS", 300_000)
     if error == "Timeout":
         shorten_the_wait_for_a_response(monkeypatch)
     manager.webhooks.add(server.url(path), "job.completed")
@@ -165,7 +165,7 @@ def test_each_answer_of_a_server_is_handled_as_documented(
 def test_a_webhook_stays_enabled_through_an_outage_and_gets_every_event(
     manager: QueueManager, server: HookServer, monkeypatch: pytest.MonkeyPatch, caplog
 ) -> None:
-    monkeypatch.setattr("bunqueue_py.model.deliveries.MAX_PAUSE_MS", 2)
+    monkeypatch.setattr("bunqueue_py.webhooks.model.MAX_PAUSE_MS", 2)
     monkeypatch.setitem(ANSWERS, "/restarts", ANSWERS["/broken"])
     manager.webhooks.add(server.url("/restarts?token=hush"), "job.pushed", secret=SECRET)
     job_ids = {manager.push("q", n).id for n in range(30)}
@@ -244,7 +244,7 @@ def test_the_connection_uses_the_address_that_was_checked(
 def test_the_next_address_of_a_host_is_tried_if_the_first_does_not_answer(
     server: HookServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("bunqueue_py.engines.runtime.http.NEXT_ADDRESS", 0.05)
+    monkeypatch.setattr("bunqueue_py.webhooks.http.NEXT_ADDRESS", 0.05)
     with ExitStack() as stack:
         # Fill the backlog of a socket that never accepts, so that further connections get no
         # answer.
@@ -325,7 +325,7 @@ def test_a_server_without_a_known_certificate_is_refused(
     manager: QueueManager, server: HookServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # This server never answers the handshake.
-    monkeypatch.setattr("bunqueue_py.engines.runtime.webhook_requests.TIMEOUT", 0.15)
+    monkeypatch.setattr("bunqueue_py.webhooks.sender.TIMEOUT", 0.15)
     hook = manager.webhooks.add(f"https://127.0.0.1:{server.port}/ok", "job.pushed")
     assert not manager.webhooks.test(hook).ok
 
@@ -349,7 +349,7 @@ def test_tls_is_checked_against_the_known_certificates(
 
 
 def test_a_closing_manager_sends_its_last_events(server: HookServer, monkeypatch) -> None:
-    monkeypatch.setattr("bunqueue_py.engines.runtime.webhook_sender.CLOSE_S", TIMEOUT)
+    monkeypatch.setattr("bunqueue_py.webhooks.sender.CLOSE_S", TIMEOUT)
     with QueueManager(config=PRIVATE) as manager:
         manager.webhooks.add(server.url("/ok"), "job.pushed")
         manager.push_batch("q", [("job", n) for n in range(20)])
@@ -357,7 +357,7 @@ def test_a_closing_manager_sends_its_last_events(server: HookServer, monkeypatch
 
 
 def test_a_closing_manager_abandons_a_hanging_request(server: HookServer, monkeypatch) -> None:
-    monkeypatch.setattr("bunqueue_py.engines.runtime.webhook_sender.CLOSE_S", 0.05)
+    monkeypatch.setattr("bunqueue_py.webhooks.sender.CLOSE_S", 0.05)
     with QueueManager(config=PRIVATE) as manager:
         manager.webhooks.add(server.url("/hang"), "job.pushed")
         manager.push("q")

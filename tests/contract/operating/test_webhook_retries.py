@@ -7,7 +7,7 @@ from itertools import pairwise
 import pytest
 
 from bunqueue_py import ManagerConfig, Queue, QueueManager, ValidationError
-from bunqueue_py.model.deliveries import MAX_BEFORE_PROGRESS, MAX_UNDELIVERED, delivery_queue
+from bunqueue_py.webhooks.model import MAX_BEFORE_PROGRESS, MAX_UNDELIVERED, delivery_queue
 from tests.support.internals import postgres_engine
 from tests.support.webhook_server import SECRET, URL, FakeReceiver
 
@@ -257,7 +257,7 @@ def leave_room(manager, monkeypatch):
             query = "update $.webhook set undelivered = $1 where id = $2 returning id::text"
             engine.db.select(query, MAX_UNDELIVERED - room, hook)
         else:
-            monkeypatch.setattr("bunqueue_py.model.deliveries.MAX_UNDELIVERED", room)
+            monkeypatch.setattr("bunqueue_py.webhooks.model.MAX_UNDELIVERED", room)
 
     yield leave_room
     for hook in manager.webhooks.list():

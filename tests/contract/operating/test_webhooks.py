@@ -27,9 +27,9 @@ from bunqueue_py import (
     QueueManager,
     ValidationError,
 )
-from bunqueue_py.engines.runtime.webhook_requests import signature
-from bunqueue_py.model.webhooks import WEBHOOK_EVENTS, is_public
 from bunqueue_py.testing import VirtualClock
+from bunqueue_py.webhooks.model import WEBHOOK_EVENTS, is_public
+from bunqueue_py.webhooks.sender import signature
 from tests.support.checks import steps, webhook_sender
 from tests.support.internals import memory_engine
 from tests.support.webhook_server import SECRET, URL, FakeReceiver, to
@@ -455,8 +455,8 @@ def test_a_closed_manager_refuses_changes_of_webhooks() -> None:
 def test_without_its_extra_adding_a_webhook_names_what_to_install(
     manager: QueueManager, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.delitem(sys.modules, "bunqueue_py.engines.runtime.http", raising=False)
-    monkeypatch.delattr("bunqueue_py.engines.runtime.http", raising=False)
+    monkeypatch.delitem(sys.modules, "bunqueue_py.webhooks.http", raising=False)
+    monkeypatch.delattr("bunqueue_py.webhooks.http", raising=False)
     monkeypatch.setitem(sys.modules, "urllib3.connection", None)
     with pytest.raises(ImportError, match=r"pip install 'bunqueue-py\[webhooks\]'"):
         manager.webhooks.add(URL, "job.completed")

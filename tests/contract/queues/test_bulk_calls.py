@@ -8,9 +8,8 @@ from functools import partial
 import pytest
 
 from bunqueue_py import JobSpec, QueueManager, Repeat
-from bunqueue_py.engines.memory.ops.control import by_id, queue_changes
-from bunqueue_py.engines.memory.ops.queries import selection
-from bunqueue_py.model.search import ALL_JOBS
+from bunqueue_py.core.memory.ops import by_id, selection, workers
+from bunqueue_py.core.model.search import ALL_JOBS
 from tests.support.checks import break_off, check, peak_bytes, watch_lock
 from tests.support.internals import postgres_engine
 
@@ -34,7 +33,7 @@ def between_pages(manager, monkeypatch):
     if engine := postgres_engine(manager):
         ends = [(engine.db, "change")]
     else:
-        ends = [(by_id, "transact"), (queue_changes, "transact_queue")]
+        ends = [(by_id, "transact"), (workers, "transact_queue")]
 
     @contextmanager
     def between_pages(act):
@@ -56,7 +55,7 @@ def between_pages(manager, monkeypatch):
             return call
 
         with monkeypatch.context() as patch:
-            patch.setattr("bunqueue_py.model.bulk.BATCH", PAGE)
+            patch.setattr("bunqueue_py.core.model.search.BATCH", PAGE)
             for owner, name in ends:
                 patch.setattr(owner, name, followed_by_act(getattr(owner, name)))
             yield

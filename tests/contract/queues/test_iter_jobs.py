@@ -37,11 +37,11 @@ SMALL_PAGE = 50
 @pytest.fixture
 def small_pages(engine: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """Lets a test cross as many page boundaries with a tenth of the jobs."""
-    monkeypatch.setattr("bunqueue_py.engines.memory.ops.queries.all_jobs.PAGE", SMALL_PAGE)
-    monkeypatch.setattr("bunqueue_py.engines.shared.owner.handlers.PAGE", SMALL_PAGE // 5)
-    monkeypatch.setattr("bunqueue_py.engines.shared.connected.waits.PAGE", SMALL_PAGE // 5)
+    monkeypatch.setattr("bunqueue_py.core.memory.ops.selection.PAGE", SMALL_PAGE)
+    monkeypatch.setattr("bunqueue_py.share.handlers.PAGE", SMALL_PAGE // 5)
+    monkeypatch.setattr("bunqueue_py.share.claims.PAGE", SMALL_PAGE // 5)
     if engine == "postgres":
-        monkeypatch.setattr("bunqueue_py.engines.postgres.ops.selection.PAGE", SMALL_PAGE)
+        monkeypatch.setattr("bunqueue_py.postgres.query.PAGE", SMALL_PAGE)
 
 
 @pytest.fixture
@@ -486,7 +486,7 @@ def test_a_page_of_iter_jobs_does_not_copy_the_queue(
     manager: QueueManager, monkeypatch: pytest.MonkeyPatch, kind: str
 ) -> None:
     # The jobs of a full page take more memory than a copy of the queue, and would hide the copy.
-    monkeypatch.setattr("bunqueue_py.engines.memory.ops.queries.all_jobs.PAGE", 2)
+    monkeypatch.setattr("bunqueue_py.core.memory.ops.selection.PAGE", 2)
 
     def peak_of_first_pages(n: int) -> int:
         queue = Queue(f"q{n}", manager)

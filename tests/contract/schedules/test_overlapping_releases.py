@@ -281,7 +281,7 @@ def test_a_scheduled_job_waits_for_as_long_as_the_releases_overlap(h):
 
 
 def test_a_thread_restores_schedules_until_the_last_worker_has_closed(monkeypatch):
-    monkeypatch.setattr("bunqueue_py.tasks.schedule_sync.CHECK_MS", 10)
+    monkeypatch.setattr("bunqueue_py.tasks.schedules.CHECK_MS", 10)
     with QueueManager() as manager:
         tasks = Tasks(manager, queue="q")
         tasks.task(queue="r")(tick)

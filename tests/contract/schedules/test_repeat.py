@@ -19,7 +19,7 @@ from bunqueue_py import (
     Repeat,
     ValidationError,
 )
-from bunqueue_py.engines.rules import repeats
+from bunqueue_py.core.engine import drafts
 from tests.support.checks import check
 
 START = datetime(2030, 1, 1, tzinfo=timezone.utc)
@@ -435,13 +435,13 @@ def test_a_retry_revives_a_series_that_has_ended_since_an_earlier_retry(h):
 @pytest.fixture
 def searches(monkeypatch):
     """Gets an item for each search of a queue."""
-    made, latest_run = [], repeats._latest_run
+    made, latest_run = [], drafts._latest_run
 
     def counting(*arguments):
         *others, runs = arguments
         return latest_run(*others, runs._replace(read=lambda: made.append(1) or runs.read()))
 
-    monkeypatch.setattr(repeats, "_latest_run", counting)
+    monkeypatch.setattr(drafts, "_latest_run", counting)
     return made
 
 

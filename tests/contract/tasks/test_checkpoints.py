@@ -1,4 +1,4 @@
-"""`map` and `amap` with a checkpoint. `tests/storage/test_checkpoint_file.py` covers the file."""
+"""`map` and `amap` with a checkpoint. `tests/tasks/test_checkpoint_file.py` covers the file."""
 
 import asyncio
 import logging
@@ -17,7 +17,7 @@ from bunqueue_py import (
     ValidationError,
     WaitTimeoutError,
 )
-from bunqueue_py.tasks.maps.jobs import MapJobs
+from bunqueue_py.tasks.mapping import MapJobs
 from bunqueue_py.testing import Harness
 from tests.support.waiting import TIMEOUT, until
 

@@ -15,7 +15,7 @@ pytestmark = pytest.mark.threads
 
 @pytest.fixture(autouse=True)
 def quick_retries(manager, monkeypatch, tmp_path):
-    monkeypatch.setattr("bunqueue_py.workers.processes.parent.SETUP_PAUSE_MS", 10)
+    monkeypatch.setattr("bunqueue_py.processes.parent.SETUP_PAUSE_MS", 10)
     monkeypatch.chdir(tmp_path)
     with tasks.on(manager):
         yield
@@ -80,7 +80,7 @@ def test_a_setup_that_has_worked_is_tried_again_for_a_while(monkeypatch):
     Path("plan").write_text("works fails fails works fails")
     with tasks.workers("reloading", concurrency=1, recycle=Recycle(jobs=1), prefetch=2) as workers:
         assert list(reloading.map([1, 2])) == [1, 2]
-        monkeypatch.setattr("bunqueue_py.workers.processes.parent.SETUP_RETRY_MS", 1)
+        monkeypatch.setattr("bunqueue_py.processes.parent.SETUP_RETRY_MS", 1)
         reloading.delay(3)
         until_stopped(workers)
 

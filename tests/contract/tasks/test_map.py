@@ -23,7 +23,7 @@ from bunqueue_py import (
     WaitTimeoutError,
     as_completed,
 )
-from bunqueue_py.client import completion
+from bunqueue_py.core.api import completion
 from bunqueue_py.testing import Harness
 from tests.support.waiting import TIMEOUT, until
 

@@ -1,4 +1,4 @@
-"""What the rows of `map` may hold. `tests/model/test_table_values.py` covers the stored format."""
+"""What the rows of `map` may hold. `tests/core/model/test_table_values.py` covers the stored format."""
 
 import asyncio
 import csv
@@ -122,7 +122,7 @@ def test_an_empty_cell_that_group_by_refuses_names_its_row(tasks):
 
 @pytest.mark.not_on("memory file shared", reason="only PostgreSQL limits the bytes of one call")
 def test_rows_that_are_too_large_for_one_call_are_added_in_parts(mapped, monkeypatch, caplog):
-    monkeypatch.setattr("bunqueue_py.engines.postgres.ops.push.MAX_CALL_BYTES", 1000)
+    monkeypatch.setattr("bunqueue_py.postgres.push.MAX_CALL_BYTES", 1000)
     rows = ["x" * 300] * 9
     assert mapped(rows) == rows
     assert caplog.messages == []
@@ -160,7 +160,7 @@ def test_equal_rows_with_nan_cause_no_warning_about_their_key(echo, caplog):
 
 @pytest.mark.parametrize(("options", "ahead"), [({}, range(2, 7)), ({"window": 40}, range(20, 31))])
 def test_the_default_window_is_bounded_in_bytes(mapped, monkeypatch, tasks, options, ahead):
-    monkeypatch.setattr("bunqueue_py.tasks.maps.jobs._DEFAULT_WINDOW_BYTES", 100_000)
+    monkeypatch.setattr("bunqueue_py.tasks.mapping._DEFAULT_WINDOW_BYTES", 100_000)
     started, distances = [], []
 
     @tasks.around

@@ -5,7 +5,7 @@ from unittest.mock import patch
 import pytest
 
 from bunqueue_py import Queue, Tasks, WaitTimeoutError
-from bunqueue_py.tasks.maps.jobs import MapJobs
+from bunqueue_py.tasks.mapping import MapJobs
 from tests.support.waiting import TIMEOUT, until
 
 pytestmark = pytest.mark.threads

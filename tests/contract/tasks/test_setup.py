@@ -102,7 +102,7 @@ def test_a_setup_must_be_a_plain_function(h, setup):
 
 @pytest.mark.threads
 def test_a_setup_that_hangs_is_logged_once(manager, monkeypatch, caplog):
-    monkeypatch.setattr("bunqueue_py.workers.worker.SLOW_SETUP_S", 0.01)
+    monkeypatch.setattr("bunqueue_py.core.workers.worker.SLOW_SETUP_S", 0.01)
     tasks = Tasks(manager)
     task = tasks.task(setup=lambda: until(lambda: "not returned" in caplog.text, "the line"))(plain)
     with tasks.workers(concurrency=3):

@@ -28,7 +28,7 @@ from bunqueue_py import (
     UnrecoverableError,
     Worker,
 )
-from bunqueue_py.workers.executors import coroutines
+from bunqueue_py.core.workers import coroutines
 from tests.support.internals import memory_engine
 from tests.support.waiting import TIMEOUT, until
 

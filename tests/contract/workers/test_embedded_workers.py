@@ -54,7 +54,7 @@ def test_daemonic_workers_are_unhealthy_only_while_jobs_depend_on_them(
     manager, queue, caplog, monkeypatch
 ):
     monkeypatch.setattr(multiprocessing.current_process(), "daemon", True)
-    monkeypatch.setattr("bunqueue_py.workers.processes.hosts.DAEMONIC_CHECK_MS", 10)
+    monkeypatch.setattr("bunqueue_py.processes.parent.DAEMONIC_CHECK_MS", 10)
     first, second = (Worker(queue, invert, executor="process", concurrency=2) for _ in range(2))
     with first, second:
         assert manager.health().ok

@@ -5,8 +5,8 @@ import threading
 import pytest
 
 from bunqueue_py import BatchOptions, Queue, QueueManager, ValidationError, Worker
-from bunqueue_py.workers.executors import hung
-from bunqueue_py.workers.processes import parent as processes
+from bunqueue_py.core.workers import hung
+from bunqueue_py.processes import parent as processes
 from tests.support import hanging_handlers as handlers
 from tests.support.waiting import TIMEOUT, until
 

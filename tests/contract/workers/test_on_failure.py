@@ -15,9 +15,9 @@ from bunqueue_py import (
     ValidationError,
     Worker,
 )
+from bunqueue_py.core.workers.closing import Closing
+from bunqueue_py.core.workers.coroutines import AsyncExecutor
 from bunqueue_py.testing import Harness, hang
-from bunqueue_py.workers.closing import Closing
-from bunqueue_py.workers.executors.coroutines import AsyncExecutor
 from tests.support.waiting import TIMEOUT, until
 
 CALLS = "q:on_failure"

@@ -8,7 +8,7 @@ from itertools import count
 import pytest
 
 from bunqueue_py import BatchOptions, Worker
-from bunqueue_py._util.concurrency.locks import _held
+from bunqueue_py.core.util.locks import _held
 from tests.support.process_handlers import double
 from tests.support.waiting import TIMEOUT, until
 

@@ -9,8 +9,7 @@ from collections import Counter
 import pytest
 
 from bunqueue_py import QueueEvents, QueueManager, Worker
-from bunqueue_py._util import setting_warnings
-from bunqueue_py._util.concurrency import thread_pool
+from bunqueue_py.core.util import logs, threads
 from tests.support.waiting import TIMEOUT, Gate, until
 
 pytestmark = pytest.mark.threads
@@ -33,11 +32,9 @@ def limit(manager, monkeypatch):
             raise RuntimeError("can't start new thread")
         start(thread)
 
-    monkeypatch.setattr(
-        "bunqueue_py._util.concurrency.threads.LibraryThread.start", start_unless_refused
-    )
-    monkeypatch.setattr(thread_pool, "_RETRY_S", 0.01)
-    monkeypatch.setattr(setting_warnings, "_warnings", set())
+    monkeypatch.setattr("bunqueue_py.core.util.threads.LibraryThread.start", start_unless_refused)
+    monkeypatch.setattr(threads, "_RETRY_S", 0.01)
+    monkeypatch.setattr(logs, "_warnings", set())
     return limit
 
 

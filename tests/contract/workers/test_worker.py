@@ -31,7 +31,7 @@ from bunqueue_py import (
     ValidationError,
     Worker,
 )
-from bunqueue_py._util.concurrency.threads import join_thread
+from bunqueue_py.core.util.threads import join_thread
 from bunqueue_py.testing import Harness, VirtualClock
 from tests.support.checks import check
 from tests.support.waiting import TIMEOUT, Gate, until
@@ -695,7 +695,7 @@ def test_a_close_with_a_timeout_does_not_wait_for_a_listener_that_hangs(
     # Give each thread more time to end than `close` would. On a busy machine, even an idle thread
     # can need more than the short timeout of this test.
     monkeypatch.setattr(
-        "bunqueue_py.workers.executors.threads.join_thread",
+        "bunqueue_py.core.workers.threads.join_thread",
         lambda thread, seconds: join_thread(thread, TIMEOUT),
     )
     release, hangs = threading.Event(), threading.Event()

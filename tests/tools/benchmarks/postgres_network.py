@@ -13,7 +13,7 @@ from peer_pgqueuer import new_queue
 from postgres_load import seconds
 
 from bunqueue_py import JobSpec, Queue, QueueManager, Worker
-from tests.engines.postgres.proxy import Proxy
+from tests.postgres.proxy import Proxy
 from tests.support.postgres_server import Server
 
 ROUND_TRIP_S = 0.02

@@ -12,7 +12,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-KEEPER = Path(__file__).resolve().parents[3] / "bunqueue_py/engines/shared/keeper/program.py"
+KEEPER = Path(__file__).resolve().parents[3] / "bunqueue_py/share/keeper/program.py"
 start_process = subprocess.Popen.__init__
 
 

@@ -68,6 +68,6 @@ def test_a_deleted_line_that_no_test_detects_is_reported(tests: str, missed: boo
         check=False,
     )
     assert (
-        "engines/memory/ops/start.py start_run: queue.started_ms = now" not in done.stderr
+        "core/memory/ops/start.py start_run: queue.started_ms = now" not in done.stderr
     ) is missed
     assert (done.returncode == 0) is missed, done.stderr

@@ -1,1 +1,0 @@
-"""Locks, threads, forks and signals."""

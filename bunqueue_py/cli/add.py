@@ -1,0 +1,363 @@
+"""The command `add`, and the conversion of its JSON to a task's arguments."""
+
+from __future__ import annotations
+
+import inspect
+import json
+import re
+from argparse import Namespace
+from collections import abc
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from dataclasses import fields, is_dataclass
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal
+from functools import lru_cache
+from importlib import import_module
+from pathlib import Path
+from types import UnionType
+from typing import Any, Union, get_args, get_origin
+from uuid import UUID
+
+from bunqueue_py.cli.jobs import job_fields
+from bunqueue_py.cli.location import (
+    App,
+    find_location,
+    known_queues,
+    parse_json,
+    read_text,
+    some_of,
+    tasks_by_queue,
+)
+from bunqueue_py.cli.output import EXIT_OK, command_line, print_json, print_lines, say
+from bunqueue_py.core.api.arguments import with_failure_tag
+from bunqueue_py.core.job import Job
+from bunqueue_py.core.model.failure import describe
+from bunqueue_py.core.model.functions import Names, annotations_of, classes_in, parts_of
+from bunqueue_py.core.model.options import MAX_BATCH, JobSpec, merged_options
+from bunqueue_py.core.util.display import counted
+from bunqueue_py.core.util.json_tags import for_display
+from bunqueue_py.core.util.objects import signature_of
+from bunqueue_py.core.util.pydantic_models import is_model
+from bunqueue_py.errors import BulkAddError, BunqueueError, ValidationError
+from bunqueue_py.manager import QueueManager
+from bunqueue_py.tasks import Task
+
+# -- task arguments --------------------------------------------------------------------------------
+# Converts JSON to the arguments of a task, following the task's type hints. Refuses a value that
+# the conversion would round.
+
+
+_PARSERS: dict[type, Callable[[str], Any]] = {
+    date: date.fromisoformat,
+    datetime: lambda text: datetime.fromisoformat(re.sub("Z$", "+00:00", text)),
+    time: lambda text: time.fromisoformat(re.sub("Z$", "+00:00", text)),
+    UUID: UUID,
+    Decimal: Decimal,
+    Path: Path,
+}
+"""The types that need no pydantic."""
+
+_STANDARD = (*_PARSERS, timedelta)
+
+_COMMON_NAMES = {cls.__name__: cls for cls in (*_STANDARD, abc.Mapping, abc.Sequence)}
+"""Fallbacks for names in string hints, which modules often import only for type checkers."""
+
+
+def build_arguments(task: Task[..., Any], text: str) -> dict[str, Any]:
+    data = parse_json(text)
+    if not isinstance(data, dict | None):
+        raise ValidationError(f"give the arguments of {task.name!r} by name, as a JSON object")
+    prefix = ""
+    try:
+        arguments = task._parameters.by_name((), data or {})  # noqa: SLF001
+        hints, other_hint = _hints_to_build(task._fn)  # noqa: SLF001
+        exact = json.loads(text, parse_float=Decimal)
+        for name, value in (data or {}).items():
+            if (hint := hints.get(name, other_hint)) is not None:
+                prefix = f"{name}: "
+                arguments[name] = _build(hint, value, exact[name])
+                _check_precision(exact[name], arguments[name])
+    except (TypeError, ValueError, ArithmeticError) as error:
+        raise ValidationError(prefix + " ".join(str(error).split())) from None
+    return arguments
+
+
+@lru_cache
+def _hints_to_build(fn: Callable[..., Any]) -> tuple[dict[str, Any], Any]:
+    """Returns the type to which each parameter's JSON value is converted, and the type for
+    `**kwargs`. `None` means that the JSON value is passed unchanged."""
+    inner = inspect.unwrap(fn)
+    names = _COMMON_NAMES | getattr(inner, "__globals__", {})
+    hints = {name: _resolve(hint, names) for name, hint in annotations_of(inner).items()}
+    by_name = {}
+    other_hint = None
+    for name, parameter in signature_of(fn).parameters.items():
+        hint = hints.get(name)
+        if parameter.kind is parameter.VAR_KEYWORD:
+            other_hint = hint
+        else:
+            is_optional = hint is not None and parameter.default is None
+            by_name[name] = Union[hint, None] if is_optional else hint  # noqa: UP007
+    return by_name, other_hint
+
+
+def _resolve(hint: Any, names: dict[str, Any]) -> Any:
+    """The evaluated hint, or `None` if the task can take the JSON value as it is."""
+    if classes_in([(hint, names)]):
+        return eval(hint, {}, Names(names)) if isinstance(hint, str) else hint
+    with suppress(Exception):  # A hint can be any expression.
+        if _has_standard_type(hint, names, []):
+            # Treat an undefined name in the hint as `Any`, so that its JSON value is neither
+            # refused nor converted.
+            return eval(hint, {}, Names(names, Any)) if isinstance(hint, str) else hint
+    return None
+
+
+def _has_standard_type(hint: Any, names: dict[str, Any], seen: list[Any]) -> bool:
+    if hint in seen:
+        return False
+    seen.append(hint)
+    return hint in _STANDARD or any(_has_standard_type(*p, seen) for p in parts_of(hint, names))
+
+
+def _build(hint: Any, value: Any, exact: Any) -> Any:
+    """Converts a JSON value to the type `hint`. `exact` is `value` with decimals in place of
+    floats."""
+    choices = get_args(hint) if get_origin(hint) in (Union, UnionType) else (hint,)
+    if value is None and type(None) in choices:
+        return None
+    cls, *others = [choice for choice in choices if choice is not type(None)]
+    if others or cls not in tuple(_PARSERS):
+        return _validate(hint, json.dumps(value))
+    if isinstance(value, str) or (cls is Decimal and type(value) in (int, float)):
+        with suppress(ValueError, ArithmeticError):
+            return _PARSERS[cls](exact)
+    form = " in ISO 8601" * (cls in (date, datetime, time))
+    raise ValueError(f"{json.dumps(value)} is not a {cls.__name__}{form}")
+
+
+def _validate(hint: Any, text: str) -> Any:
+    adapter, finds_unknown_fields = _type_adapter(hint)
+    built = adapter.validate_json(text)
+    try:
+        if finds_unknown_fields:
+            adapter.validate_json(text, extra="forbid")
+    except ValueError as error:
+        # A model with extra="allow" has kept the fields that it does not declare.
+        kept = {key for v in _values_in(built) for key in getattr(v, "model_extra", None) or ()}
+        for fault in getattr(error, "errors", list)():
+            is_unknown = fault["type"] in ("extra_forbidden", "unexpected_keyword_argument")
+            if is_unknown and fault["loc"][-1] not in kept:
+                raise ValueError(f"there is no field {'.'.join(map(str, fault['loc']))}") from None
+    return built
+
+
+@lru_cache
+def _type_adapter(hint: Any) -> tuple[Any, bool]:
+    try:
+        adapter = import_module("pydantic").TypeAdapter(hint)
+    except (ImportError, AttributeError):
+        raise ValidationError(f"install pydantic 2 to make a {hint} from JSON") from None
+    except Exception as error:  # The base class of pydantic's error depends on its version.
+        cause = str(error).partition("\n")[0]
+        raise ValidationError(f"pydantic cannot make a {hint} from JSON: {cause}") from None
+    finds_unknown_fields = "extra" in inspect.signature(adapter.validate_json).parameters
+    if not finds_unknown_fields:
+        say("warning: misspelt fields are detected only with pydantic 2.12 or newer")
+    return adapter, finds_unknown_fields
+
+
+def _check_precision(exact: Any, built: Any) -> None:
+    """Refuses a rounded value: pydantic reads a JSON number as a float first, and times have only
+    microseconds."""
+    values = list(_values_in(built))
+    # A signalling NaN cannot be hashed.
+    numbers = {v for v in values if type(v) is int or (type(v) is Decimal and not v.is_nan())}
+    texts = {v for v in values if isinstance(v, str)}
+    has_times = any(isinstance(v, datetime | time) for v in values)
+    for given in _values_in(exact):
+        if isinstance(given, Decimal) and given != (rounded := Decimal(repr(float(given)))):
+            if rounded in numbers:
+                raise ValueError(f"{given} would be rounded: write the number in quotes")
+        elif has_times and _has_nanoseconds(given) and given not in texts:
+            raise ValueError(f"{given} would be rounded: give at most six decimal places")
+
+
+def _has_nanoseconds(given: Any) -> bool:
+    return isinstance(given, str) and re.search(r":\d\d[.,]\d{6}0*[1-9]", given) is not None
+
+
+def _values_in(value: Any) -> Iterator[Any]:
+    """The value, and all values inside it."""
+    yield value
+    parts: Any = ()
+    if isinstance(value, dict):
+        parts = value.values()
+    elif isinstance(value, list | tuple | set | frozenset):
+        parts = value
+    elif is_model(type(value)):
+        parts = [*vars(value).values(), value.model_extra]
+    elif is_dataclass(value):
+        parts = [getattr(value, field.name, None) for field in fields(value)]
+    for part in parts:
+        yield from _values_in(part)
+
+
+# -- add -------------------------------------------------------------------------------------------
+
+
+def add_jobs(args: Namespace) -> int:
+    if args.timeout is not None and not args.wait:
+        raise ValidationError("--timeout needs --wait")
+    if args.lines and args.custom_id is not None:
+        raise ValidationError("--custom-id names one job, and cannot be used with --lines")
+    location = find_location(args)
+    task = _find_task(args, location.app)
+    payloads = _read_lines(args, task) if args.lines else {1: _read_one(args, task)}
+    specs = {number: _spec_of(args, task, data, number) for number, data in payloads.items()}
+    with location.open_for_writing() as manager:
+        if task is None:
+            _refuse_task_as_queue(args, location.app, known_queues(location, manager))
+        jobs = _add(args, manager, specs)
+        if task is None:
+            _mention_attempts(args, jobs[0], has_app=location.app is not None)
+        if args.wait:
+            _print_results(args, manager, jobs)
+            return EXIT_OK
+    # Print the jobs only after the manager has closed, when they are on disk.
+    if args.json:
+        print_json(list(map(job_fields, jobs)) if args.lines else job_fields(jobs[0]))
+    else:
+        print_lines([job.id for job in jobs])
+    return EXIT_OK
+
+
+def _spec_of(args: Namespace, task: Task[..., Any] | None, data: Any, line: int) -> JobSpec:
+    try:
+        declared = {} if task is None else task._options_for(data, check=args.group is None)  # noqa: SLF001
+    except Exception as error:  # A rule of the task may be a function that raises anything.
+        place = f"line {line}: " if args.lines else ""
+        raise ValidationError(f"{place}{describe(error)[0]}; nothing was added") from None
+    options = merged_options(declared, _given_options(args))
+    if task is not None and task._on_failure is not None:  # noqa: SLF001
+        options = with_failure_tag(options)  # --tag has replaced the task's tags.
+    return JobSpec(args.name, data, **options)
+
+
+def _given_options(args: Namespace) -> dict[str, Any]:
+    names = ("delay", "priority", "attempts", "custom_id", "tags", "group")
+    return {name: getattr(args, name) for name in names if getattr(args, name) is not None}
+
+
+def _mention_attempts(args: Namespace, job: Job, *, has_app: bool) -> None:
+    if args.attempts is None and not job.duplicate:
+        attempts = counted(job.max_attempts, "attempt")
+        remedy = "--attempts" if has_app else "--attempts, or --app for the options of a task"
+        say(f"{'each' if args.lines else 'the'} job gets {attempts}; to change that, give {remedy}")
+
+
+def _add(args: Namespace, manager: QueueManager, specs: dict[int, JobSpec]) -> list[Job]:
+    """Adds the jobs. The keys of `specs` are line numbers, which the messages name."""
+    if not args.lines:
+        job = manager.push(args.queue, specs[1].data, name=args.name, **specs[1].options)
+        if job.duplicate:
+            say(f"nothing was added: job {job.id} has this custom id or key, and is unfinished")
+        return [job]
+    numbers = list(specs)
+    try:
+        jobs = manager.push_batch(args.queue, list(specs.values()))
+    except BunqueueError as error:
+        index, outcome = error._batch_index, "; nothing was added"  # noqa: SLF001
+        if isinstance(error, BulkAddError):
+            say("the jobs of the lines before the refused one were added")
+            index, outcome = error.index, ""
+        if index is not None:
+            reason = str(error).removeprefix(f"jobs[{index}]: ")
+            error.args = (f"line {numbers[index]}: {reason}{outcome}",)
+        raise
+    if duplicates := [str(n) for n, job in zip(numbers, jobs, strict=True) if job.duplicate]:
+        say(
+            f"added {counted(len(jobs) - len(duplicates), 'job')}, and skipped "
+            f"{counted(len(duplicates), 'line')} whose deduplication key another job has: "
+            f"{some_of(duplicates)}"
+        )
+    return jobs
+
+
+def _print_results(args: Namespace, manager: QueueManager, jobs: list[Job]) -> None:
+    if not any(args.queue in worker.queues for worker in manager.workers.list()):
+        say(f"{args.queue} has no worker now; job {jobs[0].id} waits for one")
+    began = manager.now
+    for job in jobs:
+        waited = (manager.now - began).total_seconds()
+        with for_display():
+            print_json(job.result(None if args.timeout is None else max(0, args.timeout - waited)))
+
+
+def _refuse_task_as_queue(args: Namespace, app: App | None, queues: list[str]) -> None:
+    """Recognizes `add TASK JSON`, which would store a job that no worker ever takes."""
+    is_data = args.name == "-" or args.name.lstrip().startswith("{")
+    if args.queue in queues or not is_data:
+        return
+    for queue, tasks in tasks_by_queue(app).items():
+        if args.queue in tasks:
+            line = command_line(args, "add", queue, args.queue, args.name)
+            has_options = _given_options(args) or args.wait or args.lines
+            advice = "add your other options to" if has_options else "write"
+            raise ValidationError(f"{args.queue!r} is a task, not a queue; {advice}: {line}")
+
+
+def _find_task(args: Namespace, app: App | None) -> Task[..., Any] | None:
+    """Returns the task that the arguments name. Returns `None` if the queue has no tasks, since a
+    plain `Worker` may run its jobs."""
+    by_queue = tasks_by_queue(app)
+    if args.name in by_queue.get(args.queue, ()):
+        return by_queue[args.queue][args.name]
+    homes = [queue for queue, tasks in by_queue.items() if args.name in tasks]
+    if homes:
+        raise ValidationError(
+            f"the task {args.name!r} is in queue {homes[0]!r}, not {args.queue!r}"
+        )
+    if args.queue in by_queue:
+        names = some_of(sorted(by_queue[args.queue]))
+        raise ValidationError(f"queue {args.queue!r} has no task {args.name!r}; it has: {names}")
+    return None
+
+
+def _read_one(args: Namespace, task: Task[..., Any] | None) -> Any:
+    text = "null" if args.data is None else args.data
+    return _checked(read_text() if text == "-" else text, task)
+
+
+def _read_lines(args: Namespace, task: Task[..., Any] | None) -> dict[int, Any]:
+    """Returns the data of each line, by line number. All lines are read before any job is added, so
+    that an invalid line adds nothing."""
+    text = read_text(args.data or "-")
+    payloads = {}
+    line_end = "\r" if "\r" in text.strip() and "\n" not in text.strip() else "\n"
+    # not `splitlines`, which also splits at characters that a JSON string may contain
+    for number, line in enumerate(text.split(line_end), 1):
+        if line.strip():
+            try:
+                payloads[number] = _checked(line, task)
+            except ValidationError as error:
+                cause = _wrong_layout(text, line) or f"line {number}: {error}"
+                raise ValidationError(f"{cause}; nothing was added") from None
+    if not 0 < len(payloads) <= MAX_BATCH:
+        raise ValidationError(f"--lines takes 1 to {MAX_BATCH:,} lines, not {len(payloads):,}")
+    return payloads
+
+
+def _wrong_layout(text: str, bad_line: str) -> str | None:
+    """Explains an input that is one JSON document rather than JSON Lines."""
+    with suppress(ValidationError):
+        if isinstance(parse_json(text), list):
+            return "the input is a JSON array, but --lines takes one job per line (jq -c '.[]')"
+        if bad_line.strip() != text.strip():
+            return "one JSON value spans several lines, but --lines takes one job per line (jq -c)"
+    return None
+
+
+def _checked(text: str, task: Task[..., Any] | None) -> Any:
+    return parse_json(text) if task is None else build_arguments(task, text)

@@ -1,1 +1,0 @@
-"""The long-running process of `run` and `keep`: its start, its probes and its shutdown."""

@@ -1,1 +1,0 @@
-"""The hint for a wait that no worker can end."""

@@ -1,1 +1,0 @@
-"""Opening and closing a manager: at import, at exit, in signal handlers and in tests."""

@@ -1,0 +1,423 @@
+"""What an engine does within its own process, wherever its jobs are."""
+
+from __future__ import annotations
+
+import os
+import sys
+from abc import abstractmethod
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, ExitStack, contextmanager, suppress
+from functools import wraps
+from itertools import count
+from typing import Any, NamedTuple, Protocol, TypeVar
+from weakref import WeakValueDictionary
+
+from bunqueue_py.core.clock import Clock
+from bunqueue_py.core.engine.context import Context, Retention, encode, encode_data
+from bunqueue_py.core.engine.interface import Engine, ManagedWorker, WaitHandle
+from bunqueue_py.core.engine.loop import (
+    Alarm,
+    MaintenanceLoop,
+    MaintenanceTask,
+    PassResult,
+    RetryPolicy,
+)
+from bunqueue_py.core.engine.runs import LoopWaiter, Waiter, WorkerEntry, WorkerStatus
+from bunqueue_py.core.job import Job
+from bunqueue_py.core.model.checks import READY
+from bunqueue_py.core.model.events import Mailbox
+from bunqueue_py.core.model.run import Run, fail_fast
+from bunqueue_py.core.util.locks import LEAF, MANAGER, make_lock
+from bunqueue_py.core.util.logs import get_logger
+from bunqueue_py.core.util.threads import ThreadPool
+from bunqueue_py.errors import BunqueueError
+from bunqueue_py.types import ANY, GroupChoice, JobState
+
+# -- controls --------------------------------------------------------------------------------------
+# Makes the jobs that this process has prefetched obey its own calls.
+#
+# An engine in another process cannot tell which prefetched jobs have started, so it counts them as
+# running. The workers can tell. They requeue such jobs after a call that may stop them, and before
+# a call that deletes waiting jobs.
+
+
+_E = TypeVar("_E", bound=type[Engine])
+_Method = Callable[..., Any]
+
+_CHANGES_OF_A_QUEUE = (
+    "cool_down",
+    "obliterate",
+    "set_concurrency",
+    "set_group_paused",
+    "set_paused",
+    "set_rate",
+    "set_worker_group_concurrency",
+)
+_RETRIES = ("retry_completed", "retry_dead_letters", "retry_job", "retry_jobs")
+"""After these calls, the dependents of the jobs must wait again, in whichever queue they are."""
+
+
+class Prefetcher(Protocol):
+    """The executor of a worker that may prefetch jobs."""
+
+    _engine: Engine
+    _queue: str
+
+    def requeue_prefetched(self) -> list[Job]:
+        """Requeues and returns the jobs that have not started. Of a claim that is under way, only
+        the first job may still start."""
+
+    def without_prefetch(self) -> AbstractContextManager[list[Job]]:
+        """Requeues and yields the jobs that have not started. Prefetches none during the block."""
+
+
+_prefetchers = WeakValueDictionary[int, Prefetcher]()
+
+
+def register(prefetcher: Prefetcher) -> None:
+    _prefetchers[id(prefetcher)] = prefetcher
+
+
+def _prefetchers_of(engine: Engine, queue: str | None) -> list[Prefetcher]:
+    """Returns those of the queue (`None`: of all queues) that use the engine's storage."""
+    return [
+        prefetcher
+        for reference in _prefetchers.valuerefs()
+        if (prefetcher := reference()) is not None
+        and queue in (None, prefetcher._queue)
+        and _have_same_storage(prefetcher._engine, engine)
+        and not prefetcher._engine.is_forked
+    ]
+
+
+def _have_same_storage(one: Engine, other: Engine) -> bool:
+    return one is other or (one.location is not None and one.location == other.location)
+
+
+def _then_requeues(method: _Method, *, names_queue: bool) -> _Method:
+    @wraps(method)
+    def call(engine: Engine, /, *args: Any, **options: Any) -> Any:
+        result = method(engine, *args, **options)
+        for prefetcher in _prefetchers_of(engine, args[0] if names_queue else None):
+            if not prefetcher._engine.sees_each_start:
+                prefetcher.requeue_prefetched()
+        return result
+
+    return call
+
+
+@contextmanager
+def _no_prefetch(engine: Engine, queue: str) -> Iterator[list[str]]:
+    with ExitStack() as stack:
+        bans = [each.without_prefetch() for each in _prefetchers_of(engine, queue)]
+        yield [job.id for ban in bans for job in stack.enter_context(ban)]
+
+
+def _drain_with_prefetched(drain: _Method) -> _Method:
+    @wraps(drain)
+    def call(engine: Engine, queue: str, /, *, delayed: bool) -> Any:
+        with _no_prefetch(engine, queue):
+            return drain(engine, queue, delayed=delayed)
+
+    return call
+
+
+def _clean_with_prefetched(clean: _Method) -> _Method:
+    @wraps(clean)
+    def call(engine: Engine, queue: str, age_ms: int, state: JobState, limit: int, /) -> Any:
+        if state not in READY:
+            return clean(engine, queue, age_ms, state, limit)
+        with _no_prefetch(engine, queue) as requeued:
+            return clean(engine, queue, age_ms, state, limit, requeued)
+
+    return call
+
+
+def obeyed_by_own_workers(engine_class: _E) -> _E:
+    """Wraps those operations of an engine that concern jobs which have not started."""
+    for name in _CHANGES_OF_A_QUEUE + _RETRIES:
+        method = _then_requeues(getattr(engine_class, name), names_queue=name not in _RETRIES)
+        setattr(engine_class, name, method)
+    for name, wrap in ("drain", _drain_with_prefetched), ("clean", _clean_with_prefetched):
+        setattr(engine_class, name, wrap(getattr(engine_class, name)))
+    return engine_class
+
+
+# -- held progress ---------------------------------------------------------------------------------
+# Repeats a handler's latest progress report if that report got no event.
+#
+# Engines throttle progress events. A report that was stored without an event is held here, and sent
+# again a little later unless a newer report follows or the handler ends.
+
+
+QUIET_MS = 110
+"""A held report is repeated if no other follows for this long. Events are 100 ms apart."""
+PASS_MS = 20
+"""`send_due` delays heartbeats, so it stops sending after this long. It then pauses at least as
+long before it sends the remaining reports."""
+
+
+class _Report(NamedTuple):
+    due_ms: int
+    run: Run
+    job_id: str
+    percent: float
+    message: str | None
+
+
+class HeldProgress:
+    """The reports that an engine has stored without an event. The heartbeat thread repeats them."""
+
+    def __init__(self) -> None:
+        #: The last report of each run by the run's token, oldest first. They are sent in this
+        #: order.
+        self._held: dict[str | None, _Report] = {}
+        #: the token of the report that `_send` is sending, or has sent last
+        self._sending: str | None = None
+        self._lock = make_lock("held progress", MANAGER)
+
+    def report(
+        self,
+        engine: Engine,
+        job_id: str,
+        token: str | None,
+        percent: float,
+        message: str | None,
+        run: Run,
+    ) -> None:
+        """Stores the progress. If the engine emits no event for it and the handler is still
+        running, holds the report for `send_due` to repeat."""
+        self._held.pop(token, None)
+        if token is not None and token == self._sending:
+            with self._lock:  # Wait for the older report, which must not overwrite this one.
+                pass
+        lacks_event = engine.update_progress(job_id, token, percent, message)
+        # A manual pull has no handler, and nothing here would show when its run has ended.
+        if lacks_event and run.is_in_handler:
+            since_ms = engine.clock.timeline_ms()
+            # If a report of this run was repeated just now (`late_ms`), count the delay from that
+            # repetition. Otherwise this report's event would be just as late, and would cause the
+            # next report to be throttled in turn.
+            if (late_ms := run.late_ms) is not None and since_ms < late_ms + QUIET_MS:
+                since_ms = late_ms
+            due_ms = since_ms + QUIET_MS
+            self._held[token] = _Report(due_ms, run, job_id, percent, message)
+            engine.beat_at(due_ms)
+        else:
+            run.late_ms = None
+
+    def send_due(self, engine: Engine) -> PassResult:
+        """Repeats the reports that are due, and drops those whose handlers have ended."""
+        now = engine.clock.timeline_ms
+        began = now()
+        for token, report in self._held.copy().items():
+            if report.run.is_in_handler and (report.due_ms > began or now() > began + PASS_MS):
+                return PassResult(0, max(report.due_ms, now() + PASS_MS))
+            self._send(engine, token, report)
+        return PassResult(0, None)
+
+    def _send(self, engine: Engine, token: str | None, report: _Report) -> None:
+        with self._lock:
+            # Set this first. A newer report then either removes this one, or waits for the lock.
+            self._sending = token
+            if self._held.get(token) is not report or self._held.pop(token, None) is None:
+                return
+            # The engine would refuse a run that has ended, but PostgreSQL logs each refusal.
+            if report.run.is_in_handler:
+                with suppress(BunqueueError), fail_fast():
+                    engine.update_progress(report.job_id, token, report.percent, report.message)
+                report.run.late_ms = engine.clock.timeline_ms()
+
+
+# -- base ------------------------------------------------------------------------------------------
+
+
+_T = TypeVar("_T")
+
+if sys.platform == "win32":
+    from socket import gethostname
+
+    HOST = gethostname()
+else:
+    HOST = os.uname().nodename  # Importing `socket` would slow down every start.
+
+_log = get_logger("bunqueue_py.manager")
+
+
+class EngineThreads(Engine):
+    """The threads that serve the workers and coroutines of this process."""
+
+    def __init__(self, clock: Clock, beat_alarm: Alarm, *, threaded: bool) -> None:
+        self.beat_alarm = beat_alarm
+        self.beats = MaintenanceLoop("beat", clock, beat_alarm, threaded=threaded)
+        self.held_progress = HeldProgress()
+        self.beats.add(MaintenanceTask("held progress", lambda: self.held_progress.send_due(self)))
+        #: the thread that wakes event loops, since a thread that holds a lock may not do that
+        self._loop_waker = Mailbox("loop-waker", lambda call: call(), clock.timeline_ms)
+        self._loop_waker_runs = False
+        self._loop_waker_lock = make_lock("start of the loop waker", LEAF)
+        #: makes blocking calls for coroutines
+        self._threads = ThreadPool()
+        self.clock = clock
+        self.runs_threads = threaded
+
+    def _seconds_left(self, deadline: int | None) -> float | None:
+        return None if deadline is None else max(0, deadline - self.clock.timeline_ms()) / 1000
+
+    def start_loop_waker(self) -> None:
+        with self._loop_waker_lock:
+            if not self._loop_waker_runs and self.runs_threads:
+                self._loop_waker.start()  # If the system refuses, the next call tries again.
+                self._loop_waker_runs = True
+
+    def post(self, fn: Callable[[], None]) -> None:
+        self._loop_waker.offer(fn)
+
+    async def off_loop(self, fn: Callable[[], _T]) -> _T:
+        return await self._threads(fn)
+
+    def beat_at(self, due_ms: int) -> None:
+        if due_ms < self.beat_alarm.due_ms:
+            self.beat_alarm.set(due_ms)
+
+    def report_progress(
+        self, job_id: str, token: str | None, percent: float, message: str | None, run: Run
+    ) -> None:
+        self.held_progress.report(self, job_id, token, percent, message, run)
+
+
+class EngineBase(EngineThreads):
+    """Adds the maintenance tasks, workers and listeners of an engine that has a `Context`."""
+
+    #: how a maintenance task or heartbeat that has failed is retried
+    retry: RetryPolicy
+
+    def __init__(self, context: Context, *, threaded: bool) -> None:
+        super().__init__(context.clock, context.beat_alarm, threaded=threaded)
+        self.context = context
+        self.loop = MaintenanceLoop("scheduler", context.clock, context.alarm, threaded=threaded)
+        self._attached: dict[int, tuple[ManagedWorker, MaintenanceTask, WorkerEntry]] = {}
+        self._worker_ids = count(1)
+        self.serializer = context.config.serializer
+        self.decode = context.loads
+
+    @abstractmethod
+    def _run_maintenance(self) -> int:
+        """Does the background work that is due; returns how much that was."""
+
+    @abstractmethod
+    def _worker_joined(self, entry: WorkerEntry) -> None: ...
+
+    @abstractmethod
+    def _worker_left(self, entry: WorkerEntry) -> None: ...
+
+    @abstractmethod
+    def _worker_died(self, entry: WorkerEntry) -> None: ...
+
+    def run_pending(self) -> int:
+        self.check_open()
+        return self._run_maintenance() + self.deliver_events()
+
+    def finish_listeners(self, wait: Callable[..., None], deadline: int | None) -> None:
+        wait(self.context.events.mailboxes())
+
+    def _close_listeners(self, timeout: float | None) -> bool:
+        """Delivers the buffered events, then ends the listeners' threads."""
+        self.context.events.close()
+        mailboxes = self.context.events.mailboxes()
+        if not self.runs_threads:
+            for mailbox in mailboxes:
+                mailbox.close(0)
+            self.deliver_events()
+            return True
+        deadline = None if timeout is None else self.clock.timeline_ms() + round(timeout * 1000)
+        ended = True
+        for mailbox in mailboxes:
+            ended = mailbox.close(self._seconds_left(deadline)) and ended
+        return ended
+
+    def deliver_events(self) -> int:
+        if self.runs_threads:
+            return 0
+        return sum(mailbox.drain() for mailbox in self.context.events.mailboxes())
+
+    def encode(self, value: Any, what: str = "the result", /) -> bytes:
+        return encode(self.context, value, what)
+
+    def draft_context(self) -> Context:
+        return self.context
+
+    def encode_data(self, value: Any, what: str = "data", /) -> bytes:
+        return encode_data(self.context, value, what)
+
+    @property
+    def retention(self) -> Retention:
+        return self.context.retention
+
+    @property
+    def max_data_bytes(self) -> int:
+        return self.context.max_data_bytes
+
+    def wait_handle(self) -> WaitHandle:
+        return Waiter()
+
+    def async_handle(self, group: GroupChoice = ANY) -> LoopWaiter:
+        self.start_loop_waker()
+        return LoopWaiter(self.post, group)
+
+    @property
+    def worker_id_prefix(self) -> str:
+        return f"{HOST}:{os.getpid()}"
+
+    def worker_created(self, worker: ManagedWorker, queue: str) -> None:
+        self.context.workers.created(worker, queue)
+
+    def attach(
+        self,
+        worker: ManagedWorker,
+        beat: Callable[[], tuple[int, int | None]],
+        queue: str,
+        status: WorkerStatus,
+    ) -> None:
+        context = self.context
+        worker_id = f"{self.worker_id_prefix}:{next(self._worker_ids)}"
+        entry = WorkerEntry(
+            worker_id, queue, status, HOST, os.getpid(), worker._started_ms, worker._declarations
+        )
+        task = MaintenanceTask(
+            f"beat of {entry.id}",
+            lambda: PassResult(*beat()),
+            registry=context.maintenance_stats,
+            retry=self.retry,
+        )
+        self._attached[id(worker)] = (worker, task, entry)
+        context.workers.started_or_closed(worker)
+        self.beats.add(task)
+        self._worker_joined(entry)
+        self.beats.start()
+
+    def detach(self, worker: ManagedWorker) -> None:
+        self.context.workers.started_or_closed(worker)
+        attached = self._attached.pop(id(worker), None)
+        if attached is not None:
+            _, task, entry = attached
+            self.beats.remove(task)
+            self._worker_left(entry)
+
+    def died(self, status: WorkerStatus) -> None:
+        for _, _, entry in list(self._attached.values()):
+            if entry.status is status:
+                self._worker_died(entry)
+
+    def warn_of_inherited_workers(self) -> None:
+        """Called in a forked child."""
+        if self.attached():
+            _log.warning(
+                "%s: not running in this process, which was forked after the start; workers run "
+                "in the parent only. To run jobs in a child process, open its own manager and "
+                "workers",
+                ", ".join(map(repr, self.attached())),
+            )
+
+    def attached(self) -> list[ManagedWorker]:
+        return [worker for worker, _, _ in list(self._attached.values())]

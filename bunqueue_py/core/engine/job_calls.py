@@ -1,0 +1,507 @@
+"""The errors that all engines share, and the calls that remove, retry, cancel and promote jobs."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from itertools import islice
+
+from bunqueue_py.core.engine.operations import (
+    Operations,
+    Page,
+    Refusal,
+    Refusals,
+    conditional,
+    once,
+    resent,
+)
+from bunqueue_py.core.job import Job, not_found_error
+from bunqueue_py.core.model import search
+from bunqueue_py.core.model.checks import (
+    FINISHED,
+    NOT_ACTIVE,
+    PENDING_STATES,
+    READY,
+    UNFINISHED,
+    WAITING_STATES,
+)
+from bunqueue_py.core.model.failure import DISCARDED, Failure, cancellation
+from bunqueue_py.core.model.search import (
+    ALL_JOBS,
+    NO_LIMIT,
+    JobFilter,
+    Load,
+    Order,
+    Scope,
+    Trait,
+    Window,
+)
+from bunqueue_py.errors import (
+    BulkAddError,
+    BunqueueError,
+    DuplicateJobError,
+    JobNotFoundError,
+    JobStateError,
+    LockError,
+    ManagerClosedError,
+    ResultExpiredError,
+    SerializationError,
+    StorageError,
+    ValidationError,
+)
+from bunqueue_py.types import FailureReason, JobState
+
+# -- errors ----------------------------------------------------------------------------------------
+# Errors and failure messages that are the same in all engines.
+
+
+OR_UNCOMMITTED = ", or it was added inside joining() and the transaction has not committed"
+
+NOTHING_TO_AWAIT = Failure(
+    FailureReason.UNRECOVERABLE,
+    "WaitForChildren: all children have finished, and nothing has changed since the job last asked "
+    "to wait, so it would run forever; wait only while unprocessed_children() lists any",
+)
+CHILDLESS = Failure(
+    FailureReason.UNRECOVERABLE,
+    "WaitForChildren: the job has no children and depends on nothing, so it would wait forever or "
+    "run forever; call add_child() first",
+)
+
+
+def awaits_signal_error(job_id: str, name: str) -> JobStateError:
+    return JobStateError(
+        f"job {job_id} waits for the signal {name!r}, and cannot be promoted: signal() lets it "
+        "continue, cancel() ends it",
+        job_id=job_id,
+    )
+
+
+def state_error(job_id: str, state: JobState, what: str) -> JobStateError:
+    """`what` completes the message "cannot be ..."."""
+    hint = "; retry() runs it again" if state in FINISHED else ""
+    return JobStateError(f"job {job_id} is {state} and cannot be {what}{hint}", job_id=job_id)
+
+
+def active_error(job_id: str) -> JobStateError:
+    return JobStateError(
+        f"job {job_id} is active and cannot be removed; wait until it has finished", job_id=job_id
+    )
+
+
+def not_dead_error(job_id: str) -> JobStateError:
+    return JobStateError(f"job {job_id} is not among the dead letters", job_id=job_id)
+
+
+def retry_error(job_id: str, refusal: Refusal) -> DuplicateJobError | JobStateError:
+    if refusal.owner is not None:
+        return DuplicateJobError(
+            f"job {job_id} cannot run again: its deduplication key {refusal.key!r} belongs to job "
+            f"{refusal.owner} now. Wait until that has ended, remove it, or release the key",
+            job_id=job_id,
+            key=refusal.key,
+            owner=refusal.owner,
+        )
+    if refusal.obstacle is not None:
+        text = f"job {job_id} cannot be retried, because {refusal.obstacle}"
+    else:
+        text = f"job {job_id} is {refusal.state}; only a finished job can be retried"
+    return JobStateError(text, job_id=job_id)
+
+
+def trimmed_text(queue: str, max_entries: int) -> str:
+    """The warning that `max_entries` has deleted dead letters."""
+    return (
+        f"the oldest dead letters of queue {queue!r} are being deleted: there are more than "
+        f"max_entries ({max_entries:,}). To keep more, call queue.dlq.configure(max_entries=...)"
+    )
+
+
+def not_visible_error(job_id: str) -> JobNotFoundError:
+    """The error for a job that PostgreSQL does not find. It names both possible causes, because the
+    database cannot tell a missing job from an uncommitted one."""
+    return JobNotFoundError(f"{not_found_error(job_id)}{OR_UNCOMMITTED}", job_id=job_id)
+
+
+def not_issued_error(job_id: str) -> LockError:
+    return LockError(
+        f"job {job_id} is not held by this token: the token is missing, was never issued for the "
+        "job, or dates from before a restart. Use the Job that pull() returned, or give its token. "
+        "In a handler, use its own Job, which current_job() also returns",
+        job_id=job_id,
+    )
+
+
+def active_jobs_error(queue_name: str, active: int) -> JobStateError:
+    return JobStateError(
+        f"queue {queue_name!r} has {active} active jobs; wait for them, "
+        "close its workers, or obliterate(force=True)"
+    )
+
+
+def closed_error() -> ManagerClosedError:
+    return ManagerClosedError("this manager is closed; open a new QueueManager")
+
+
+def job_without_run_error(job_id: str) -> LockError:
+    return LockError(
+        f"this Job {job_id} was only looked up: only a Job that was passed to a handler or "
+        "returned by pull() has a run that can be cancelled",
+        job_id=job_id,
+    )
+
+
+def expired_result_error(job_id: str) -> ResultExpiredError:
+    return ResultExpiredError(
+        f"job {job_id} completed, but was deleted, and its result was erased with it or evicted "
+        "later (keep_results, max_completed_bytes)"
+    )
+
+
+def expired_dependency_error(job_id: str, other: str) -> ResultExpiredError:
+    return ResultExpiredError(
+        f"job {job_id} waited for job {other}, whose result was erased or evicted (keep_results) "
+        "before the wait began or after the waiting job finished, or which was retried and then "
+        "removed"
+    )
+
+
+def bulk_add_error(
+    refused: BunqueueError,
+    jobs: Sequence[Job],
+    problem: StorageError | None,
+    index: int,
+) -> BulkAddError:
+    """The error of a batch whose job at `index` was refused with the error `refused`.
+
+    - `jobs`: the jobs that were added before it.
+    - `problem`: the error that has kept these jobs from being committed, if any.
+    """
+    text = f"jobs[{index}]: {refused}. The {len(jobs)} before it were added (accepted)"
+    if problem is not None:
+        text += f", and: {problem}"
+    return BulkAddError(text, accepted=jobs, index=index)
+
+
+def error_at(place: str, error: ValidationError | SerializationError | TypeError) -> Exception:
+    """Returns an error of the same kind whose message begins with `place`, the job's position in
+    its batch or flow, such as `jobs[3]`."""
+    if isinstance(error, SerializationError):
+        return SerializationError(f"{place}: {error}", path=error.path)
+    kind = ValidationError if isinstance(error, ValidationError) else TypeError
+    return kind(f"{place}: {error}")
+
+
+# -- job calls -------------------------------------------------------------------------------------
+# The calls that remove, retry, cancel and promote jobs, written once on the engines' operations.
+#
+# A call for one job turns the engine's refusal into an error. A bulk call first collects and orders
+# the ids of all its jobs, and then changes them page by page. So it ends even if the queue is being
+# filled, and other calls run between its pages. The engine skips a job that has changed meanwhile.
+#
+# Like an operation, each call runs in the owner of a shared file, as one request.
+
+
+_DEAD = (JobState.FAILED,)
+_DELAYED = (JobState.DELAYED,)
+_KEPT_BY_DRAIN: tuple[Trait, ...] = ("steps", "failure_call")
+
+
+class JobCalls(Operations):
+    """An engine's operations, with the calls that are built on them."""
+
+    # -- one job -------------------------------------------------------------------------------
+    # Each of these calls raises `JobNotFoundError`, also for a job of another queue.
+
+    @conditional
+    def remove_job(
+        self, job_id: str, queue: str | None, /, *, only_dead: bool = False, is_series: bool = False
+    ) -> None:
+        """Deletes a job. Raises `JobStateError` if it is active, or with `only_dead` if it is not a
+        dead letter.
+
+        Removing the first run of a repeating job ends its series. With `is_series`, the caller
+        knows that the job is such a run in `queue`, so the job itself need not exist any more.
+        """
+        series_queue = queue if is_series else None if only_dead else self._queue_of_series(job_id)
+        refused = self.remove_jobs([job_id], Scope(queue, _DEAD if only_dead else NOT_ACTIVE))
+        is_active = job_id in refused and refused[job_id].state is JobState.ACTIVE
+        may_end = queue in (None, series_queue) and not is_active
+        if series_queue is not None and may_end and self._end_series(series_queue, job_id):
+            return
+        if self._refusal_of(job_id, refused):
+            raise not_dead_error(job_id) if only_dead else active_error(job_id)
+
+    def _end_series(self, queue: str, first_id: str) -> bool:
+        """Deletes the later runs of a repeating job that wait, and cancels those that are active.
+        Returns whether there were any."""
+        has_runs = False
+        # A run may complete before it is changed, so search again for its successor.
+        while runs := self._later_runs(queue, first_id):
+            has_runs = True
+            if not_waiting := self.remove_jobs(runs, Scope(queue, WAITING_STATES)):
+                why = cancellation("its series was removed")
+                self.cancel_jobs(list(not_waiting), Scope(queue, UNFINISHED), why)
+        return has_runs
+
+    def _queue_of_series(self, job_id: str, /) -> str | None:
+        """Returns the job's queue if the job is the first run of a repeating job. Only the engines
+        that store jobs implement this method and `_later_runs`."""
+        raise NotImplementedError
+
+    def _later_runs(self, queue: str, first_id: str, /) -> list[str]:
+        """Returns the ids of the unfinished runs that follow the first run of a repeating job."""
+        raise NotImplementedError
+
+    @conditional
+    def retry_job(
+        self, job_id: str, queue: str | None, /, *, fresh: bool = False, only_dead: bool = False
+    ) -> None:
+        """Runs a finished job again, or with `only_dead` a dead letter. Raises `DuplicateJobError`
+        if an unfinished job has its deduplication key, and else `JobStateError` if it is
+        refused."""
+        scope = Scope(queue, _DEAD if only_dead else FINISHED)
+        if refusal := self._refusal_of(job_id, self.retry_jobs([job_id], scope, fresh=fresh)):
+            if only_dead and refusal.state is not JobState.FAILED:
+                raise not_dead_error(job_id)
+            raise retry_error(job_id, refusal)
+
+    @conditional
+    def cancel_job(self, job_id: str, queue: str | None, why: str | None, /) -> bool:
+        """Cancels a job. Returns False if it has finished."""
+        refused = self.cancel_jobs([job_id], Scope(queue, UNFINISHED), cancellation(why))
+        return self._refusal_of(job_id, refused) is None
+
+    @conditional
+    def discard_job(self, job_id: str, queue: str | None, /) -> bool:
+        """Cancels a job that waits, with the reason `discarded`. The job may have run
+        before. Raises `JobStateError` for an active or finished job."""
+        refused = self.cancel_jobs([job_id], Scope(queue, WAITING_STATES), DISCARDED)
+        if refusal := self._refusal_of(job_id, refused):
+            what = "discarded: only a job that waits can be"
+            raise state_error(job_id, refusal.state, what)
+        return True
+
+    @conditional
+    def promote_job(self, job_id: str, queue: str | None, /) -> bool:
+        """Makes a delayed job ready. Returns False if it is ready. Raises `JobStateError` in any
+        other state, or if the job awaits a signal."""
+        refusal = self._refusal_of(job_id, self.promote_jobs([job_id], Scope(queue, _DELAYED)))
+        if refusal is None or refusal.state in READY:
+            return refusal is None
+        if refusal.signal is not None:
+            raise awaits_signal_error(job_id, refusal.signal)
+        raise state_error(job_id, refusal.state, "promoted: only a job that is delayed can be")
+
+    def _refusal_of(self, job_id: str, refused: Refusals) -> Refusal | None:
+        refusal = refused.get(job_id)
+        if refusal is not None and refusal.state is JobState.UNKNOWN:
+            raise self._not_found_error(job_id)
+        return refusal
+
+    def _not_found_error(self, job_id: str) -> JobNotFoundError:
+        return not_found_error(job_id)
+
+    # -- many jobs -----------------------------------------------------------------------------
+
+    @resent
+    def remove_unstarted(self, job_ids: Sequence[str], /) -> None:
+        """Deletes those of the jobs that wait, and have stored no step and used no attempt."""
+        scope = Scope(None, WAITING_STATES, skips=("steps", "attempted"))
+        _in_pages(job_ids, lambda page: self.remove_jobs(page, scope))
+
+    @once
+    def drain(self, queue: str, /, *, delayed: bool) -> int:
+        """Deletes the ready jobs, and with `delayed` also the delayed jobs. Returns how many."""
+        scope = Scope(queue, PENDING_STATES if delayed else READY)
+        found, pages = self._select_in_parts(scope)
+        first, last = search.in_removal_order(found.ids, found.linked)
+        drained = scope._replace(skips=_KEPT_BY_DRAIN)
+        count = len(_in_pages(first, lambda page: self.remove_jobs(page, drained, quietly=True)))
+        for page in pages:
+            count += len(page) - len(self.remove_jobs(page, drained, quietly=True))
+        return count + len(self._remove_all(last, drained, "drained", earlier=count))
+
+    def _select_in_parts(self, scope: Scope, /) -> tuple[Page, Iterable[Sequence[str]]]:
+        """Selects the ids of all jobs in a scope that includes the waiting jobs of one queue. An
+        engine may return jobs without links as pages, which it reads only when they are needed."""
+        return self._select_ids(scope, ALL_JOBS, Order.OLDEST), ()
+
+    @once
+    def clean(
+        self, queue: str, age_ms: int, state: JobState, limit: int, requeued: Sequence[str] = (), /
+    ) -> list[str]:
+        """Deletes up to `limit` jobs that entered that state at least `age_ms` ago, oldest first.
+        Returns their ids. The jobs in `requeued` were only prefetched until now, and keep the age
+        that they had before."""
+        until_ms = self.now_ms() - age_ms
+        scope = Scope(queue, [state], until_ms, () if state in FINISHED else _KEPT_BY_DRAIN)
+        # The archived jobs have finished before all others.
+        first = self._clean_archive(queue, until_ms, limit) if state == "completed" else []
+        if requeued:
+            old = self._old_among(requeued, scope, limit)
+            any_age = scope._replace(until_ms=None)
+            first = _in_pages(
+                old, lambda page: self.remove_jobs(page, any_age, quietly=True), limit
+            )
+        limit -= len(first)
+        ids = self._first_ids(scope, Order.OLDEST, limit, until_ms)
+        return first + self._remove_all(ids, scope, "cleaned", limit, len(first))
+
+    def _old_among(self, requeued: Sequence[str], scope: Scope, limit: int) -> list[str]:
+        """Returns the requeued jobs that are among the `limit` oldest of the scope."""
+        assert scope.until_ms is not None
+        since_ms = {job.id: _ready_since_ms(job) for job in self.get_many(requeued)}
+        old = sorted((ms, job_id) for job_id, ms in since_ms.items() if ms <= scope.until_ms)
+        others = self._select_ids(scope, ALL_JOBS, Order.OLDEST, limit).ids
+        # Only the newest of the others compete with them for the last places.
+        safe = max(0, limit - len(old))
+        rivals = [(job._entered_ms, job.id) for job in self.get_many(others[safe:])]
+        places = limit - min(safe, len(others))
+        return [job_id for _, job_id in sorted(old + rivals)[:places] if job_id in since_ms]
+
+    def _clean_archive(self, queue: str, until_ms: int, limit: int, /) -> list[str]:
+        """Deletes up to `limit` completed jobs that `select` does not list, and returns their
+        ids."""
+        return []
+
+    @once
+    def purge_dead_letters(
+        self, queue: str, wanted: JobFilter, /, *, until_ms: int | None = None
+    ) -> int:
+        """Deletes the matching dead letters that last failed by `until_ms`, and returns how
+        many."""
+        scope = Scope(queue, _DEAD, until_ms)
+        unchanged = scope._replace(until_ms=self.now_ms() if until_ms is None else until_ms)
+        ids = self._select_ids(scope, wanted, Order.OLDEST).ids
+        return len(self._remove_all(ids, unchanged, "cleaned"))
+
+    def _remove_all(
+        self,
+        ids: Iterable[str],
+        scope: Scope,
+        event: str,
+        limit: int = NO_LIMIT,
+        earlier: int = 0,
+    ) -> list[str]:
+        """Deletes the jobs, and returns their ids. Emits one event, which also counts the `earlier`
+        jobs that the caller has deleted."""
+        removed = _in_pages(ids, lambda page: self.remove_jobs(page, scope, quietly=True), limit)
+        if removed or earlier:
+            assert scope.queue is not None
+            were_unfinished = scope.states[0] not in FINISHED
+            self.announce_removal(scope.queue, event, earlier + len(removed), were_unfinished)
+        return removed
+
+    @once
+    def cancel_matching(self, queue: str, wanted: JobFilter, why: str | None, /) -> int:
+        """Cancels the matching unfinished jobs, and returns how many."""
+        scope = Scope(queue, UNFINISHED)
+        found = self._select_ids(scope, wanted, Order.OLDEST)
+        running = self._select_ids(Scope(queue, [JobState.ACTIVE]), wanted, Order.OLDEST).ids
+        dependencies = {job_id: each.dependencies for job_id, each in found.linked.items()}
+        return search.cancel_all(
+            lambda page: self.cancel_jobs(page, scope, cancellation(why)),
+            found.ids,
+            search.Unfinished(dependencies, set(running)),
+        )
+
+    @once
+    def promote_all(self, queue: str, limit: int | None, /) -> int:
+        """Makes up to `limit` delayed jobs ready, soonest first, and returns how many. A job that
+        is delayed again during the call keeps its delay."""
+        most = NO_LIMIT if limit is None else limit
+        began_ms = self.now_ms()
+        scope = Scope(queue, _DELAYED, skips=("steps",))
+        ids = self._first_ids(scope, Order.SOONEST, most, began_ms)
+        unchanged = scope._replace(until_ms=began_ms)
+        return len(_in_pages(ids, lambda page: self.promote_jobs(page, unchanged), most))
+
+    @once
+    def retry_completed(self, queue: str, limit: int | None, /) -> int:
+        """Runs up to `limit` completed jobs again, oldest first, and returns how many."""
+        most = NO_LIMIT if limit is None else limit
+        began_ms = self.now_ms()
+        scope = Scope(queue, [JobState.COMPLETED])
+        ids = self._first_ids(scope, Order.OLDEST, most, began_ms)
+        unchanged = scope._replace(until_ms=began_ms, skips=("single_call",))
+        return len(_in_pages(ids, lambda page: self.retry_jobs(page, unchanged), most))
+
+    @once
+    def retry_dead_letters(
+        self,
+        queue: str | None,
+        wanted: JobFilter,
+        /,
+        *,
+        states: Sequence[JobState] = _DEAD,
+        spread_ms: int = 0,
+        limit: int | None = None,
+        until_ms: int | None = None,
+    ) -> int:
+        """Retries up to `limit` matching dead letters that last failed by `until_ms`, and returns
+        how many. Dependencies come first, and otherwise the oldest. The jobs of each queue become
+        ready at even intervals over `spread_ms`. The queue `None` means all queues. `states` may
+        name cancelled jobs too. Leaves out the jobs of tasks with `at_most_once` that have
+        started."""
+        scope = Scope(queue, states, until_ms)
+        last_ms = self.now_ms() if until_ms is None else until_ms
+        unchanged = Scope(queue, states, last_ms, ("single_call",))
+        found = {
+            name: self._select_ids(scope._replace(queue=name), wanted, Order.OLDEST)
+            for name in (self.queue_names() if queue is None else [queue])
+        }
+        linked = {job_id: each for page in found.values() for job_id, each in page.linked.items()}
+        batches = search.retry_batches_by_queue(
+            {name: each.ids for name, each in found.items()}, linked
+        )
+        done = Counter[str]()
+        for name, batch in batches:
+
+            def retry(page: Sequence[str], name: str = name) -> Refusals:
+                places = range(done[name], done[name] + len(page)) if spread_ms else ()
+                delays_ms = [spread_ms * place // len(found[name].ids) for place in places]
+                refused = self.retry_jobs(
+                    page, unchanged, announces_skips=True, delays_ms=delays_ms
+                )
+                done[name] += len(page) - len(refused)
+                return refused
+
+            _in_pages(batch, retry, NO_LIMIT if limit is None else limit - done.total())
+        return done.total()
+
+    def _select_ids(
+        self, scope: Scope, wanted: JobFilter, order: Order, limit: int = NO_LIMIT
+    ) -> Page:
+        return self.select(scope, wanted, Window(order, Load.IDS, limit=limit))
+
+    def _first_ids(self, scope: Scope, order: Order, limit: int, until_ms: int) -> Iterator[str]:
+        """Yields the ids of the first `limit` jobs. If the caller needs more, because some of them
+        were skipped, goes on with the other jobs that had entered their state by `until_ms`."""
+        ids = self._select_ids(scope, ALL_JOBS, order, limit).ids
+        yield from ids
+        if len(ids) == limit:
+            others = self._select_ids(scope._replace(until_ms=until_ms), ALL_JOBS, order).ids
+            tried = set(ids)
+            yield from (job_id for job_id in others if job_id not in tried)
+
+
+def _ready_since_ms(job: Job) -> int:
+    """`NO_LIMIT` for a job that was released or has dependencies: it may have become ready just
+    now. A retry has a `run_at` after its last start."""
+    links = None if job._extras is None else job._extras.links
+    if job._run_at_ms <= (job._started_ms or -1) or (links and links.edges):
+        return NO_LIMIT
+    return max(job._created_ms, job._run_at_ms)
+
+
+def _in_pages(
+    job_ids: Iterable[str], change: Callable[[Sequence[str]], Refusals], limit: int = NO_LIMIT
+) -> list[str]:
+    """Changes jobs until `limit` of them are changed, and returns the ids of those."""
+    remaining = iter(job_ids)
+    changed: list[str] = []
+    while page := list(islice(remaining, min(search.BATCH, limit - len(changed)))):
+        refused = change(page)
+        changed += [job_id for job_id in page if job_id not in refused] if refused else page
+    return changed

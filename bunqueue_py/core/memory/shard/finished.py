@@ -1,0 +1,447 @@
+"""The finished jobs of one queue, and their counts by minute. Guarded by the shard's lock."""
+
+from __future__ import annotations
+
+import pickle
+import zlib
+from collections import OrderedDict, deque
+from collections.abc import Iterator
+from contextlib import suppress
+from functools import lru_cache
+from itertools import chain, islice
+from typing import Any
+
+from bunqueue_py._arguments import MAX_DURATION_MS
+from bunqueue_py.core.engine.context import RATE_WEIGHT
+from bunqueue_py.core.memory.shard.deadlines import DEAD_EXPIRY, DEAD_RETRY, Deadlines
+from bunqueue_py.core.memory.shard.ready_queue import JobRecord
+from bunqueue_py.core.model.codec import (
+    HOUR_MINUTES,
+    HOUR_MS,
+    MINUTE_MS,
+    last_two_hours,
+    minute_points,
+    packed,
+    unpacked,
+)
+from bunqueue_py.core.model.failure import FINAL_REASONS, Failure
+from bunqueue_py.core.model.figures import Throughput, Totals
+from bunqueue_py.core.model.job_record import (
+    AttemptRow,
+    DeadLetterInfo,
+    JobExtras,
+    dead_letter_info,
+    follows_dependency,
+)
+from bunqueue_py.core.model.search import DlqSettings
+
+# -- finished --------------------------------------------------------------------------------------
+# The finished jobs of one queue: `Finished` has the completed ones, and one `DeadLetters` each the
+# failed and the cancelled ones. Guarded by the shard's lock.
+
+
+CHUNK = 256
+_PACKED_FIELDS = ("attempts", "timeline", "retired")
+
+
+class Finished:
+    """Completed records by id, oldest first, in a sequence of dictionaries of at most 256 entries.
+
+    Small dictionaries make deletion faster. Jobs are nearly always deleted oldest first, so
+    successive deletions use the same small dictionary, which stays in the CPU's cache. One large
+    dictionary would not fit there. Only `newest`, the last dictionary, may be empty.
+
+    `add` and `oldest` are O(1). `discard` is O(1) for the oldest records and O(log n) for others.
+    If many jobs completed in the same millisecond, it may have to try each of their dictionaries.
+    """
+
+    __slots__ = ("_chunks", "newest", "size")
+
+    def __init__(self) -> None:
+        self.newest: dict[str, JobRecord] = {}
+        self._chunks: deque[dict[str, JobRecord]] = deque([self.newest])
+        self.size = 0
+
+    def __len__(self) -> int:
+        return self.size
+
+    def add(self, record: JobRecord) -> None:
+        """Adds a record that completed no earlier than all others."""
+        newest = self.newest
+        newest[record.id] = record
+        self.size += 1
+        if len(newest) >= CHUNK:
+            self.turn()
+
+    def turn(self) -> None:
+        """Begins a new dictionary, because the newest one is full."""
+        self.newest = {}
+        self._chunks.append(self.newest)
+
+    def discard(self, record: JobRecord) -> bool:
+        """Deletes the record; returns whether it was in here."""
+        chunks = self._chunks
+        job_id = record.id
+        oldest = chunks[0]
+        if oldest.get(job_id) is record and len(oldest) > 1:
+            del oldest[job_id]
+            self.size -= 1
+            return True
+        low = 0
+        high = len(chunks)
+        while low < high:
+            middle = (low + high) // 2
+            if _first_ms(chunks[middle], record.entered_ms + 1) <= record.entered_ms:
+                low = middle + 1
+            else:
+                high = middle
+        for i in range(low - 1, -1, -1):
+            chunk = chunks[i]
+            if chunk.get(job_id) is record:
+                del chunk[job_id]
+                self.size -= 1
+                if not chunk and chunk is not self.newest:
+                    del chunks[i]
+                return True
+            if _first_ms(chunk, record.entered_ms) < record.entered_ms:
+                break
+        return False
+
+    def oldest(self) -> JobRecord | None:
+        """Returns the record that completed first; `None` if there is none."""
+        for record in self._chunks[0].values():
+            return record
+        return None
+
+    def values(self, *, newest_first: bool = False) -> Iterator[JobRecord]:
+        """Returns the records, oldest first or newest first."""
+        if newest_first:
+            return chain.from_iterable(reversed(c.values()) for c in reversed(self._chunks))
+        return chain.from_iterable(chunk.values() for chunk in self._chunks)
+
+    def first(self, limit: int) -> list[JobRecord]:
+        """Returns the oldest `limit` records."""
+        return list(islice(self.values(), limit))
+
+
+def _first_ms(chunk: dict[str, JobRecord], empty: int) -> int:
+    """When the first record of the chunk completed; `empty` if there is none."""
+    for record in chunk.values():
+        return record.entered_ms
+    return empty
+
+
+def pack_history(extras: JobExtras) -> None:
+    """Replaces the attempts, the timeline and the tokens of a failed job with a compact form. They
+    are most of a dead letter's memory, and are rarely read. Their texts are compressed, and shared
+    with the jobs that have failed in the same way."""
+    attempts = extras.attempts
+    timeline = extras.timeline
+    if not attempts or not isinstance(timeline, tuple) or extras.failure is None:
+        return
+    texts = _compressed(
+        tuple((a.attempt, a.failure.reason, a.failure.error, *a[4:]) for a in attempts),
+        tuple(step for step, _ in timeline),
+    )
+    times = [time_ms for each in attempts for time_ms in (each.started_ms, each.failed_ms)]
+    times += (time_ms for _, time_ms in timeline)
+    last_ms = timeline[-1][1]
+    ages = [None if time_ms is None else last_ms - time_ms for time_ms in times]
+    extras.failure = _shared(extras.failure)
+    # The extras are complete after each of these lines, for Ctrl-C and for readers without a lock.
+    extras.packed = texts, pickle.dumps((last_ms, extras.retired, *ages))
+    extras.__class__ = _PackedExtras
+    for name in _PACKED_FIELDS:
+        with suppress(AttributeError):  # The field has not changed since an earlier failure.
+            delattr(extras, name)
+
+
+class _PackedExtras(JobExtras):
+    """Reads the fields that `pack_history` has deleted from `packed`, until they are assigned."""
+
+    __slots__ = ()
+
+    def __getattr__(self, name: str) -> Any:
+        if name not in _PACKED_FIELDS or self.packed is None:
+            raise AttributeError(name)
+        return _unpacked(*self.packed)[_PACKED_FIELDS.index(name)]
+
+
+@lru_cache(32)
+def _shared(failure: Failure) -> Failure:
+    """Returns one object for equal failures. Its traceback does not repeat the error's text."""
+    error = failure.error
+    return failure._replace(stack=tuple(error if line == error else line for line in failure.stack))
+
+
+@lru_cache(32)
+def _compressed(attempts: tuple[Any, ...], steps: tuple[str, ...]) -> bytes:
+    return zlib.compress(pickle.dumps((attempts, steps)), 1)
+
+
+@lru_cache(32)
+def _decompressed(texts: bytes) -> tuple[list[tuple[Any, ...]], tuple[str, ...]]:
+    attempts, steps = pickle.loads(zlib.decompress(texts))
+    return [(n, (Failure(reason, error), *more)) for n, reason, error, *more in attempts], steps
+
+
+@lru_cache(8)  # Callers read several fields of one job in a row.
+def _unpacked(texts: bytes, numbers: bytes) -> tuple[Any, ...]:
+    attempts, steps = _decompressed(texts)
+    last_ms, retired, *ages = pickle.loads(numbers)
+    times = iter([None if age is None else last_ms - age for age in ages])
+    rows = [AttemptRow._make((n, next(times), next(times), *more)) for n, more in attempts]
+    return tuple(rows), tuple(zip(steps, times, strict=True)), retired
+
+
+class DeadLetters:
+    """Failed or cancelled records in the order in which they arrived, at most
+    `settings.max_entries`.
+
+    Each has a `DeadLetterInfo`, and up to two deadlines, at its `expires_ms` and `next_retry_ms`.
+    `add`, `arm`, `disarm` and `remove` are O(1), plus O(log n) for a deadline.
+    """
+
+    __slots__ = ("records", "settings")
+
+    def __init__(self, settings: DlqSettings | None = None) -> None:
+        self.settings = DlqSettings() if settings is None else settings
+        self.records: OrderedDict[str, JobRecord] = OrderedDict()
+
+    def __len__(self) -> int:
+        return len(self.records)
+
+    @property
+    def retries_automatically(self) -> bool:
+        return self.settings.auto_retry and self.settings.max_retries > 0
+
+    def add(self, record: JobRecord, deadlines: Deadlines) -> int | None:
+        """Adds a failed record, and schedules its expiry and automatic retry. Returns the earlier
+        of these times, or `None` if neither applies.
+
+        A job that returns after a failed automatic retry keeps its `since_ms`, so its age still
+        counts from when it first became a dead letter.
+        """
+        self.records[record.id] = record
+        extras = record.ensure_own_extras()
+        if extras.dead_letter is None:
+            extras.dead_letter = DeadLetterInfo(record.entered_ms)
+        elif extras.dead_letter.since_ms >= record.entered_ms:
+            # `since_ms` cannot be later than the job's failure, so correct it. Such a value comes
+            # from a damaged file, or from a file that was written with another clock. For an
+            # equal value, the assignment saves the memory of one int.
+            extras.dead_letter.since_ms = record.entered_ms
+        return self.arm(record, deadlines)
+
+    def copy(self) -> list[JobRecord]:
+        """Returns all records, oldest first."""
+        # Use `dict.values`, because the iterator of an `OrderedDict` looks up every key and is
+        # several times slower. The order is the same, because no record is ever moved.
+        return list(dict.values(self.records))
+
+    def excess(self) -> list[JobRecord]:
+        """Returns the oldest records beyond `max_entries`, without deleting them."""
+        most = self.settings.max_entries
+        too_many = 0 if most is None else len(self.records) - most
+        return list(islice(self.records.values(), too_many)) if too_many > 0 else []
+
+    def arm(self, record: JobRecord, deadlines: Deadlines) -> int | None:
+        """Schedules the expiry and the automatic retry of a dead letter, if the settings call for
+        them. Returns the earlier time, or `None`. The record must have no entries in `deadlines`
+        yet."""
+        dead_letter = dead_letter_info(record)
+        settings = self.settings
+        planned_ms = dead_letter.next_retry_ms
+        # Discard any times that were read from the file, because the settings may have changed.
+        dead_letter.expires_ms = dead_letter.next_retry_ms = None
+        times_ms = []
+        if settings.max_age_ms is not None:
+            dead_letter.expires_ms = dead_letter.since_ms + settings.max_age_ms
+            deadlines.push(dead_letter.expires_ms, DEAD_EXPIRY, record)
+            times_ms.append(dead_letter.expires_ms)
+        if follows_dependency(record):
+            if planned_ms is not None and self.retries_automatically:
+                times_ms.append(self.retry_at(record, planned_ms, deadlines))
+        elif self._may_retry(record, dead_letter):
+            # The delay doubles with each retry. Stop at 48 doublings, where the delay already
+            # exceeds its cap, `MAX_DURATION_MS`.
+            wait = settings.retry_interval_ms << min(dead_letter.auto_retries, 48)
+            times_ms.append(
+                self.retry_at(record, record.entered_ms + min(wait, MAX_DURATION_MS), deadlines)
+            )
+        return min(times_ms, default=None)
+
+    def retry_at(self, record: JobRecord, due_ms: int, deadlines: Deadlines) -> int:
+        """Schedules an automatic retry; returns `due_ms`."""
+        dead_letter_info(record).next_retry_ms = due_ms
+        deadlines.push(due_ms, DEAD_RETRY, record)
+        return due_ms
+
+    def disarm(self, record: JobRecord, deadlines: Deadlines) -> None:
+        """Deletes the record's deadlines, if it has any."""
+        dead_letter = None if record.extras is None else record.extras.dead_letter
+        if dead_letter is None:
+            return
+        entries = (dead_letter.expires_ms is not None) + (dead_letter.next_retry_ms is not None)
+        dead_letter.expires_ms = dead_letter.next_retry_ms = None
+        if entries:
+            deadlines.count_stale(entries)
+
+    def _may_retry(self, record: JobRecord, dead_letter: DeadLetterInfo) -> bool:
+        settings = self.settings
+        if not settings.auto_retry or dead_letter.auto_retries >= settings.max_retries:
+            return False
+        assert record.extras is not None and record.extras.failure is not None
+        return record.extras.failure.reason not in FINAL_REASONS
+
+
+# -- counters --------------------------------------------------------------------------------------
+# How many jobs of one queue ended in each minute, and how many end per second. Guarded by the
+# shard's lock.
+#
+# For speed, most jobs that end only increment their queue's totals and compare one timestamp. The
+# first job that ends in each second also calls `MinuteCounters.update`, which adds the growth of
+# the totals to the per-minute counts.
+
+
+TICK_MS = 1_000
+COMPLETED, FAILED = 0, 1
+"""The indexes into each minute's pair of counts: (completed jobs, failed jobs)."""
+
+
+_NO_RATES = Throughput()
+_tuple = tuple.__new__
+_REMAINING = [(1 - RATE_WEIGHT) ** n for n in range(2_000)]
+"""`_REMAINING[n]` is the factor by which a moving average of jobs per second decays in `n` idle
+seconds. Beyond the end of the list, the factor is taken as 0."""
+
+
+class MinuteCounters:
+    """How many jobs of one queue completed and failed in each minute. The current hour is a list
+    with two counts for each minute. Each past hour is packed into a short string."""
+
+    __slots__ = ("base", "closed", "hour", "updated_ms", "minutes", "next_ms", "rates")
+
+    def __init__(self, totals: tuple[int, int, int], now: int) -> None:
+        self.base = totals
+        self.updated_ms = now
+        #: The start of the next whole second after `updated_ms`, when the next update is due.
+        self.next_ms = (now // TICK_MS + 1) * TICK_MS
+        self.hour = now // MINUTE_MS // HOUR_MINUTES
+        #: the completed and failed counts of each minute in the current hour; empty until a job
+        #: ends in that hour
+        self.minutes: list[int] = []
+        #: The per-minute counts of past hours, each packed into a string, by the hour's number.
+        self.closed: dict[int, str] = {}
+        self.rates = _NO_RATES
+
+    def update(self, totals: tuple[int, int, int], now: int) -> int | None:
+        """Updates the per-minute counts and the rates from the queue's `totals` (added, completed,
+        failed). Jobs that ended since the previous update count for the minute of that update.
+
+        If an hour has ended since then, moves its counts to `closed` and returns its number.
+        """
+        self._count(self.minutes, totals)
+        self.rates = self.rates_at(totals, now)
+        self.base = totals
+        self.updated_ms = now
+        self.next_ms = now - now % TICK_MS + TICK_MS
+        hour = now // HOUR_MS
+        if hour == self.hour:
+            return None
+        over, self.hour = self.hour, hour
+        if any(self.minutes):
+            self.closed[over] = packed(self.minutes)
+        # `restore` may have loaded counts for the new hour from the file. If so, continue from
+        # them.
+        self.minutes = unpacked(self.closed.pop(hour)) if hour in self.closed else []
+        return over
+
+    def _count(self, minutes: list[int], totals: tuple[int, int, int]) -> None:
+        _, completed, failed = self.base
+        completed = totals[1] - completed
+        failed = totals[2] - failed
+        if completed or failed:
+            if not minutes:
+                minutes += [0] * (2 * HOUR_MINUTES)
+            at = 2 * (self.updated_ms // MINUTE_MS % HOUR_MINUTES)
+            minutes[at] += completed
+            minutes[at + 1] += failed
+
+    def rates_at(self, totals: tuple[int, int, int], now: int) -> Throughput:
+        """Returns the moving averages of added, completed and failed jobs per second at `now`. Does
+        not change `self.rates`."""
+        ticks = now // TICK_MS - self.updated_ms // TICK_MS
+        base = self.base
+        rates = self.rates
+        if ticks <= 0 or (totals == base and rates is _NO_RATES):
+            return rates
+        remaining = _REMAINING[ticks - 1] if ticks <= len(_REMAINING) else 0.0
+        # All jobs that finished since the last update did so in the same second as that update,
+        # since a job in a later second would have triggered another update. The times of added jobs
+        # are unknown, so spread those jobs evenly over the elapsed seconds.
+        added, completed, failed = rates
+        added_total, completed_total, failed_total = totals
+        added_before, completed_before, failed_before = base
+        even = (added_total - added_before) / ticks
+        return _tuple(
+            Throughput,
+            (
+                even + (added - even) * remaining * (1 - RATE_WEIGHT),
+                (completed + (completed_total - completed_before - completed) * RATE_WEIGHT)
+                * remaining,
+                (failed + (failed_total - failed_before - failed) * RATE_WEIGHT) * remaining,
+            ),
+        )
+
+    def reset(self, totals: Totals) -> bool:
+        """Prepares for the deletion of the queue: if it is created again, its totals begin at 0.
+
+        Returns whether there are any counts to keep.
+        """
+        self._count(self.minutes, totals)
+        self.base = (0, 0, 0)
+        self.rates = _NO_RATES
+        return bool(self.closed) or any(self.minutes)
+
+    def restore(self, hour: int, text: str) -> None:
+        """Adds the counts of an hour that were read from a file."""
+        counts = unpacked(text)
+        if hour == self.hour:
+            self.minutes = [
+                a + b for a, b in zip(self.minutes or [0] * len(counts), counts, strict=True)
+            ]
+        else:
+            self.closed[hour] = text
+
+    def delete_before(self, hour: int) -> list[int]:
+        """Deletes the counts of all hours before that one; returns the numbers of these hours."""
+        old = [past for past in self.closed if past < hour]
+        for past in old:
+            del self.closed[past]
+        return old
+
+    def open_minutes(self, totals: Totals) -> list[int]:
+        """Returns the per-minute counts of the current hour, including the jobs that have ended
+        since the last `update`."""
+        minutes = list(self.minutes)
+        self._count(minutes, totals)
+        return minutes
+
+    def open_points(self, kind: int, totals: Totals) -> list[tuple[int, int]]:
+        """Returns (start in ms, count) for each minute of the current hour in which jobs ended.
+        `kind` is `COMPLETED` or `FAILED`."""
+        return minute_points(kind, self.hour, self.open_minutes(totals))
+
+    def recent_hours(self, totals: Totals, now: int) -> dict[int, list[int]]:
+        """Returns the per-minute counts that cover the last 60 minutes, by the number of their
+        hour."""
+        hours = {h: unpacked(self.closed[h]) for h in last_two_hours(now) if h in self.closed}
+        hours[self.hour] = self.open_minutes(totals)
+        return hours
+
+    @staticmethod
+    def points_of(kind: int, hour: int, text: str) -> list[tuple[int, int]]:
+        """Returns (start in ms, count) of each minute in which jobs ended, for an hour that is
+        over. Needs no lock."""
+        return minute_points(kind, hour, unpacked(text))

@@ -1,0 +1,329 @@
+"""The limits of queues and groups, and the options that both `Worker` and `Tasks` take."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
+from inspect import isasyncgenfunction, iscoroutinefunction, isgeneratorfunction
+from typing import Any, Literal, NamedTuple, cast, get_origin
+
+from typing_extensions import TypedDict
+
+from bunqueue_py._arguments import shown, to_ms
+from bunqueue_py.core.model.checks import checked_int, is_function
+from bunqueue_py.core.model.functions import ByPath
+from bunqueue_py.core.util.objects import why_not_one_argument
+from bunqueue_py.errors import ValidationError
+from bunqueue_py.types import Duration, RateLimit, Recycle
+
+# -- limits ----------------------------------------------------------------------------------------
+# The limits of a queue or group: concurrency, rate limit and pauses after `RateLimited`. Guarded by
+# the shard's lock.
+
+
+MAX_PER_WINDOW = 100_000
+
+
+class RateWindow:
+    """Allows at most `max` starts in any period of `per_ms`.
+
+    It keeps the times of the last `max` starts. The next job may start when the oldest of them is
+    `per_ms` ago. A counter for each fixed period, or a token bucket, would allow nearly twice as
+    many within some periods. O(1) a start.
+
+    A file does not store `starts`, so a restart recounts them from the jobs, with the help of two
+    timestamps. `set_ms`: since when there has been a rate limit; `None` if the file does not say.
+    `oldest_ms`: no earlier start counts, even if the period has been made longer.
+    """
+
+    __slots__ = ("max", "oldest_ms", "per_ms", "set_ms", "starts")
+
+    def __init__(self, max_starts: int, per_ms: int) -> None:
+        self.max = max_starts
+        self.per_ms = per_ms
+        self.starts: deque[int] = deque()
+        self.set_ms: int | None = None
+        self.oldest_ms = 0
+
+    def room(self, now: int) -> int:
+        """Returns how many jobs may start now."""
+        starts = self.starts
+        while starts and starts[0] + self.per_ms <= now:
+            starts.popleft()
+        return self.max - len(starts)
+
+    def next_ms(self) -> int:
+        """When the next job may start. Only call it if there is no room."""
+        return self.starts[0] + self.per_ms
+
+    def opens_ms(self, now: int) -> int | None:
+        """When the next job may start; `None` if one may start now. Needs no lock."""
+        try:
+            opens = self.starts[0] + self.per_ms
+        except IndexError:
+            return None
+        return opens if opens > now and len(self.starts) >= self.max else None
+
+    def take(self, now: int) -> None:
+        """Counts a start."""
+        self.starts.append(now)
+
+
+UNBOUNDED = 1 << 30
+
+
+class Limits:
+    """The limits of a queue or group. `None` means no limit.
+
+    `window`: the rate limit, which ends at `window_ends_ms` if that is set. `cool_until_ms`: until
+    then no job may start. `cool_from_ms`: when that was set, or 0.
+    """
+
+    __slots__ = ("concurrency", "cool_from_ms", "cool_until_ms", "window", "window_ends_ms")
+
+    def __init__(self) -> None:
+        self.concurrency: int | None = None
+        self.window: RateWindow | None = None
+        self.window_ends_ms: int | None = None
+        self.cool_from_ms = self.cool_until_ms = 0
+
+    def room(self, active: int, now: int, default: int | None = None) -> int:
+        """Returns how many more jobs may start now. `default` is used if no concurrency is set."""
+        if self.cool_until_ms > now:
+            return 0
+        bound = default if self.concurrency is None else self.concurrency
+        room = UNBOUNDED if bound is None else max(0, bound - active)
+        window = self.live_window(now)
+        return room if window is None else min(room, max(0, window.room(now)))
+
+    def live_window(self, now: int) -> RateWindow | None:
+        """Returns the rate limit, and deletes it first if it has expired."""
+        if self.window_ends_ms is not None and self.window_ends_ms <= now:
+            self.window = self.window_ends_ms = None
+        return self.window
+
+    def opens_ms(self, now: int) -> int | None:
+        """Returns the time at which the rate limit and the cool-down allow the next start, or
+        `None` if they allow a start now. Ignores the concurrency limit."""
+        times_ms = []
+        if self.cool_until_ms > now:
+            times_ms.append(self.cool_until_ms)
+        window = self.live_window(now)
+        if window is not None and window.room(now) <= 0:
+            opens = window.next_ms()
+            if self.window_ends_ms is not None:
+                opens = min(opens, self.window_ends_ms)
+            times_ms.append(opens)
+        return max(times_ms, default=None)
+
+    def started(self, now: int) -> None:
+        """Counts a start."""
+        if self.window is not None:
+            self.window.take(now)
+
+    def forget_start(self, started_ms: int) -> None:
+        """Takes back a start, unless it no longer counts."""
+        if self.window is not None:
+            with suppress(ValueError):
+                self.window.starts.remove(started_ms)
+
+    def set_window(self, max_starts: int, per_ms: int, ends_ms: int | None, now: int) -> None:
+        """Sets the rate limit. Recent starts count against the new one as well."""
+        window = RateWindow(max_starts, per_ms)
+        before = self.live_window(now)
+        if before is not None:
+            # deletes starts that no longer count
+            before.room(now)
+            window.starts.extend(list(before.starts)[-max_starts:])
+        window.set_ms = now if before is None or before.set_ms is None else before.set_ms
+        window.oldest_ms = window.starts[0] if window.starts else now
+        self.window = window
+        self.window_ends_ms = ends_ms
+
+    def clear_window(self) -> None:
+        """Ends the rate limit."""
+        self.window = self.window_ends_ms = None
+
+    @property
+    def has_any_limit(self) -> bool:
+        """Whether there is a concurrency or rate limit."""
+        return self.concurrency is not None or self.window is not None
+
+    def ends_ms(self) -> int | None:
+        """When all limits will have expired; `None` if one of them has no end."""
+        if self.concurrency is not None or (
+            self.window is not None and self.window_ends_ms is None
+        ):
+            return None
+        return max(self.cool_until_ms, self.window_ends_ms or 0)
+
+    def is_idle(self, now: int) -> bool:
+        """Whether there is no limit, or all have expired."""
+        return (
+            self.concurrency is None and self.live_window(now) is None and self.cool_until_ms <= now
+        )
+
+
+# -- handler options -------------------------------------------------------------------------------
+# They are checked here, so that decorating a task does not import the workers.
+
+
+MAX_CONCURRENCY = 10_000
+MAX_PREFETCH = 1_000
+
+_NOT_PLAIN = (iscoroutinefunction, isgeneratorfunction, isasyncgenfunction)
+
+Hook = Callable[[Any], Iterator[None]] | Callable[[Any], AsyncIterator[None]]
+_ErrorTest = type[BaseException] | Callable[[Any], bool]
+RetryRule = _ErrorTest | Sequence[_ErrorTest]
+
+
+class CommonWorkerOptions(TypedDict, total=False):
+    """The options that `Worker` and `Tasks.workers` have in common."""
+
+    name: str | None
+    concurrency: int
+    lock_duration: Duration
+    heartbeat_interval: Duration | None
+    prefetch: int | Literal["auto"]
+    rate_limit: RateLimit | None
+    group_concurrency: int | None
+    retry_on: RetryRule | None
+    no_retry_on: RetryRule | None
+    recycle: Recycle | None
+    close_timeout: Duration | None
+    around: Sequence[Hook]
+    max_hung: int | None
+
+
+class Errors(NamedTuple):
+    """The errors that `retry_on` or `no_retry_on` names: those that match any class or function."""
+
+    classes: tuple[type[BaseException], ...]
+    functions: tuple[Callable[[Any], object], ...]
+    #: replaces `classes` in a worker process
+    class_paths: tuple[str, ...] = ()
+
+
+class RetryRules(NamedTuple):
+    """The checked options `retry_on` and `no_retry_on` of a worker or a task."""
+
+    retry_on: Errors | None
+    no_retry_on: Errors | None
+
+    @property
+    def has_functions(self) -> bool:
+        return any(errors is not None and errors.functions for errors in self)
+
+
+def checked_retry_rules(retry_on: object, no_retry_on: object) -> RetryRules:
+    return RetryRules(
+        _checked_errors(retry_on, "retry_on"), _checked_errors(no_retry_on, "no_retry_on")
+    )
+
+
+def _checked_errors(value: object, option: str) -> Errors | None:
+    """Checks `retry_on` or `no_retry_on`: an exception class, a function, or several of these."""
+    if value is None:
+        return None
+    is_list = isinstance(value, Sequence) and not isinstance(value, (str, bytes))
+    classes: list[type[BaseException]] = []
+    functions: list[Callable[[Any], object]] = []
+    for item in cast("Sequence[object]", value) if is_list else [value]:
+        if isinstance(item, type) and issubclass(item, BaseException):
+            classes.append(item)
+        # Other classes and type hints such as `Union[...]` are callable too, but are mistakes.
+        elif isinstance(item, type) or get_origin(item) is not None or not callable(item):
+            raise ValidationError(
+                f"{option} must be exception classes or functions of the exception, "
+                f"not {shown(item)}"
+            )
+        elif any(is_function(kind, item) for kind in _NOT_PLAIN):
+            raise ValidationError(
+                f"{option} needs a plain function that returns true or false, but "
+                f"{name_of_function(item)} is async or a generator"
+            )
+        elif problem := why_not_one_argument(item):
+            raise ValidationError(
+                f"{option} calls a function with one argument, the exception, but "
+                f"{name_of_function(item)} {problem}"
+            )
+        else:
+            functions.append(item)
+    return Errors(tuple(classes), tuple(functions))
+
+
+def checked_executor(executor: object) -> str:
+    if executor not in ("thread", "process"):
+        raise ValidationError(f'executor must be "thread" or "process", not {shown(executor)}')
+    return "process" if executor == "process" else "thread"  # `str` would give an enum's name.
+
+
+def checked_rate(limit: object) -> tuple[int, int] | None:
+    if limit is None:
+        return None
+    if not isinstance(limit, RateLimit):
+        raise ValidationError(f"rate_limit must be a RateLimit, not {shown(limit)}")
+    max_starts = checked_int(limit.max, "rate_limit: max", 1, MAX_PER_WINDOW)
+    return max_starts, to_ms(limit.per, "rate_limit: per", zero=False)
+
+
+def checked_max_hung(max_hung: object) -> int | None:
+    return None if max_hung is None else checked_int(max_hung, "max_hung", 0, MAX_CONCURRENCY)
+
+
+def checked_prefetch(prefetch: Any) -> int | None:
+    if prefetch == "auto":
+        return None
+    return checked_int(prefetch, 'prefetch, unless it is "auto",', 1, MAX_PREFETCH)
+
+
+def checked_recycle(recycle: object) -> Recycle | None:
+    if recycle is None:
+        return None
+    if not isinstance(recycle, Recycle):
+        raise ValidationError(f"recycle must be a Recycle, not {shown(recycle)}")
+    if recycle.jobs is not None:
+        checked_int(recycle.jobs, "recycle: jobs", 1, 10**9)
+    if recycle.memory_mib is not None:
+        checked_int(recycle.memory_mib, "recycle: memory_mib", 1, 10**6)
+    return recycle
+
+
+def checked_hooks(around: object, *, for_worker: bool = False) -> tuple[Hook, ...]:
+    """Checks that `around` is a list of generator functions. Their parameters are checked only with
+    `for_worker`, since a program that only enqueues calls no hook."""
+    if not isinstance(around, Sequence) or isinstance(around, str):
+        raise ValidationError(f"around must be a list of hooks, not {shown(around)}")
+    for hook in around:
+        if not is_function(isgeneratorfunction, hook) and not is_async_hook(hook):
+            raise ValidationError(
+                "a hook must be a generator function that takes the job and has one yield, "
+                f"without @contextmanager; not {shown(hook)}"
+            )
+        if for_worker and (problem := why_not_one_argument(hook)):
+            raise ValidationError(
+                f"a hook gets one argument, the job, but {name_of_function(hook)} {problem}"
+            )
+    return tuple(around)
+
+
+def check_async_hooks(hooks: Iterable[Hook], handlers: Iterable[Any]) -> None:
+    """Raises `ValidationError` if an async hook would have to run around a plain function."""
+    for hook in filter(is_async_hook, hooks):
+        for fn in handlers:
+            # a path is checked by the process that imports it
+            if not isinstance(fn, ByPath) and not is_function(iscoroutinefunction, fn):
+                raise ValidationError(
+                    f"the hook {name_of_function(hook)} is async, but {name_of_function(fn)} is a "
+                    "plain function: make the hook a plain generator, which serves both kinds"
+                )
+
+
+def is_async_hook(hook: Any) -> bool:
+    return is_function(isasyncgenfunction, hook)
+
+
+def name_of_function(fn: Any) -> str:
+    return getattr(fn, "__qualname__", None) or shown(fn)

@@ -1,0 +1,594 @@
+"""How the workers of a manager shut down, and how `run` waits for a reason to do so."""
+
+from __future__ import annotations
+
+import threading
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import suppress
+from functools import partial
+from math import inf
+from typing import TYPE_CHECKING, Any, NamedTuple, cast
+from weakref import WeakKeyDictionary
+
+from bunqueue_py._arguments import timeout_to_ms
+from bunqueue_py.core.api.listeners import check_process
+from bunqueue_py.core.api.manager import interrupts_locked_call
+from bunqueue_py.core.api.waits import MAX_IDS
+from bunqueue_py.core.clock import elapsed
+from bunqueue_py.core.engine.runs import needs_isolation
+from bunqueue_py.core.job import Job, current_job
+from bunqueue_py.core.model.checks import FINISHED, READY
+from bunqueue_py.core.model.run import Wait, fail_fast
+from bunqueue_py.core.model.search import ALL_JOBS, Load, Order, Scope, Window
+from bunqueue_py.core.util.display import counted, time_span
+from bunqueue_py.core.util.logs import get_logger
+from bunqueue_py.core.util.signals import StopRequests, stop_requests, unlock_killed_pools
+from bunqueue_py.core.util.threads import join_thread, spawn
+from bunqueue_py.errors import BunqueueError
+from bunqueue_py.types import Duration, JobState
+
+if TYPE_CHECKING:
+    from bunqueue_py.core.workers.lifespan import Lifespan
+    from bunqueue_py.core.workers.worker import Worker
+
+
+# -- closing ---------------------------------------------------------------------------------------
+# `Closing`: the one sequence in which workers of a manager shut down, whoever asks for it.
+#
+# 1. All workers stop claiming, and then the running handlers are told.
+# 2. Each handler has until its deadline. The workers *linger* meanwhile: they start the jobs that
+#    those handlers wait for, the ready calls of `on_failure`, and no others. A handler that is
+#    still running at its deadline is given up, and its job is requeued.
+# 3. The workers end their threads, listeners and lifespans.
+#
+# A caller that this sequence would wait for does only the first step. Another thread does the rest.
+
+
+POLL_S = 0.005
+"""How often a close looks at the running handlers."""
+LAST_STEP_MS = 1_000
+"""How long a worker gets to end its threads if it has lingered beyond its own deadline, or if a
+handler that it has given up may keep them from ever ending."""
+
+
+def close_together(workers: Sequence[Worker], timeout: Duration | None, force: bool) -> bool:
+    """Closes several workers of one manager; see `Worker.close`."""
+    timeout_ms = timeout_to_ms(timeout)
+    engine = workers[0]._engine
+    # Take no lock in a forked child, where a thread of the parent may have held it at the fork, nor
+    # in a signal handler, whose own thread may hold it.
+    if engine.is_forked or (engine.runs_threads and interrupts_locked_call(None)):
+        for worker in workers:
+            worker._stopping = True
+        if not engine.is_forked:
+            Closing(workers, timeout_ms, force=force).finish_in_background()
+        return engine.is_forked
+    return Closing(workers, timeout_ms, force=force).run()
+
+
+def with_failure_workers(workers: Sequence[Worker]) -> list[Worker]:
+    """Returns the workers, and those that run the calls of their `on_failure`."""
+    return list(dict.fromkeys([*workers, *_failure_workers_of(workers)]))
+
+
+def _failure_workers_of(workers: Sequence[Worker]) -> list[Worker]:
+    return [each._failures.worker for each in workers if each._failures]
+
+
+class _Handler(NamedTuple):
+    """A slot or a coroutine call that has claimed jobs. `jobs` is empty just before and just after
+    the call of the handler."""
+
+    worker: Worker
+    runner: Any
+    jobs: Sequence[Job]
+
+
+class Closing:
+    """One close of some workers of a manager. Several may be under way for the same worker.
+
+    - `timeout_ms`: replaces each worker's `close_timeout`.
+    - `waits_again`: whether to wait for handlers that an earlier close has given up.
+    - `at_exit`: keeps the deadline of an earlier close, and does not wait for a handler whose job
+      has timed out or was cancelled.
+    """
+
+    def __init__(
+        self,
+        workers: Sequence[Worker],
+        timeout_ms: int | None,
+        *,
+        force: bool = False,
+        waits_again: bool = True,
+        at_exit: bool = False,
+    ) -> None:
+        self._workers = workers = with_failure_workers(workers)
+        self._failure_workers = _failure_workers_of(workers)
+        self._offered_calls: set[str] = set()
+        self._engine = workers[0]._engine
+        self._now = self._engine.clock.timeline_ms
+        self._force = force
+        self._at_exit = at_exit
+        self._deadlines = {
+            worker: self._deadline_for(worker, 0 if force else timeout_ms, waits_again)
+            for worker in workers
+        }
+        #: The jobs that may run beyond their worker's deadline, each with a deadline of its own. A
+        #: job that a handler waits for has the deadline of that handler.
+        self._extended: dict[str, float] = {}
+        #: the runners that an earlier close has given up, and for which this close waits again
+        self._second_chances: set[Any] = set()
+        for worker in workers:
+            if at_exit and timeout_ms is None:
+                self._extended.update(worker._job_deadlines.copy())
+            if waits_again:
+                self._second_chances |= worker._executor.given_up
+            if (own_job := worker._executor.job_of_caller()) is not None:
+                # The handler that asks for the close must complete, even if the timeout is short.
+                self._extended[own_job.id] = self._deadline_for(worker, None, waits_again)
+        #: the workers of which this close has given up a handler
+        self._late: set[Worker] = set()
+        self._finished_ids: set[str] = set()
+        self._next_search = 0.0
+        self._has_succeeded = False
+        self._serving = threading.Lock()
+
+    def _deadline_for(self, worker: Worker, timeout_ms: int | None, waits_again: bool) -> float:
+        if worker._needs_restart or (worker._close_timed_out and not waits_again):
+            return self._now()
+        if self._at_exit and timeout_ms is None and worker._close_deadline is not None:
+            return worker._close_deadline
+        if timeout_ms is None:
+            timeout_ms = worker._options.close_timeout_ms
+        return inf if timeout_ms is None else self._now() + timeout_ms
+
+    # -- who waits -----------------------------------------------------------------------------
+
+    def waits_for_caller(self, *, with_lifespans: bool = False) -> bool:
+        """Whether the close could not end while the caller blocks."""
+        if any(worker._executor.runs_caller for worker in self._workers):
+            return True
+        lifespans = [worker._lifespan for worker in self._workers if worker._lifespan]
+        if with_lifespans and any(lifespan.runs_caller for lifespan in lifespans):
+            return True
+        # While any handler runs, it may need a worker on the caller's event loop.
+        is_on_loop = any(worker._executor.shares_callers_loop for worker in self._workers)
+        return is_on_loop and any(self._handlers(self._workers))
+
+    def after_caller(self, fn: Callable[[], object]) -> None:
+        """Calls `fn` when the worker whose handler makes this call has ended."""
+        worker = next(each for each in self._workers if each._executor.runs_caller)
+        worker._when_ended(fn)
+
+    def run(self) -> bool:
+        """Closes the workers, and returns whether all handlers have returned in time. Returns False
+        without waiting if the close would wait for the caller."""
+        only_starts = self.waits_for_caller()
+        callers_worker = _worker_of_caller()
+        if not self._engine.runs_threads and only_starts:
+            self.begin()  # Under the Harness, a worker ends when its handler returns.
+            return False
+        if not only_starts and any(each._executor.shares_callers_loop for each in self._workers):
+            return self._close_idle_workers()
+        if not (self._engine.runs_threads and (only_starts or callers_worker)):
+            return self.finish()
+        self.begin()
+        try:
+            closer = self.finish_in_background()
+        except RuntimeError:  # The system refuses the thread. Each worker ends after its handlers.
+            self.stop_lingering()
+            return False
+        # A handler of another worker waits only until its own worker closes. The handlers that it
+        # waits for may be closing that worker, and so be waiting for it.
+        while not only_starts and callers_worker and not callers_worker.is_closed:
+            if join_thread(closer, POLL_S):
+                return self._has_succeeded
+        return False
+
+    def _close_idle_workers(self) -> bool:
+        """Closes workers that run no handler. Those on the caller's event loop end by themselves,
+        as soon as the loop continues."""
+        others = [each for each in self._workers if not each._executor.shares_callers_loop]
+        self.begin()
+        self.stop_lingering()
+        return not others or self.finish(others)
+
+    # -- the sequence --------------------------------------------------------------------------
+
+    def begin(self) -> None:
+        """Stops the claims of all workers, and then tells the running handlers."""
+        started = [worker for worker in self._workers if self.stop_claims(worker)]
+        for worker in started:
+            worker._executor.announce_closing()
+
+    def stop_claims(self, worker: Worker) -> bool:
+        """Returns whether the worker was ever started."""
+        earlier = worker._close_deadline
+        if earlier is None or not self._now() < earlier < self._deadlines[worker]:
+            worker._close_deadline = self._deadlines[worker]
+        worker._job_deadlines.update(self._extended.copy())
+        was_started = worker._set_stopping()
+        if was_started:
+            has_time = self._now() < self._latest_deadline()
+            worker._executor.stop_claims(lingers=self._engine.runs_threads and has_time)
+        return was_started
+
+    def finish(self, workers: Sequence[Worker] | None = None) -> bool:
+        """Runs the whole sequence, or what is left of it, and returns whether all handlers have
+        returned in time. `workers` limits the last step to some of the workers."""
+        try:
+            self.begin()
+            for worker in workers or self._workers:
+                worker._executor.end_on_blocked_loop()
+            while self._engine.runs_threads and self._must_wait():
+                threading.Event().wait(POLL_S)
+        finally:
+            self.stop_lingering(workers)
+        ending = sorted(workers or self._workers, key=self._deadlines.__getitem__)
+        returned = [worker._end(self.last_deadline(worker), self._force) for worker in ending]
+        return all(returned) and self._late.isdisjoint(ending)
+
+    def finish_in_background(self) -> threading.Thread:
+        def finish() -> None:
+            try:
+                with suppress(BunqueueError):  # The manager is closed, and has closed the workers.
+                    self._has_succeeded = self.finish()
+            finally:
+                leave()
+
+        def leave() -> None:
+            for worker in self._workers:
+                worker._background_closes.discard(self)
+                worker._leave_manager()
+
+        for worker in self._workers:
+            worker._background_closes.add(self)
+        try:
+            return spawn("closer", finish)
+        except RuntimeError:
+            leave()
+            raise
+
+    async def wait_on_loop(self) -> None:
+        """The second step, for the event loop that the handlers run on."""
+        import asyncio
+
+        while (handlers := list(self._handlers(self._workers))) or self._failure_workers:
+            # Only `on_failure`, an awaited job or a passed deadline needs calls to the engine,
+            # which may block.
+            is_quiet = not self._failure_workers and all(
+                self._has_time(each) and not _awaited_by(each) for each in handlers
+            )
+            if not (is_quiet or await self._engine.off_loop_if_possible(self._must_wait)):
+                return
+            await asyncio.sleep(POLL_S)
+
+    def stop_lingering(self, workers: Sequence[Worker] | None = None) -> None:
+        for worker in workers or self._workers:
+            worker._executor.stop_lingering()
+
+    def last_deadline(self, worker: Worker) -> int | None:
+        """Returns until when the worker may take for the last step."""
+        soon = self._now() + LAST_STEP_MS
+        deadline = self._deadlines[worker]
+        if worker in self._late or worker._executor.has_abandoned_handler:
+            deadline = min(deadline, soon)
+        else:
+            deadline = max(deadline, min(self._latest_deadline(), soon))
+        return None if deadline == inf else int(deadline)
+
+    def _latest_deadline(self) -> float:
+        return max([*self._deadlines.values(), *self._extended.copy().values()])
+
+    # -- the second step -----------------------------------------------------------------------
+
+    def _handlers(self, workers: Iterable[Worker]) -> Iterator[_Handler]:
+        for worker in workers:
+            executor = worker._executor
+            for runner, jobs in executor.busy_runners().items():
+                if runner not in executor.given_up or runner in self._second_chances:
+                    yield _Handler(worker, runner, jobs)
+
+    def _deadline_of(self, handler: _Handler) -> float:
+        extensions = [self._extended.get(job.id, -inf) for job in handler.jobs]
+        return max([self._deadlines[handler.worker], *extensions])
+
+    def _has_time(self, handler: _Handler) -> bool:
+        runs_have_ended = handler.jobs and all(
+            map(handler.worker._executor.was_ended, handler.jobs)
+        )
+        return self._now() < self._deadline_of(handler) and not (self._at_exit and runs_have_ended)
+
+    def _must_wait(self) -> bool:
+        """Offers the awaited jobs to their workers, and gives up the handlers whose time is over.
+        Returns whether there is still a handler or a call of `on_failure` to wait for."""
+        with self._serving, fail_fast():
+            return self._serve_handlers()
+
+    def _serve_handlers(self) -> bool:
+        for worker in self._late:
+            worker._log_given_up()  # The close of the other workers may take much longer.
+        handlers = list(self._handlers(self._workers))
+        overdue = [each for each in handlers if each.jobs and not self._has_time(each)]
+        if overdue or elapsed.monotonic() >= self._next_search:
+            self._offer_awaited_jobs(handlers)
+        for handler in overdue:
+            if not self._has_time(handler):  # The search may have extended its deadline.
+                self._second_chances.discard(handler.runner)
+                self._late.add(handler.worker)
+                handler.worker._executor.give_up(handler.runner)
+        # A handler whose time has run out since `overdue` was listed needs another pass.
+        has_unlisted = sum(bool(each.jobs) for each in handlers) > len(overdue)
+        return has_unlisted or any(map(self._has_time, handlers)) or self._has_failure_calls()
+
+    def _has_failure_calls(self) -> bool:
+        """Whether a call of `on_failure` may be about to be added, is ready, or was offered and is
+        active. A call is active shortly before its worker lists it among its handlers."""
+        is_storing = any(worker._executor.is_storing_outcome for worker in self._workers)
+        with suppress(BunqueueError):  # The calls stay in their queue.
+            for queue in self._queues_of_calls():
+                if is_storing or self._oldest_ids(queue, READY):
+                    return True
+                if self._offered_calls.intersection(self._oldest_ids(queue, [JobState.ACTIVE])):
+                    return True
+        return False
+
+    def _queues_of_calls(self) -> list[str]:
+        """Returns the queues whose calls of `on_failure` can still start during this close."""
+        return [
+            worker._queue
+            for worker in self._failure_workers
+            if worker._executor.lingers
+            and not worker._ended.is_set()
+            and self._now() < self._deadlines[worker]
+            and not self._engine.is_paused(worker._queue)
+        ]
+
+    def _offer_awaited_jobs(self, handlers: Sequence[_Handler]) -> None:
+        began = elapsed.monotonic()
+        ready: dict[str, dict[str, None]] = {}
+        with suppress(BunqueueError):  # After an outage, the next search tries again.
+            for handler in filter(self._has_time, handlers):
+                deadline = self._deadline_of(handler)
+                for job in self._with_dependencies(self._ids_of(_awaited_by(handler))):
+                    self._extended[job.id] = max(deadline, self._extended.get(job.id, deadline))
+                    # A job that must run alone cannot start while the waiting handler runs.
+                    is_ready = job.state in (JobState.WAITING, JobState.PRIORITIZED)
+                    if is_ready and not needs_isolation(job._extras):
+                        ready.setdefault(job.queue, {})[job.id] = None
+            for queue in self._queues_of_calls():
+                ready[queue] = dict.fromkeys(self._oldest_ids(queue, READY))
+                self._offered_calls.update(ready[queue])
+        for worker in self._workers:
+            worker._executor.offer(ready.get(worker._queue, ()))
+        # The search of a large flow must leave the engine most of the time for its jobs.
+        self._next_search = began + 4 * (elapsed.monotonic() - began)
+
+    def _ids_of(self, waits: Iterable[Wait]) -> Iterator[str]:
+        for wait in waits:
+            if isinstance(wait, str):
+                for states in READY, (JobState.ACTIVE,), (JobState.WAITING_CHILDREN,):
+                    yield from self._oldest_ids(wait, states)
+            else:
+                yield from wait
+
+    def _oldest_ids(self, queue: str, states: Sequence[JobState]) -> Sequence[str]:
+        window = Window(Order.OLDEST, Load.IDS, limit=MAX_IDS)
+        return self._engine.select(Scope(queue, states), ALL_JOBS, window).ids
+
+    def _with_dependencies(self, job_ids: Iterable[str]) -> Iterator[Job]:
+        """Yields those of the jobs that have not finished, and all that they still depend on."""
+        to_read = list(dict.fromkeys(job_ids))
+        seen = set(to_read)
+        for job_id in to_read:
+            job = None if job_id in self._finished_ids else self._engine.get_job(job_id)
+            if job is None:
+                continue
+            if job.state is JobState.COMPLETED:
+                self._finished_ids.add(job_id)
+            if job.state not in FINISHED:
+                yield job
+            if job.state is JobState.WAITING_CHILDREN:
+                others = [each for each in job.depends_on + job.children_ids if each not in seen]
+                seen.update(others)
+                to_read += others
+
+
+def _awaited_by(handler: _Handler) -> list[Wait]:
+    """Returns what the handler waits for, unless its own run has ended."""
+    executor = handler.worker._executor
+    if all(map(executor.was_ended, handler.jobs)):
+        return []
+    return [wait for job in handler.jobs for wait in tuple(job._run.awaited or ())]
+
+
+def _worker_of_caller() -> Worker | None:
+    """Returns the worker whose handler makes this call, if any."""
+    job = current_job()
+    # In a worker process, the job's manager is a proxy that raises for unknown attributes.
+    workers: Iterable[Worker] = () if job is None else vars(job._manager).get("_open_workers", ())
+    return next((each for each in list(workers) if each._executor.job_of_caller()), None)
+
+
+# -- supervisor ------------------------------------------------------------------------------------
+# Supervises the workers of a manager: starts them, waits for a signal or for the end of one of
+# them, and then closes all of them. `Worker.run` and `TaskWorkers` use this.
+
+
+_log = get_logger("bunqueue_py.worker")
+
+LISTENERS_S = 1.0
+"""How long a closed worker's event listeners get at least, at the end of `Worker.run` and of a
+close that is awaited on the handlers' event loop."""
+LISTENERS_UNTIL_MS = 6_000
+"""Busy listeners get more time, until the close has lasted this long. Process managers often kill a
+program 10 s after their signal, and the queue's manager must close its file before that."""
+
+#: for each manager, when the latest slow shutdown of its workers began and ended
+_shutdowns: WeakKeyDictionary[object, tuple[int, int]] = WeakKeyDictionary()
+
+
+def close_listeners(workers: Sequence[Worker], began: int) -> None:
+    """Waits for the listeners of those of the workers that have ended. The workers belong to one
+    manager, and their close began at the time `began`."""
+    engine = workers[0]._engine
+    now = engine.clock.timeline_ms
+    least_ms = LISTENERS_S * 1000
+    shutdown_began = _start_of_shutdown(workers[0], began)
+    # Reserve the minimum for each worker that may close next, so that the total keeps the limit.
+    others = sum(_has_busy_listeners(cast("Worker", other)) for other in engine.attached())
+    latest = shutdown_began + LISTENERS_UNTIL_MS - others * least_ms
+    # Each worker's listeners have their own thread, so one minimum serves all of these workers.
+    earliest = now() + least_ms
+    for worker in workers:
+        if worker._ended.is_set():
+            deadline = max(earliest, min(latest, _deadline_of_close(worker, began)))
+            worker._listeners.close(max(0, deadline - now()) / 1000)
+    if now() - shutdown_began >= least_ms:  # A quick close must not shorten a later one.
+        _shutdowns[workers[0]._manager] = shutdown_began, now()
+
+
+def _start_of_shutdown(worker: Worker, close_began: int) -> int:
+    """Returns the time from which `LISTENERS_UNTIL_MS` counts. Workers that have run together and
+    close soon after one another, as in nested blocks, count from the first of their closes."""
+    began, ended = _shutdowns.get(worker._manager, (close_began, close_began))
+    is_same_shutdown = worker._started_ms <= began and close_began - ended < LISTENERS_UNTIL_MS
+    return began if is_same_shutdown else close_began
+
+
+def _has_busy_listeners(worker: Worker) -> bool:
+    mailbox = worker._listeners.mailbox
+    return worker.is_running and mailbox is not None and mailbox.is_busy
+
+
+def _deadline_of_close(worker: Worker, began: int) -> float:
+    """Returns the deadline of the latest call of `close`, or else that of `close_timeout`."""
+    if worker._close_deadline is not None:
+        return worker._close_deadline
+    timeout_ms = worker._options.close_timeout_ms
+    return inf if timeout_ms is None else began + timeout_ms
+
+
+def by_close_timeout(workers: Sequence[Worker]) -> list[Worker]:
+    """Sorts the workers by their `close_timeout`. A worker without a timeout comes last."""
+    return sorted(workers, key=lambda w: inf if (ms := w._options.close_timeout_ms) is None else ms)
+
+
+def run_until_closed(
+    workers: Sequence[Worker],
+    start: Callable[[], object],
+    begin_lifespan: Callable[[], Lifespan | None] = lambda: None,
+) -> None:
+    """Runs several workers of one manager as `Worker.run` does. If one of them ends, all are
+    closed. `start` starts the workers, and is called once the lifespan has opened or failed."""
+    workers[0]._refuse_endless_wait("run()")
+    if all(worker._connect() for worker in workers):
+        check_process(workers[0]._engine)
+        # Install the signal handlers before the workers start, because the very first job may send
+        # a signal to this process.
+        with stop_requests() as requests:
+            _Supervisor(workers, begin_lifespan(), requests).run(start)
+    for worker in workers:
+        if worker._fatal_error is not None:
+            raise worker._fatal_error
+
+
+class _Supervisor:
+    """Starts the workers, and closes them after a signal or when one of them has ended. The
+    graceful close runs on another thread, so that the caller can react to a second signal."""
+
+    def __init__(
+        self, workers: Sequence[Worker], lifespan: Lifespan | None, requests: StopRequests
+    ) -> None:
+        self._workers = workers
+        self._lifespan = lifespan
+        self._requests = requests
+        self._ended_workers: set[Worker] = set()
+        self._close_returned = False
+        for worker in workers:
+            worker._when_ended(partial(self._worker_ended, worker))
+        if lifespan is not None:
+            lifespan.opened.add_done_callback(lambda _: requests.wake())
+            lifespan.ended.add_done_callback(lambda _: requests.wake())
+
+    def run(self, start: Callable[[], object]) -> None:
+        signals = self._requests.received
+        self._wait_until(lambda: self._may_start() or self._must_stop())
+        if self._may_start() and not signals:
+            start()
+        self._wait_until(self._must_stop)
+        if signals:
+            unlock_killed_pools()
+            # A signal is meant for the whole program, so all workers of the manager close together.
+            own = self._workers
+            others = [each for each in own[0]._siblings.copy() if each not in own]
+            self._workers = [*own, *others]
+            for worker in others:
+                worker._when_ended(partial(self._worker_ended, worker))
+
+        now = self._workers[0]._engine.clock.timeline_ms
+        began = now()
+        self._log_stop(f"received {signals[0]}" if signals else "a worker has closed")
+        if not self._has_ended():
+            try:
+                spawn(f"{self._workers[0].name}-closer", self._close)
+            except RuntimeError:  # The system refuses the thread, so a second signal has to wait.
+                self._close()
+        self._wait_until(lambda: self._has_ended() or len(signals) > 1)
+        if self._has_ended():
+            # The program may exit after this call, so let the listeners finish first.
+            close_listeners(self._workers, began)
+        else:
+            text = "received %s as a second signal: stopping without waiting for running jobs"
+            _log.warning(text, signals[1])
+            close_together(self._workers, None, True)
+        duration = time_span((now() - began) / 1000)
+        _log.info("all workers have stopped after %s", duration)
+
+    def _wait_until(self, condition: Callable[[], bool]) -> None:
+        # `wake` makes this first `wait` read the pending signals and return at once. Otherwise the
+        # workers could start although a stop signal has already arrived.
+        self._requests.wake()
+        self._requests.wait()
+        while not condition():
+            self._requests.wait()
+
+    def _may_start(self) -> bool:
+        return self._lifespan is None or self._lifespan.opened.done()
+
+    def _must_stop(self) -> bool:
+        return bool(self._requests.received or self._ended_workers)
+
+    def _has_ended(self) -> bool:
+        if self._close_returned:
+            # The close has already waited up to its timeout. Do not wait any longer, since a
+            # handler or a lifespan that hangs would never end.
+            return True
+        if self._lifespan is not None and not self._lifespan.ended.done():
+            return False
+        return len(self._ended_workers) == len(self._workers)
+
+    def _worker_ended(self, worker: Worker) -> None:
+        self._ended_workers.add(worker)
+        self._requests.wake()
+
+    def _close(self) -> None:
+        try:
+            close_together(self._workers, None, False)
+        except BunqueueError:
+            pass  # The manager is closed, and has closed the workers.
+        finally:
+            self._close_returned = True
+            self._requests.wake()
+
+    def _log_stop(self, cause: str) -> None:
+        awaited = [worker for worker in self._workers if not worker._needs_restart]
+        running = sum(len(worker._executor.status.running()) for worker in awaited)
+        if not running or self._has_ended():
+            _log.info("%s: stopping, with no job to wait for", cause)
+            return
+        busy = [worker for worker in awaited if worker._executor.status.running()]
+        timeout_ms = by_close_timeout(busy or awaited)[-1]._options.close_timeout_ms
+        limit = "without a limit" if timeout_ms is None else f"up to {time_span(timeout_ms / 1000)}"
+        text = "%s: stopping, and waiting %s for %s. A second signal ends the wait"
+        _log.info(text, cause, limit, counted(running, "running job"))

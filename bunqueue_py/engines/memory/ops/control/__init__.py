@@ -1,1 +1,0 @@
-"""Changes on request: remove, retry or promote jobs, and pause, drain or limit queues."""

@@ -1,1 +1,0 @@
-"""The operations that read jobs and queues, or wait for them."""

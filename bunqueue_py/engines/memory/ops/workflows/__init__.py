@@ -1,1 +1,0 @@
-"""Work in several parts: flows, dependencies and steps."""

@@ -1,1 +1,0 @@
-"""What every engine runs in its own process: loops, waiters, subscriptions and webhooks."""

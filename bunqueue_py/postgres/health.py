@@ -1,0 +1,376 @@
+"""What the PostgreSQL engine reports in `stats()` and `health()`."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from typing import TYPE_CHECKING, Any
+
+from bunqueue_py._arguments import ms_to_datetime
+from bunqueue_py.core.engine.context import RATE_WEIGHT
+from bunqueue_py.core.engine.health import (
+    Checks,
+    Condition,
+    QueueLoad,
+    Reading,
+    WorkerSlots,
+    latency_of,
+    listener_stats,
+    many_dead_letters,
+    overdue_runs,
+    summed,
+)
+from bunqueue_py.core.engine.operations import LimitsView, MetricsSnapshot
+from bunqueue_py.core.engine.schedules import SEVERAL_RUNS, Blockage, blockage_of
+from bunqueue_py.core.model.codec import HOUR_MS, MINUTE_MS, sum_by_hour
+from bunqueue_py.core.model.figures import (
+    MAX_PAUSED_GROUPS,
+    HungRun,
+    ManagerStats,
+    MinuteCount,
+    QueueOverview,
+    QueueStats,
+    StorageStats,
+    StorageStatus,
+    Throughput,
+    Totals,
+    WorkerInfo,
+    queue_overview,
+)
+from bunqueue_py.core.model.search import MANY_DEAD_LETTERS
+from bunqueue_py.errors import StorageError
+from bunqueue_py.postgres import query as wait_reasons
+from bunqueue_py.postgres.database import Outage, call_timeout
+from bunqueue_py.postgres.query import counts, counts_from
+from bunqueue_py.postgres.rows import OverviewRow, WorkerRow
+from bunqueue_py.postgres.schedules import read_schedules, schedule_histories
+from bunqueue_py.postgres.webhooks import count_webhooks, read_troubled_hooks
+from bunqueue_py.types import JobCounts, Report
+from bunqueue_py.webhooks.model import webhook_conditions
+
+if TYPE_CHECKING:
+    from bunqueue_py.postgres.engine import PostgresEngine
+
+
+# -- metrics ---------------------------------------------------------------------------------------
+# Metrics. The metrics of jobs and workers cover all processes. Timings, listeners and maintenance
+# tasks cover only this process.
+
+
+_COLLECTIONS = """
+    jobs queues results results_bytes proofs logged_jobs log_bytes pinned_results depended_on_jobs
+    schedulers workers webhooks webhook_deliveries active_jobs completed_bytes completed_jobs
+    counted_hours custom_ids dead_letters deadlines deduplication_keys delayed_jobs groups
+    ready_jobs waiters watched_jobs
+""".split()
+"""The keys of `stats().memory`, which are the same for all engines."""
+
+
+def manager_stats(engine: PostgresEngine) -> ManagerStats:
+    db = engine.db
+    queues = {
+        name: QueueStats(
+            counts_from(by_state, paused), paused, Totals(*totals), Throughput(*map(float, rates))
+        )
+        for name, by_state, paused, totals, rates in db.read("queue_stats", RATE_WEIGHT)
+    }
+    total = summed([QueueStats(JobCounts(), False, Totals(), Throughput()), *queues.values()])
+    hooks = count_webhooks(engine)
+    pulled, pull_rate = engine.runs.pull_stats()
+    return ManagerStats(
+        at=ms_to_datetime(engine.context.now()),
+        counts=total.counts,
+        totals=total.totals,
+        throughput=total.throughput,
+        queues=queues,
+        times={name: latency_of(each) for name, each in engine.runs.distributions().items()},
+        storage=StorageStats(0.0, 0, db.commits, 0, 0, None),
+        memory=dict.fromkeys(_COLLECTIONS, 0) | {"workers": len(engine.context.workers)} | hooks,
+        listeners=listener_stats(engine.context.events),
+        pulled=pulled,
+        pull_rate=pull_rate,
+    )
+
+
+def read_metrics(engine: PostgresEngine) -> MetricsSnapshot:
+    context = engine.context
+    times = engine.runs.distributions()
+    return MetricsSnapshot(
+        manager_stats(engine), times, context.maintenance_stats.all(), len(context.workers), []
+    )
+
+
+def hour_counts(engine: PostgresEngine, first: int, hours: int) -> list[list[int]]:
+    rows = engine.db.table(
+        "select at_ms / $2::bigint as number, array[sum(completed), sum(failed)] counts from ("
+        " select at_ms, completed, failed from $.minute_count union all"
+        " select at_ms, completed, failed from $.tally) parts where at_ms >= $1 group by 1",
+        first * HOUR_MS,
+        HOUR_MS,
+    )
+    return sum_by_hour(((row["number"], row["counts"]) for row in rows), first, hours)
+
+
+def minute_counts(engine: PostgresEngine, queue: str, which: int) -> list[MinuteCount]:
+    days = engine.context.retention.completed_metrics_days
+    since_ms = (engine.context.now() // HOUR_MS - days * 24) * HOUR_MS
+    rows = engine.db.read("count_by_minute", queue, since_ms) if days else ()
+    return [MinuteCount(ms_to_datetime(at), ended[which]) for _, at, *ended in rows if ended[which]]
+
+
+def overview(engine: PostgresEngine) -> list[QueueOverview]:
+    first = engine.context.now() // MINUTE_MS - 59
+    minutes: dict[str, list[int]] = defaultdict(lambda: [0] * 120)
+    for queue, at_ms, *ended in engine.db.read("count_by_minute", None, first * MINUTE_MS):
+        at = 2 * (at_ms // MINUTE_MS - first)
+        minutes[queue][at : at + 2] = ended
+    workers = wait_reasons.workers_by_queue(engine)
+    rows: list[OverviewRow] = engine.db.table(
+        f"select {wait_reasons.QUEUE_FACTS}, $.count_jobs(name) counts, "
+        "$._now() - $.ready_since(name) waited, array("
+        " select name from $.lane where queue = q.name and paused order by name limit $1"
+        ") paused_groups from $.queue q order by name",
+        MAX_PAUSED_GROUPS,
+        by_index=True,
+    )
+    queues = []
+    for row in rows:
+        name = row["name"]
+        paused = row["paused_ms"] is not None
+        queues.append(
+            queue_overview(
+                name,
+                counts_from(row["counts"], paused),
+                row["waited"],
+                paused,
+                row["paused_ms"],
+                sum(worker.concurrency for worker in workers[name]),
+                minutes[name][:120],
+                obstacles=wait_reasons.obstacles_from(engine, row, workers[name]),
+                paused_groups=row["paused_groups"],
+                limits=LimitsView(*row["limits"]).status(),
+                overdue=sum(worker.overdue for worker in workers[name]),
+            )
+        )
+    return queues
+
+
+def worker_infos(engine: PostgresEngine) -> list[WorkerInfo]:
+    return infos_from(engine.session.workers())
+
+
+def hung_runs(engine: PostgresEngine) -> list[HungRun]:
+    """Returns the overdue handlers of all processes. Leaves out stale workers, whose processes have
+    probably died."""
+    return [
+        HungRun(job_id, worker["queue"], worker["id"], worker["name"], started_ms, is_replaced)
+        for worker in engine.session.workers()
+        if not worker["stale"]
+        for job_id, started_ms, is_replaced in worker["hung"]
+    ]
+
+
+def infos_from(workers: list[WorkerRow]) -> list[WorkerInfo]:
+    return [
+        WorkerInfo(
+            id=worker["id"],
+            name=worker["name"],
+            concurrency=worker["concurrency"],
+            host=worker["host"],
+            pid=worker["pid"],
+            active=worker["active"],
+            processed=worker["processed"],
+            failed=worker["failed"],
+            stale=worker["stale"],
+            queues=(worker["queue"],),
+            started_at=ms_to_datetime(worker["started_ms"]),
+            last_seen=ms_to_datetime(worker["seen_ms"]),
+            job_ids=tuple(worker["job_ids"]),
+            overdue=worker["overdue"],
+            declarations=tuple(declared) if (declared := worker["declarations"]) else None,
+        )
+        for worker in workers
+    ]
+
+
+def verify(engine: PostgresEngine) -> Report:
+    with call_timeout(3_600):
+        problems = tuple(engine.db.read("find_problems"))
+    size = engine.db.value(
+        "select sum(pg_total_relation_size(oid)) from pg_class "
+        "where relnamespace = quote_ident($1)::regnamespace and relkind = 'r'",
+        engine.storage.schema,
+    )
+    return Report(not problems, problems, counts(engine), size, 0, engine.server.version)
+
+
+# -- health ----------------------------------------------------------------------------------------
+# What the PostgreSQL engine contributes to `health()`. Queues, schedules and workers cover all
+# processes. Overdue handlers, listeners and maintenance tasks cover only this process.
+
+
+HEALTH_S = 2.0
+
+_IS_OPEN = "not l.paused and $.get_limits(l.queue, l.name)->>7 is null"
+"""Whether neither a pause nor a timed limit holds back the jobs of the group `l`."""
+
+_READY_SINCE = f"""case when exists (
+    select from $.lane where queue = q.name and name <> ''
+      and (paused or cool_until_ms > $._now() or max_starts is not null))
+  then least(
+    (select min(entered_ms) from (
+      (select entered_ms from $.job where queue = q.name and in_line order by seq limit 100)
+      union all
+      (select entered_ms from $.job where queue = q.name and state <= 'prioritized'
+        and grp is null and not in_line order by rank, place, seq limit 100)) ungrouped),
+    (select min(entered_ms) from (
+      select j.entered_ms from $.lane l, lateral (
+        select entered_ms from $.job where queue = l.queue and grp = l.name
+          and state <= 'prioritized' order by rank, place, seq limit 1) j
+      where l.queue = q.name and l.name <> '' and {_IS_OPEN} limit 100) grouped),
+    (select min(run_at_ms) from (
+      select run_at_ms, grp from $.job where queue = q.name and state = 'delayed'
+        and run_at_ms <= $._now() order by run_at_ms limit 100) due
+      where not exists (
+        select from $.lane l where l.queue = q.name and l.name = due.grp and not ({_IS_OPEN}))))
+  else $.ready_since(q.name) end"""
+"""Since when a job of the queue `q` has been ready, apart from those that their groups hold back.
+If any group may be held, this looks at only the first jobs, since no index has the others by
+age."""
+
+_LAST_RUN = """greatest(
+  (select max(at_ms) from $.tally
+    where queue = q.name and (completed > 0 or failed > 0 and served)),
+  (select max(at_ms) from $.minute_count
+    where queue = q.name and (completed > 0 or failed > 0 and served)),
+  (select max(started_ms) from unnest(enum_range(null::$.job_state)) wanted, lateral (
+    select started_ms from $.listed where queue = q.name and state = wanted
+    order by entered_ms desc, arrival desc limit 1) newest))"""
+"""Estimates when the queue `q` last ran a job, since no table records all starts. A job can fail
+without a run, so failures count only in a queue that has a worker."""
+
+_QUEUES = f"""
+  select name, paused_ms is not null paused, $.get_limits(name, '') limits, ready, delayed,
+    exists (select from $.listed where queue = q.name and state = 'active') running,
+    exists (select from $.listed where queue = q.name and state = 'failed'
+      offset {MANY_DEAD_LETTERS}) crowded,
+    case when ready > 0 then {_READY_SINCE} end ready_ms,
+    case when ready > 0 then {_LAST_RUN} end worked_ms
+  from $.queue q, lateral (
+    select exists (select from $.worker where queue = q.name and not stale) served,
+      (select count(*) from (
+        (select from $.listed where queue = q.name and state <= 'prioritized' limit $1)
+        union all
+        (select from $.job where queue = q.name and state = 'delayed' and run_at_ms <= $._now()
+          limit $1)) jobs) ready,
+      (select count(*) from (
+        select from $.job where queue = q.name and state = 'delayed' and run_at_ms > $._now()
+        limit $1) jobs) delayed
+    offset 0) counted
+  order by number"""
+"""Counts up to `$1` jobs of each kind, so that a large backlog cannot make the query time out."""
+
+_MAY_BE_BLOCKED = f"""s where planned_ms is not null
+  and (progress->>'skipped')::bigint >= {SEVERAL_RUNS}
+  and exists (select from $.queue where name = s.queue and paused_ms is null)
+  and exists (select from $.scheduled_job h where h.queue = s.queue and h.schedule = s.id
+    and (select state from $.job where id = h.job) <= 'active')
+  order by queue, id"""
+
+
+def read_health(engine: PostgresEngine, behind_ms: int) -> Reading:
+    """Reads what `health()` needs. With threads, it sends no query during a known outage."""
+    context = engine.context
+    outage = engine.db.outage
+    workers = []
+    queues = []
+    blockages = []
+    hooks = []
+    failing = []
+    if outage is None or not engine.runs_threads:
+        try:
+            with call_timeout(HEALTH_S):
+                workers = engine.session.workers()
+                limit = context.config.queue_size_alarm + 1
+                queues = engine.db.table(_QUEUES, limit, by_index=True)
+                blockages = _blockages(engine)
+                failing = _failing_schedules(engine)
+                hooks = read_troubled_hooks(engine)
+            outage = None
+        except StorageError as error:
+            outage = engine.db.outage or Outage(context.now(), str(error))
+    storage = StorageStatus(True)
+    if outage is not None:
+        storage = StorageStatus(True, ms_to_datetime(outage.since_ms), outage.error)
+    engine.db.forget_old_failures()
+    return Reading(
+        storage=storage,
+        workers=infos_from(workers),
+        overdue=overdue_runs(context, context.now(), lambda run: run.token in engine.runs),
+        behind_ms=behind_ms,
+        queues=[_load_of(row) for row in queues if row["ready"] or row["delayed"]],
+        slots=[_slots_of(worker) for worker in workers if not worker["stale"]],
+        blockages=blockages,
+        others=[
+            *failing,
+            *webhook_conditions(hooks, context.now()),
+            *(Condition("worker_blocked", w["id"], w["problem"]) for w in workers if w["problem"]),
+            *(many_dead_letters(row["name"]) for row in queues if row["crowded"]),
+        ],
+        is_complete=outage is None,
+    )
+
+
+def _slots_of(w: WorkerRow) -> WorkerSlots:
+    return WorkerSlots(
+        w["id"], w["name"], w["queue"], w["concurrency"], w["busy"], w["opens_ms"], w["fill_ms"]
+    )
+
+
+def _load_of(row: dict[str, Any]) -> QueueLoad:
+    limits = LimitsView(*row["limits"])
+    is_full = limits.concurrency is not None and limits.active >= limits.concurrency
+    return QueueLoad(
+        name=row["name"],
+        pending=row["ready"] + row["delayed"],
+        ready=row["ready"],
+        is_running=row["running"],
+        allowed_ms=None if row["paused"] or is_full else limits.opens_ms or row["ready_ms"],
+        worked_ms=row["worked_ms"] or 0,
+    )
+
+
+def _blockages(engine: PostgresEngine) -> list[Blockage]:
+    views = [stored.view(engine, False) for stored in read_schedules(engine, _MAY_BE_BLOCKED)]
+    if not views:
+        return []
+    histories = schedule_histories(engine, [(view.queue, view.id) for view in views])
+    found = (blockage_of(view, jobs or ()) for view, jobs in zip(views, histories, strict=True))
+    return [blockage for blockage in found if blockage is not None]
+
+
+def _failing_schedules(engine: PostgresEngine) -> list[Condition]:
+    texts = engine.maintenance.schedule_problems
+    if not texts:
+        return []
+    query = "select queue, id, version from $.schedule where $1::jsonb @> to_jsonb(version)"
+    return [
+        Condition("schedule_failing", f"{row['queue']}/{row['id']}", texts[row["version"]])
+        for row in engine.db.table(query, list(texts))
+    ]
+
+
+class DatabaseChecks(Checks):
+    """Polls, because this process is not notified of what others do."""
+
+    def __init__(self, engine: PostgresEngine) -> None:
+        super().__init__(engine.context)
+        self._engine = engine
+
+    def tick(self) -> tuple[int, int | None]:
+        looked, _ = super().tick()
+        context = self._context
+        soon = context.now() + context.periods.check_interval
+        return looked, soon if context.events.has_health_listener else None
+
+    def _read(self, behind_ms: int) -> Reading:
+        return read_health(self._engine, behind_ms)

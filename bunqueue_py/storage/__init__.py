@@ -1,1 +1,0 @@
-"""Where a manager stores its jobs: in memory, in an SQLite file, or in PostgreSQL."""

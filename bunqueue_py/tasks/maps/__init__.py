@@ -1,1 +1,0 @@
-"""`Task.map` and `Task.amap`, and their checkpoints. Start at `mapping.py`."""

@@ -1,0 +1,1 @@
+"""Adds jobs in a transaction of the application. Start at `blocks.py`."""

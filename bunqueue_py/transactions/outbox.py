@@ -1,0 +1,246 @@
+"""Checks and encodes the jobs of an open transaction, and writes them to an outbox table."""
+
+from __future__ import annotations
+
+import json
+from abc import ABC, abstractmethod
+from base64 import b64encode
+from collections import Counter
+from collections.abc import Callable, Iterable, Sequence
+from typing import Any, TypeVar, cast
+
+from bunqueue_py.core.clock import Clock, Ids
+from bunqueue_py.core.config import ManagerConfig
+from bunqueue_py.core.engine.context import Context, build_context
+from bunqueue_py.core.engine.drafts import (
+    draft,
+    draft_batch,
+    draft_flow,
+    link_dependencies,
+    link_flow,
+)
+from bunqueue_py.core.engine.interface import Engine
+from bunqueue_py.core.engine.operations import OutboxOperations
+from bunqueue_py.core.job import Job, JobManager, UncommittedJob
+from bunqueue_py.core.model.checks import checked_queue_name
+from bunqueue_py.core.model.codec import row_parts
+from bunqueue_py.core.model.flow_node import FlowPlan
+from bunqueue_py.core.model.job_record import JobRecord, links_of, named_queue
+from bunqueue_py.core.model.options import ONLY_NAMES, JobSpec, PerJobOptions
+from bunqueue_py.core.model.rows import CUSTOM_ID, DATA, ID, QUEUE, JobRow, row_of
+from bunqueue_py.core.util.logs import get_logger
+from bunqueue_py.errors import FlowError, ManagerClosedError, StorageError
+from bunqueue_py.transactions.connections import ConnectionBridge
+from bunqueue_py.transactions.outbox_table import (
+    begin_for_sqlalchemy,
+    database_of,
+    delete_rows,
+    insert_rows,
+    keeps_snapshots,
+    probe,
+)
+from bunqueue_py.types import JobState
+
+# -- uncommitted -----------------------------------------------------------------------------------
+# Checks and encodes jobs that reach their queues only after the application has committed.
+
+
+Drafted = tuple[JobRow, PerJobOptions]
+
+_Job = TypeVar("_Job", bound=UncommittedJob)
+
+
+def drafted_job(
+    context: Context, queue: str, data: Any, name: str, options: dict[str, Any]
+) -> Drafted:
+    """Checks and encodes one job. May empty `options`."""
+    record, per_job = draft(context, None, name, data, options)
+    if per_job is not None and per_job.depends_on:
+        link_dependencies(record, per_job)
+    return _finished(context, queue, record, per_job)
+
+
+def drafted_batch(
+    context: Context, queue: str, specs: Iterable[JobSpec | tuple[str, Any]]
+) -> tuple[list[Drafted], Sequence[int]]:
+    """Checks and encodes a batch. Returns its jobs, and the order in which they must be added."""
+    drafts, batch = draft_batch(context, None, specs)
+    jobs = []
+    for record, per_job in drafts:
+        links = links_of(record)
+        # A draft names its dependencies by id, also those that were given as a `JobSpec`.
+        named = per_job
+        if per_job and links:
+            named = per_job._replace(depends_on=tuple(links.edges))
+        jobs.append(_finished(context, queue, record, named))
+    return jobs, range(len(jobs)) if batch is None else batch.order
+
+
+def drafted_flow(context: Context, plan: FlowPlan, *, chain: bool) -> list[Drafted]:
+    """Checks and encodes the jobs of a flow, in the order of the plan's nodes."""
+    flow = draft_flow(context, plan)
+    link_flow(flow, chain=chain, parent_id=None)
+    jobs = [
+        _finished(context, node.queue, record, per_job)
+        for node, record, per_job in zip(
+            plan.nodes, flow.records, flow.per_job_options, strict=True
+        )
+    ]
+    named = Counter((row[QUEUE], row[CUSTOM_ID]) for row, _ in jobs if row[CUSTOM_ID])
+    for (queue, custom_id), count in named.items():
+        if count > 1:
+            raise FlowError(f"custom_id {custom_id!r} of queue {queue!r} comes twice")
+    return jobs
+
+
+def _finished(
+    context: Context, queue: str, record: JobRecord, per_job: PerJobOptions | None
+) -> Drafted:
+    per_job = per_job or ONLY_NAMES
+    record.queue = named_queue(checked_queue_name(queue))
+    # These values are only for the `Job` that the caller gets. The engine sets them again when it
+    # enqueues the job.
+    record.created_ms = record.entered_ms = now = context.now()
+    record.run_at_ms = per_job.run_at_wall_ms or now + per_job.delay_ms
+    record.set_own_values(per_job)
+    return row_of(record, 0), per_job
+
+
+def uncommitted_job(
+    kind: type[_Job],
+    manager: JobManager,
+    row: JobRow,
+    find_id: Callable[[str], str | None],
+    *,
+    in_flow: bool = False,
+) -> _Job:
+    """Returns the caller's `Job` for a draft, in the state in which it will enter its queue."""
+    job = kind.written(manager, row, find_id, in_flow=in_flow)
+    if job.depends_on or job.children_ids:
+        job._state = JobState.WAITING_CHILDREN
+    elif job._run_at_ms > job._created_ms:
+        job._state = JobState.DELAYED
+    elif job.priority > 0:
+        job._state = JobState.PRIORITIZED
+    return job
+
+
+# -- outbox ----------------------------------------------------------------------------------------
+# Adding jobs inside a transaction of the application, through an outbox table in its database.
+
+
+FORMAT = 1
+
+
+def describe_jobs(jobs: Iterable[tuple[JobRow, PerJobOptions]], *, flow: bool) -> str:
+    """The body of an outbox row, which holds one job or the jobs of one flow."""
+    described = [
+        {
+            "job": row_parts(row),
+            "options": {k: v for k, v in per_job._asdict().items() if v != getattr(ONLY_NAMES, k)},
+            "data": b64encode(row[DATA] or b"").decode(),
+        }
+        for row, per_job in jobs
+    ]
+    return json.dumps({"format": FORMAT, "flow": flow, "jobs": described}, separators=(",", ":"))
+
+
+_log = get_logger("bunqueue_py.storage")
+
+_T = TypeVar("_T")
+OutboxRows = list[tuple[str, str]]
+"""The id and the body of each row."""
+
+
+class _OutboxEngine(Engine, OutboxOperations):
+    """The type of the engines that have an outbox: those in memory and of shared files."""
+
+
+class RowWriter(ABC):
+    """A `Transaction` that turns its jobs into the rows of an outbox."""
+
+    def __init__(self, manager: JobManager, config: ManagerConfig, clock: Clock, ids: Ids) -> None:
+        self._manager = manager
+        # The engine's own context may be in another process, or allow unstorable options.
+        self._context = build_context(
+            config, clock, ids, None, persistent=True, max_data_bytes=self._engine.max_data_bytes
+        )
+        self._context.follow_retention(self._engine.retention.named)
+
+    @abstractmethod
+    def _write_rows(self, rows: OutboxRows) -> None:
+        """Makes the rows part of the application's transaction."""
+
+    @property
+    def _engine(self) -> _OutboxEngine:
+        """The manager's current engine, which changes at a takeover or a fork."""
+        return cast(_OutboxEngine, self._manager.backend)
+
+    def push(self, queue: str, data: Any, name: str, options: dict[str, Any]) -> Job:
+        job = drafted_job(self._context, queue, data, name, options)
+        self._write([[job]], flow=False)
+        return self._job_of(job[0])
+
+    def push_batch(self, queue: str, specs: Iterable[JobSpec | tuple[str, Any]]) -> list[Job]:
+        jobs, order = drafted_batch(self._context, queue, specs)
+        self._write([[jobs[i]] for i in order], flow=False)
+        return [self._job_of(row) for row, _ in jobs]
+
+    def add_flows(self, plan: FlowPlan, *, chain: bool) -> list[Job]:
+        jobs = drafted_flow(self._context, plan, chain=chain)
+        self._write([jobs], flow=True)
+        added = [self._job_of(row, flow=True) for row, _ in jobs]
+        for job in added if any(row[CUSTOM_ID] for row, _ in jobs) else ():
+            job._duplicate = None  # One taken custom id makes the whole flow a duplicate.
+        return list(added)
+
+    def _write(self, units: Sequence[Sequence[Drafted]], *, flow: bool) -> None:
+        """Writes an outbox row for each unit, which is one job or the jobs of one flow. A row has
+        the id of its last job."""
+        self._engine.check_open()
+        if units:
+            self._write_rows([(jobs[-1][0][ID], describe_jobs(jobs, flow=flow)) for jobs in units])
+
+    def _job_of(self, row: JobRow, *, flow: bool = False) -> UncommittedJob:
+        return uncommitted_job(UncommittedJob, self._manager, row, self._id_in_queue, in_flow=flow)
+
+    def _id_in_queue(self, job_id: str) -> str | None:
+        return self._engine.id_in_queue(job_id)
+
+
+class OutboxTransaction(RowWriter):
+    """Writes jobs into the outbox of the connection's database."""
+
+    def __init__(
+        self, manager: JobManager, connection: object, config: ManagerConfig, clock: Clock, ids: Ids
+    ) -> None:
+        super().__init__(manager, config, clock, ids)
+        self._connection = connection
+        self._database, has_snapshots = self._on_connection(
+            probe, lambda probed: (database_of(probed), keeps_snapshots(probed))
+        )
+        self._target = self._engine.register_outbox(self._database)
+        if has_snapshots:
+            self._engine.leave_deletion_to_adds(self._database)
+        self._on_connection(begin_for_sqlalchemy)
+
+    def _on_connection(self, fn: Callable[..., _T], *arguments: Any) -> _T:
+        if isinstance(self._connection, ConnectionBridge):
+            return self._connection.call(fn, *arguments)
+        return fn(self._connection, *arguments)
+
+    def _write_rows(self, rows: OutboxRows) -> None:
+        self._on_connection(insert_rows, [(row_id, self._target, body) for row_id, body in rows])
+        try:
+            relayed = self._engine.watch_outbox(self._database, rows[-1][0])
+        except (StorageError, ManagerClosedError) as error:
+            # Only log the error: the rows are written, so the add has succeeded.
+            _log.warning(
+                "the queue could not be notified of jobs in the outbox in %r, and takes them "
+                "after the next add to that outbox or at its next start: %s",
+                self._database,
+                error,
+            )
+        else:
+            if relayed:
+                self._on_connection(delete_rows, relayed)

@@ -1,0 +1,555 @@
+"""The webhooks of the memory engine. Their deliveries are jobs of reserved queues."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from copy import copy
+from functools import partial
+from operator import attrgetter
+from typing import Any, NamedTuple, TypeVar
+
+from bunqueue_py.core.engine.subscriptions import EventSource
+from bunqueue_py.core.memory.ops.locking import (
+    DEFER,
+    NO_WAIT,
+    check_open,
+    journal_without_waiting,
+    read,
+    transact,
+)
+from bunqueue_py.core.memory.shard.queue_state import QueueState
+from bunqueue_py.core.memory.shard.ready_queue import LIMIT, JobRecord, unqueued_key
+from bunqueue_py.core.memory.state import RESERVED_KIND, State
+from bunqueue_py.core.model.checks import checked_int
+from bunqueue_py.core.model.failure import Failure
+from bunqueue_py.core.model.job_record import ACTIVE, FAILED, PENDING, REMOVED, new_delivery
+from bunqueue_py.core.model.rows import INLINE_BYTES, QUEUE, JobRow, record_from
+from bunqueue_py.types import FailureReason
+from bunqueue_py.webhooks import model
+from bunqueue_py.webhooks.calls import SendingWebhooks
+from bunqueue_py.webhooks.model import (
+    RESERVED,
+    Claim,
+    Hook,
+    Setback,
+    StoredEvent,
+    WebhookSpec,
+    checked_webhook,
+    delivery_queue,
+    webhook_conditions,
+)
+
+# -- webhooks --------------------------------------------------------------------------------------
+# `WebhookRegistry`: the webhooks, and the queues that have their deliveries as jobs.
+
+
+_COUNTS = ("delivered", "failed", "lost", "in_a_row")
+_PAST_TIMES = ("failing_since_ms", "lost_ms")
+_WAITS = {
+    "paused_until_ms": model.MAX_PAUSE_MS,
+    "asked_until_ms": model.MAX_RETRY_AFTER_MS,
+}
+"""The ends of a webhook's waits, each with the longest such wait."""
+
+
+class Entry(NamedTuple):
+    """A webhook and its queue. Untried deliveries are in `queue.ready`, and all that have failed
+    before are in `queue.delayed`, even if they are due."""
+
+    hook: Hook
+    queue: QueueState
+
+    @property
+    def undelivered(self) -> int:
+        return self.queue.pending + len(self.queue.active) + len(self.queue.dead)
+
+    def snapshot(self) -> Hook:
+        hook = copy(self.hook)
+        hook.undelivered = self.undelivered
+        hook.dead = len(self.queue.dead)
+        return hook
+
+
+class WebhookRegistry:
+    """Guarded by the lock of its shard. The queues and their jobs are in neither `State.queues` nor
+    `State.index`, so that no operation, limit or total of the application meets them.
+
+    `entries` and `records` are always right, and `rebuild` makes everything else from them.
+    """
+
+    def __init__(self, state: State) -> None:
+        self._shard = state.shards.deliveries
+        self._context = state
+        self._lead_ms = state.system_lead_ms
+        #: by the name of the webhook's queue, oldest first
+        self.entries: dict[str, Entry] = {}
+        self._by_url: dict[str, dict[str, Hook]] = {}
+        self.records = state.reserved.records
+        #: The enabled webhooks, by a type of event and the queue that they want it from (`None`:
+        #: all queues). A key may be looked up without the lock.
+        self.routes: dict[tuple[str, str | None], dict[str, Entry]] = {}
+        #: the webhooks that may have something to send, in round-robin order
+        self._turns: dict[str, Entry] = {}
+        #: called when the keys of `routes` may have changed
+        self.on_routes: Callable[[], None] = lambda: None
+
+    def __len__(self) -> int:
+        return len(self.entries)
+
+    def find(self, hook_id: str) -> Entry | None:
+        return self.entries.get(delivery_queue(hook_id))
+
+    def at(self, url: str) -> list[Hook]:
+        """Returns the webhooks with that URL, oldest first."""
+        return list(self._by_url.get(url, {}).values())
+
+    # -- webhooks ----------------------------------------------------------------------------
+
+    def add(self, hook: Hook) -> None:
+        self.set_enabled(self._enter(hook), True)
+
+    def _enter(self, hook: Hook) -> Entry:
+        name = delivery_queue(hook.id)
+        entry = self.entries[name] = Entry(hook, QueueState(name, self._shard))
+        return entry
+
+    def set_enabled(self, entry: Entry, enabled: bool) -> None:
+        entry.hook.enabled = enabled
+        self._mark_hook(entry.hook)
+        self._route(entry)
+        self.on_routes()
+
+    def _route(self, entry: Entry) -> None:
+        hook = entry.hook
+        self._by_url.setdefault(hook.spec.url, {})[hook.id] = hook
+        for kind in hook.kinds:
+            key = kind, hook.spec.queue
+            if hook.enabled:
+                self.routes.setdefault(key, {})[hook.id] = entry
+            elif key in self.routes:
+                self.routes[key].pop(hook.id, None)
+                if not self.routes[key]:
+                    del self.routes[key]
+        self._turns[entry.queue.name] = entry
+
+    def remove(self, entry: Entry, now: int) -> None:
+        """Removes the webhook, and passes its deliveries on or deletes them."""
+        heirs = model.heirs_of(entry.hook, self.at(entry.hook.spec.url))
+        heir_of = {kind: self.find(heir.id) for heir in reversed(heirs) for kind in heir.kinds}
+        for record in sorted(entry.queue.records(), key=attrgetter("created_ms")):
+            heir = heir_of.get(record.name)
+            if heir is None or not self._make_room(heir, now):
+                self._delete(record)
+                continue
+            if record.state == ACTIVE:
+                record.requeue(now, now, "released")
+            record.attempts_made = 0
+            record.queue = heir.queue
+            self._place(heir, record)
+        self.set_enabled(entry, False)
+        if self._shard.dirty is not None:
+            self._shard.dirty.mark_metadata(RESERVED_KIND, entry.hook.id, None)
+        del self.entries[entry.queue.name]
+        url = entry.hook.spec.url
+        del self._by_url[url][entry.hook.id]
+        if not self._by_url[url]:
+            del self._by_url[url]
+
+    # -- deliveries --------------------------------------------------------------------------
+
+    def add_deliveries(self, kind: str, queue_name: str, data: bytes, now: int) -> bool:
+        """Adds a job for each webhook that wants the event. Returns whether one of them had no
+        untried delivery before, so that the sender may not know of it."""
+        is_first = False
+        for key in ((kind, queue_name), (kind, None)):
+            for entry in self.routes.get(key, {}).values():
+                if kind == "progress" and entry.undelivered >= model.MAX_BEFORE_PROGRESS:
+                    continue
+                if self._make_room(entry, now):
+                    is_first = is_first or not len(entry.queue.ready)
+                    self._add_delivery(entry, kind, data, now)
+        return is_first
+
+    def _add_delivery(self, entry: Entry, kind: str, data: bytes, now: int) -> None:
+        job_id = RESERVED + self._context.new_id()
+        record = JobRecord(job_id, entry.queue, kind, self._context.options.default, 0, data)
+        record.created_ms = record.run_at_ms = record.entered_ms = now
+        self.records[job_id] = record
+        self._place(entry, record)
+        if self._shard.dirty is not None:
+            self._shard.dirty.add(record)
+
+    def _make_room(self, entry: Entry, now: int) -> bool:
+        """Returns whether the webhook can take another delivery. At its limit, counts a loss, and
+        deletes its oldest dead letter if it has one."""
+        if entry.undelivered < model.MAX_UNDELIVERED:
+            return True
+        entry.hook.lost += 1
+        entry.hook.lost_ms = now
+        self._mark_hook(entry.hook)
+        dead = entry.queue.dead.records
+        if not dead:
+            return False
+        self._delete(dead.popitem(last=False)[1])
+        return True
+
+    def _place(self, entry: Entry, record: JobRecord) -> None:
+        """Puts the record behind the others of its state, and marks it for the file."""
+        entry.queue.seq += 1
+        self._index(entry.queue, record, entry.queue.seq)
+        self._turns[entry.queue.name] = entry
+        if self._shard.dirty is not None:
+            self._shard.dirty.mark(record)
+
+    def _index(self, queue: QueueState, record: JobRecord, seq: int) -> None:
+        record.key = unqueued_key(seq)
+        if record.state == FAILED:
+            queue.dead.records[record.id] = record
+        elif record.state == ACTIVE:
+            queue.active[record.id] = record
+        elif record.attempts_made:
+            queue.delayed.push(record, seq)
+        else:
+            queue.ready.append(record, seq)
+
+    def _delete(self, record: JobRecord) -> None:
+        size = len(record.data)
+        record.remove()
+        if self._shard.dirty is not None:
+            self._shard.dirty.delete(record.id, size, -1)
+        del self.records[record.id]
+
+    def claim(self, per_webhook: int, now: int, *, is_last_chance: bool) -> JobRecord | int | None:
+        """See `Deliveries.claim`. The start is not saved, so after a kill the job is pending. With
+        `is_last_chance`, no back-off holds back an untried delivery."""
+        times_ms = []
+        for name, entry in list(self._turns.items()):
+            backs_off = not (is_last_chance and len(entry.queue.ready))
+            exists = name in self.entries
+            due_ms = self._due_ms(entry, per_webhook, now, backs_off) if exists else None
+            if due_ms is None:
+                del self._turns[name]
+            elif due_ms > now:
+                times_ms.append(due_ms)
+            else:
+                self._turns[name] = self._turns.pop(name)
+                return self._start(entry.queue, now)
+        return min(times_ms, default=None)
+
+    def _due_ms(self, entry: Entry, per_webhook: int, now: int, backs_off: bool) -> int | None:
+        """Returns when the webhook can start a request, or `None` if it has nothing to send.
+        First requeues its deliveries whose leases have expired."""
+        hook, queue = entry
+        if not hook.enabled:
+            return None
+        times_ms = []
+        for record in list(queue.active.values()):
+            if now < record.entered_ms + model.LEASE_MS:
+                times_ms.append(record.entered_ms + model.LEASE_MS)
+            else:
+                del queue.active[record.id]
+                record.requeue(now, now, "released")
+                self._place(entry, record)
+        next_ms = now if len(queue.ready) else queue.delayed.next_ms()
+        most = 1 if hook.in_a_row and backs_off else per_webhook
+        if next_ms is not None and len(queue.active) < most:
+            return max(next_ms, hook.paused_until_ms if backs_off else 0, hook.asked_until_ms)
+        return min(times_ms, default=None)
+
+    def _start(self, queue: QueueState, now: int) -> JobRecord:
+        record = queue.ready.pop() or queue.delayed.take_due(now, 1)[0]
+        token = self._context.new_token()
+        record.start(new_delivery(record, token, None, None, None, begun=False), now)
+        queue.active[record.id] = record
+        return record
+
+    def end(self, job_id: str, token: str, setback: Setback | None, now: int) -> bool:
+        """See `Deliveries.end`."""
+        record = self.records.get(job_id)
+        if record is None or record.delivery is None or record.delivery.token != token:
+            return False
+        entry = self.entries[record.queue.name]
+        del entry.queue.active[job_id]
+        was_enabled = entry.hook.enabled
+        if setback is None:
+            self._delete(record)
+            entry.hook.delivered += 1
+            if was_enabled:
+                entry.hook.reset_failures()
+        else:
+            self._fail(entry, record, setback, now)
+        self._mark_hook(entry.hook)
+        return was_enabled and not entry.hook.enabled
+
+    def _fail(self, entry: Entry, record: JobRecord, setback: Setback, now: int) -> None:
+        hook = entry.hook
+        record.attempts_made += 1
+        if setback.delay_ms is None:
+            record.fail(Failure(FailureReason.MAX_ATTEMPTS_EXCEEDED, setback.error), now)
+            hook.failed += 1
+        else:
+            record.requeue(now + setback.delay_ms, now, "retrying")
+            record.extras = None  # Nobody reads the history of a delivery.
+        self._place(entry, record)
+        hook.last_error = setback.error
+        if not hook.enabled:
+            return
+        hook.in_a_row += 1
+        hook.paused_until_ms = max(hook.paused_until_ms, now + setback.pause_ms)
+        hook.asked_until_ms = max(hook.asked_until_ms, now + setback.asked_ms)
+        if hook.failing_since_ms is None:
+            hook.failing_since_ms = now
+        limit_ms = setback.disable_after_ms
+        if limit_ms is not None and now - hook.failing_since_ms >= limit_ms:
+            self.set_enabled(entry, False)
+
+    def retry(self, entry: Entry, now: int) -> int:
+        """Makes the webhook's dead letters pending, and returns how many there were."""
+        dead = list(entry.queue.dead.records.values())
+        entry.queue.dead.records.clear()
+        for record in dead:
+            record.revive(now)
+            record.attempts_made = 1  # New events go first.
+            self._place(entry, record)
+        return len(dead)
+
+    # -- the file ----------------------------------------------------------------------------
+
+    def body_of(self, hook: Hook) -> dict[str, Any]:
+        """Returns the webhook's stored form, with its times in the system's time."""
+        body = hook.spec.as_json() | {"enabled": hook.enabled, "last_error": hook.last_error}
+        body |= {name: getattr(hook, name) for name in _COUNTS}
+        for name in (*_PAST_TIMES, *_WAITS):
+            if time_ms := getattr(hook, name):
+                body[name] = time_ms + self._lead_ms()
+        return body
+
+    def _mark_hook(self, hook: Hook) -> None:
+        if self._shard.dirty is not None:
+            self._shard.dirty.mark_metadata(RESERVED_KIND, hook.id, self.body_of(hook))
+
+    def restore(self, hook_id: str, body: dict[str, Any], now: int) -> None:
+        """Adds a webhook from the file. Raises `ValueError` and the like if its row is damaged."""
+        spec = checked_webhook(
+            body["url"], body["events"], body["queue"], body["secret"], body["headers"]
+        )
+        hook = Hook(hook_id, spec, enabled=body["enabled"] is True)
+        if (error := body.get("last_error")) is not None:
+            hook.last_error = str(error)
+        for name in _COUNTS:
+            setattr(hook, name, checked_int(body.get(name, 0), name, 0, LIMIT))
+        for name in body.keys() & {*_PAST_TIMES, *_WAITS}:
+            time_ms = checked_int(body[name], name, 0, LIMIT) - self._lead_ms()
+            # The date may have been set back since.
+            setattr(hook, name, min(time_ms, now + _WAITS.get(name, 0)))
+        self._enter(hook)
+
+    def restore_job(self, row: JobRow) -> bool:
+        """Takes the row if it is the delivery of a known webhook. `index_all` must follow."""
+        entry = self.entries.get(row[QUEUE])
+        if entry is not None:
+            record = record_from(row, entry.queue)
+            if record.state != FAILED:
+                record.state = PENDING  # Only a damaged file has another state.
+            self.records[record.id] = record
+        return entry is not None
+
+    def index_all(self) -> None:
+        """Makes the routes and the contents of the queues from the webhooks and the records."""
+        self._by_url.clear()
+        for entry in self.entries.values():
+            entry.queue.clear()
+            self._route(entry)
+        for record in sorted(self.records.values(), key=attrgetter("entered_ms")):
+            record.queue.seq += 1
+            self._index(record.queue, record, record.queue.seq)
+        self.on_routes()
+
+    def rebuild(self) -> None:
+        """Repairs the shard after an exception has interrupted a change."""
+        dirty = self._shard.dirty
+        if dirty is not None:
+            dirty.fresh.clear()
+        for record in list(self.records.values()):
+            if record.state == REMOVED:
+                if dirty is not None:
+                    dirty.delete(record.id, INLINE_BYTES + 1, -1)
+                del self.records[record.id]
+            elif dirty is not None:
+                dirty.mark(record)
+                if len(record.data) > INLINE_BYTES:
+                    dirty.mark_payload(record)
+        self.index_all()
+        for entry in self.entries.values():
+            self._mark_hook(entry.hook)
+
+
+# -- webhooks --------------------------------------------------------------------------------------
+# `MemoryWebhooks`: turns events into deliveries, and changes the webhooks in transactions.
+
+
+T = TypeVar("T")
+
+_DORMANT_POLL_MS = 1_000
+
+
+class MemoryWebhooks(SendingWebhooks):
+    """`manager.webhooks` in memory and on a file."""
+
+    def __init__(self, state: State, *, threaded: bool) -> None:
+        super().__init__(state, partial(check_open, state), threaded=threaded)
+        self._state = state
+        self._shard = state.shards.deliveries
+        self.registry = WebhookRegistry(state)
+        self.registry.on_routes = self._tap_events
+        #: the types of events that cause deliveries; `None` while they are being changed
+        self._tapped: set[str] | None = set()
+        state.reserved.tenant = self.registry
+        state.reserved.conditions = lambda: list(webhook_conditions(self._hooks(), state.now()))
+
+    def _hooks(self) -> Sequence[Hook]:
+        entries = self.registry.entries
+        if not entries:
+            return []
+        return read(self._state, self._shard, lambda _: [e.snapshot() for e in entries.values()])
+
+    def _hooks_at(self, spec: WebhookSpec) -> Sequence[Hook]:
+        return read(self._state, self._shard, lambda _: self.registry.at(spec.url))
+
+    def _find(self, hook_id: str) -> Hook | None:
+        entry = self.registry.find(hook_id)
+        return None if entry is None else entry.hook
+
+    def _add(self, hook: Hook) -> str:
+        def add(_: int) -> str:
+            for other in self.registry.at(hook.spec.url):
+                if other.spec.is_same_as(hook.spec):
+                    return other.id
+            self.registry.add(hook)
+            return hook.id
+
+        # Start the sender first, because the webhook exists even if the transaction raises.
+        self.wake()
+        return transact(self._state, self._shard, add)
+
+    def _remove(self, hook: Hook) -> bool:
+        def remove(entry: Entry, now: int) -> bool:
+            self.registry.remove(entry, now)
+            return True
+
+        return self._change(hook.id, remove) or False
+
+    def _set_enabled(self, hook_id: str, enabled: bool) -> bool:
+        def change(entry: Entry, _: int) -> bool:
+            was_enabled = entry.hook.enabled
+            entry.hook.reset_failures()
+            entry.hook.asked_until_ms = 0
+            self.registry.set_enabled(entry, enabled)
+            return was_enabled != enabled
+
+        return self._change(hook_id, change) or False
+
+    def _retry(self, hook: Hook) -> int:
+        return self._change(hook.id, self.registry.retry) or 0
+
+    def _change(self, hook_id: str, change: Callable[[Entry, int], T]) -> T | None:
+        """Calls `change` in a transaction, unless the webhook has just been removed."""
+
+        def change_if_found(now: int) -> T | None:
+            entry = self.registry.find(hook_id)
+            self._alarm.set(now)
+            return None if entry is None else change(entry, now)
+
+        return transact(self._state, self._shard, change_if_found)
+
+    # -- events ------------------------------------------------------------------------------
+
+    def _tap_events(self) -> None:
+        kinds = {kind for kind, _ in self.registry.routes}
+        if kinds == self._tapped:
+            return
+        self._tapped = None
+        self._state.reserved.on_completed = self._on_completed if "completed" in kinds else None
+        self._state.events.set_taps(
+            {kind: None if kind == "completed" else partial(self._on_event, kind) for kind in kinds}
+        )
+        self._tapped = kinds
+
+    def _on_completed(self, record: JobRecord, now: int, result: bytes | None) -> None:
+        self._deliver("completed", record, now, None, result)
+
+    def _on_event(
+        self,
+        kind: str,
+        source: EventSource,
+        job_id: str | None,
+        now: int,
+        details: dict[str, Any] | None,
+    ) -> None:
+        if job_id is None:
+            return
+        record = self._state.index.get(job_id)
+        if record is None and (tail := self._state.tails.get(source.name)) is not None:
+            # The job has just been added to the tail.
+            _, record = tail.recent.get(job_id, (0, None))
+        if record is not None:
+            self._deliver(kind, record, now, details, None)
+
+    def _deliver(
+        self,
+        kind: str,
+        record: JobRecord,
+        now: int,
+        details: dict[str, Any] | None,
+        result: bytes | None,
+    ) -> None:
+        """Adds the deliveries of an event. The caller is changing the job, under its shard's
+        lock."""
+        queue = record.queue
+        routes = self.registry.routes
+        if (kind, queue.name) not in routes and (kind, None) not in routes:
+            return
+        group = None if record.extras is None else record.extras.group
+        labels = record.name, group, record.custom_id
+        data = StoredEvent(kind, queue.name, record.id, now, labels, details, result).pack()
+        # The job may not be marked yet. While its shard counts as changed, no thread can journal
+        # the deliveries without that shard's lock, so they share a record with their cause.
+        if queue.shard.dirty is not None and not queue.shard.dirty.touched:
+            queue.shard.dirty.touch()
+        add = partial(self.registry.add_deliveries, kind, queue.name, data)
+        if transact(self._state, self._shard, add, DEFER):
+            self._alarm.set(now)
+
+    # -- sending -----------------------------------------------------------------------------
+
+    def claim(self, per_webhook: int) -> Claim | int | None:
+        state = self._state
+        if state.schedules.is_dormant:
+            # A command has opened the file. It lacks the application's settings and serializer.
+            return state.now() + _DORMANT_POLL_MS
+        # Without a file, the close loses every delivery that still waits.
+        is_last_chance = self._is_closing and not state.is_stored
+
+        def claim_next(now: int) -> Claim | int | None:
+            record = self.registry.claim(per_webhook, now, is_last_chance=is_last_chance)
+            if record is None or isinstance(record, int):
+                return record
+            hook = self.registry.entries[record.queue.name].snapshot()
+            data = record.data if isinstance(record.data, bytes) else b""
+            token = str(record.last_token)
+            return Claim(record.id, token, hook, record.attempts_made, record.created_ms, data)
+
+        claim = transact(state, self._shard, claim_next, DEFER)
+        if not isinstance(claim, Claim) or not state.is_stored:
+            return claim
+        # Otherwise a receiver could hear of a change that a kill then undoes.
+        journal_without_waiting(state)
+        if claim.data:
+            return claim
+        return claim._replace(data=state.reader.read_payload(claim.job_id) or b"")
+
+    def end(self, claim: Claim, setback: Setback | None) -> bool:
+        end = partial(self.registry.end, claim.job_id, claim.token, setback)
+        has_disabled = transact(self._state, self._shard, end, NO_WAIT)
+        journal_without_waiting(self._state)
+        return has_disabled

@@ -1,0 +1,533 @@
+"""Webhooks and their deliveries: their checks, stored forms, and rules for retries and health."""
+
+from __future__ import annotations
+
+import ipaddress
+import json
+import re
+from base64 import b64decode
+from collections.abc import Iterable, Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+from urllib.parse import urlsplit
+
+from bunqueue_py._arguments import shown
+from bunqueue_py.core.engine.health import Condition
+from bunqueue_py.core.model.checks import checked_choices, checked_name
+from bunqueue_py.core.model.events import WEBHOOK_DISABLED
+from bunqueue_py.errors import ValidationError
+
+# -- webhooks --------------------------------------------------------------------------------------
+# Webhooks as users see them, and the checks of their arguments and addresses.
+
+
+WEBHOOK_EVENTS = {
+    "job.pushed": "pushed",
+    "job.started": "active",
+    "job.completed": "completed",
+    "job.failed": "failed",
+    "job.cancelled": "cancelled",
+    "job.progress": "progress",
+    "job.stalled": "stalled",
+}
+"""By name of an event for webhooks, the type of the `JobEvent`."""
+
+MAX_URL = 2_048
+MIN_SECRET_BYTES = 16
+MAX_SECRET = 1_024
+MAX_HEADERS = 32
+_HEADER_NAME = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]{1,128}")
+_OURS = frozenset(
+    "host content-length content-type transfer-encoding connection expect "
+    "webhook-id webhook-timestamp webhook-signature".split()
+)
+
+
+@dataclass(frozen=True)
+class Webhook:
+    """A registered webhook. Its secret and the values of its headers are not shown.
+
+    - `id`: identifies the webhook in later calls.
+    - `url`: where the events are posted.
+    - `events`: the names of the events that are sent, such as `job.failed`.
+    - `queue`: the queue whose events are sent; `None` for all queues.
+    - `enabled`: whether events are sent. It becomes false when the receiver answers 410, or after
+      three days without a success, unless `disable_failing_webhooks` is off.
+    - `has_secret`: whether the requests are signed.
+    - `header_names`: the names of the additional HTTP headers.
+    - `delivered`: number of successful deliveries since the webhook was added.
+    - `failed`: number of deliveries that have failed permanently since then.
+    - `failures_in_a_row`: number of failed requests since the last success.
+    - `last_error`: why the last failed request failed.
+    - `pending`: number of events that wait to be sent, or are being sent.
+    - `dead`: number of dead letters, which `webhooks.retry` sends again.
+    - `lost`: number of events that were deleted or dropped at the limit of 100,000.
+    """
+
+    id: str
+    url: str
+    events: tuple[str, ...]
+    queue: str | None
+    enabled: bool
+    has_secret: bool
+    header_names: tuple[str, ...] = ()
+    delivered: int = 0
+    failed: int = 0
+    failures_in_a_row: int = 0
+    last_error: str | None = None
+    pending: int = 0
+    dead: int = 0
+    lost: int = 0
+
+
+@dataclass(frozen=True)
+class WebhookTest:
+    """The result of `webhooks.test`.
+
+    - `ok`: whether the receiver answered with a status from 200 to 299.
+    - `status`: the HTTP status; `None` without an answer.
+    - `error`: why the delivery failed; `None` if `ok`.
+    """
+
+    ok: bool
+    status: int | None = None
+    error: str | None = None
+
+
+@dataclass(frozen=True)
+class Target:
+    """The parts of a checked URL. Requests use these, and do not parse the URL again."""
+
+    scheme: str
+    host: str
+    port: int
+    path: str
+
+
+@dataclass(frozen=True)
+class WebhookSpec:
+    """The checked arguments of a new webhook. Users never get this, because it has the secret."""
+
+    url: str
+    events: tuple[str, ...]
+    queue: str | None = None
+    secret: str | None = field(default=None, repr=False)
+    headers: tuple[tuple[str, str], ...] = field(default=(), repr=False)
+
+    def is_same_as(self, other: WebhookSpec) -> bool:
+        """Whether the two differ at most in the order and the case of the names of headers."""
+        return self.url == other.url and self._normal_form() == other._normal_form()
+
+    def _normal_form(self) -> tuple[object, ...]:
+        headers = sorted((name.lower(), value) for name, value in self.headers)
+        return self.events, self.queue, self.secret, headers
+
+    def as_json(self) -> dict[str, Any]:
+        """Returns the stored form, whose keys are the arguments of `checked_webhook`."""
+        return {**vars(self), "events": list(self.events), "headers": dict(self.headers)}
+
+
+def _checked_url_text(url: object) -> str:
+    if not isinstance(url, str) or not 1 <= len(url) <= MAX_URL:
+        raise ValidationError(f"url must be text of 1 to {MAX_URL:,} characters, not {shown(url)}")
+    if not url.isascii() or not url.isprintable() or " " in url or "\\" in url:
+        raise ValidationError("url must be of printable ASCII without spaces and backslashes")
+    return url
+
+
+def checked_target(url: object) -> Target:
+    """Checks an http(s) URL without credentials; returns its parts. Does not resolve the host.
+
+    Raises `ValidationError`.
+    """
+    url = _checked_url_text(url)
+    try:
+        parts = urlsplit(url)
+        host = parts.hostname
+        port = parts.port
+    except ValueError as error:
+        raise ValidationError(f"url is not valid: {error}") from None
+    if parts.scheme not in ("http", "https"):
+        raise ValidationError(f"url must begin with http:// or https://, not {parts.scheme!r}")
+    # parsers disagree on whether the host is before or after an @
+    if "@" in parts.netloc:
+        raise ValidationError("url must not have credentials in it; send them in headers")
+    if not host or "%" in host or port == 0:
+        raise ValidationError("url must name a host, and a port of 1 to 65535 if any")
+    path = parts.path or "/"
+    return Target(
+        parts.scheme,
+        host,
+        port or (443 if parts.scheme == "https" else 80),
+        f"{path}?{parts.query}" if parts.query else path,
+    )
+
+
+def checked_webhook(
+    url: object,
+    events: object,
+    queue: str | None,
+    secret: object,
+    headers: object,
+) -> WebhookSpec:
+    """Checks the arguments of a webhook. The `ValidationError` never shows the secret."""
+    checked_target(url)
+    assert isinstance(url, str)
+    wanted = checked_choices(events, "events", WEBHOOK_EVENTS, among=", ".join(WEBHOOK_EVENTS))
+    if not wanted:
+        raise ValidationError("events must name at least one event")
+    if secret is not None and (not isinstance(secret, str) or not 1 <= len(secret) <= MAX_SECRET):
+        raise ValidationError(f"secret must be text of 1 to {MAX_SECRET:,} characters")
+    if secret is not None:
+        _checked_text(secret, "secret")
+    ordered = tuple(name for name in WEBHOOK_EVENTS if name in wanted)
+    return WebhookSpec(url, ordered, queue, secret, _headers(headers))
+
+
+def check_new_webhook(spec: WebhookSpec) -> None:
+    """Applies the rules that a stored webhook may break, because earlier releases lacked them."""
+    if spec.secret is not None and len(signing_key(spec.secret)) < MIN_SECRET_BYTES:
+        raise ValidationError(
+            f"secret must have at least {MIN_SECRET_BYTES} bytes, or it could be guessed from one "
+            "request: use secrets.token_urlsafe(32)"
+        )
+    for name, _ in spec.headers:
+        if is_our_header(name):
+            raise ValidationError(f"headers: {name} is set by the sender itself")
+
+
+def is_our_header(name: str) -> bool:
+    return name.lower() in _OURS or name.lower().startswith("x-webhook-")
+
+
+def signing_key(secret: str) -> bytes:
+    """Returns the key of the Standard Webhooks signature: the decoded bytes if the secret is
+    `whsec_` followed by base64, and otherwise its text."""
+    if secret.startswith("whsec_"):
+        encoded = secret.removeprefix("whsec_")
+        with suppress(ValueError):
+            return b64decode(encoded + "=" * (-len(encoded) % 4), validate=True) or secret.encode()
+    return secret.encode()
+
+
+def _checked_text(text: str, option: str) -> None:
+    try:
+        text.encode()
+    except UnicodeEncodeError:
+        raise ValidationError(f"{option} must be valid text") from None
+
+
+def _headers(headers: Any) -> tuple[tuple[str, str], ...]:
+    if headers is None:
+        return ()
+    if not isinstance(headers, Mapping):
+        raise ValidationError("headers must be a mapping of names to values")
+    if len(headers) > MAX_HEADERS:
+        raise ValidationError(f"headers may be at most {MAX_HEADERS}, not {len(headers)}")
+    return tuple(_checked_header(name, value) for name, value in headers.items())
+
+
+def _checked_header(name: object, value: object) -> tuple[str, str]:
+    if not isinstance(name, str) or not _HEADER_NAME.fullmatch(name):
+        raise ValidationError(f"headers: {shown(name)} is not a valid header name")
+    if not (
+        isinstance(value, str) and len(value) <= 4_096 and value.isascii() and value.isprintable()
+    ):
+        raise ValidationError(f"headers: the value of {name} must be printable ASCII text")
+    return name, value
+
+
+_LOCAL_TRANSLATION = ipaddress.IPv6Network("64:ff9b:1::/48")
+_EMBEDDING = (
+    (ipaddress.IPv6Network("64:ff9b::/96"), 0),
+    (ipaddress.IPv6Network("2002::/16"), 80),
+)
+"""Networks whose addresses contain an IPv4 address, and the number of bits after it."""
+
+
+def is_public(address: str) -> bool:
+    """Whether an address is on the public internet.
+
+    It is not if it is loopback, private, shared, link-local (which includes metadata services),
+    multicast, reserved or unspecified, or if it is translated to such an address.
+
+    >>> is_public("127.0.0.1"), is_public("::ffff:10.0.0.1"), is_public("1.1.1.1")
+    (False, False, True)
+    """
+    ip = ipaddress.ip_address(address.partition("%")[0])
+    if isinstance(ip, ipaddress.IPv6Address):
+        if ip.ipv4_mapped is not None:
+            ip = ip.ipv4_mapped
+        elif ip.teredo is not None or ip.is_site_local or ip in _LOCAL_TRANSLATION:
+            return False
+        else:
+            for network, shift in _EMBEDDING:
+                if ip in network:
+                    ip = ipaddress.IPv4Address(int(ip) >> shift & 0xFFFFFFFF)
+                    break
+    return ip.is_global and not ip.is_multicast and not ip.is_reserved
+
+
+def refused_addresses(host: str, addresses: Iterable[str]) -> str | None:
+    """Returns why a host with these addresses must not be connected to; `None` if it may.
+
+    All addresses must be public, because any of them may be used.
+    """
+    for address in addresses:
+        try:
+            public = is_public(address)
+        except ValueError:
+            public = False
+        if not public:
+            return (
+                f"{host} resolves to {address}, which is not a public address; "
+                "ManagerConfig(allow_private_webhooks=True) allows those"
+            )
+    return None
+
+
+def checked_webhook_id(hook_id: object) -> str:
+    """Returns the id of a webhook, given as such or as a `Webhook`."""
+    return checked_name(getattr(hook_id, "id", hook_id), "id")
+
+
+# -- deliveries ------------------------------------------------------------------------------------
+# A delivery is one event for one webhook. This module has its stored form, the state of its
+# webhook, and the rules for retries and health, which are the same for all engines.
+#
+# Each webhook has a reserved queue, and a delivery is a job of that queue. The names of these
+# queues and the ids of their jobs begin with `RESERVED`, which no name or id of the application
+# can.
+
+
+RESERVED = "/"
+
+# `16_webhooks.sql` repeats the next four limits.
+MAX_UNDELIVERED = 100_000
+"""How many deliveries a webhook keeps, dead ones included."""
+MAX_BEFORE_PROGRESS = 1_000
+"""A webhook with this many undelivered events gets no progress events."""
+MAX_RESULT_BYTES = 1024 * 1024
+"""A longer encoded result is not copied into a delivery, because the body would omit it."""
+LEASE_MS = 60_000
+"""A claimed delivery whose outcome is not reported in this time can be claimed again."""
+
+FIRST_PAUSE_MS = 2_000
+MAX_PAUSE_MS = 300_000
+MAX_RETRY_AFTER_MS = 86_400_000
+GIVE_UP_MS = 3 * 86_400_000
+FAILURES_TO_DISABLE = 10
+"""Time alone must not disable a webhook, since no process may have run for most of it."""
+FAILING_AFTER_MS = 300_000
+"""A webhook is a problem for `health()` when it has failed for this long."""
+LOSING_FOR_MS = 60_000
+"""A webhook that stays near its limit is a problem for this long after a loss."""
+GONE = 410
+
+
+def delivery_queue(hook_id: str) -> str:
+    """Returns the name of the queue that has the webhook's deliveries."""
+    return f"{RESERVED}webhooks/{hook_id}"
+
+
+class StoredEvent(NamedTuple):
+    """The data of a delivery's job. `result` is still encoded."""
+
+    kind: str
+    queue: str | None
+    job_id: str | None
+    at_ms: int
+    #: the job's name, group and custom id, if they are known
+    labels: tuple[str, str | None, str | None] | None = None
+    details: dict[str, Any] | None = None
+    result: bytes | None = None
+
+    def pack(self) -> bytes:
+        """Returns one line of JSON, followed by the result. `_delivery_data` does that in SQL."""
+        *head, details, result = self
+        if result is not None and len(result) > MAX_RESULT_BYTES:
+            details = {"is_result_omitted": True}
+            result = None
+        return json.dumps([*head, details]).encode() + b"\n" + (result or b"")
+
+    @classmethod
+    def unpack(cls, data: bytes) -> StoredEvent:
+        """Raises `ValueError` or `TypeError` if the data is damaged."""
+        head, _, result = data.partition(b"\n")
+        return cls._make([*json.loads(head), result or None])
+
+
+@dataclass
+class Hook:
+    """A webhook's settings and the state of its deliveries. Times are on the engine's timeline.
+
+    - `undelivered`: the number of its deliveries, including the `dead` ones.
+    - `in_a_row`, `failing_since_ms`: the number of failed tries since the last success, and when
+      the first of them failed.
+    - `paused_until_ms`: the end of its back-off, which any success ends.
+    - `asked_until_ms`: the end of the wait that the receiver has asked for with `Retry-After`.
+    - `lost_ms`: when it last lost an event.
+    """
+
+    id: str
+    spec: WebhookSpec
+    enabled: bool = True
+    undelivered: int = 0
+    dead: int = 0
+    delivered: int = 0
+    failed: int = 0
+    lost: int = 0
+    in_a_row: int = 0
+    last_error: str | None = None
+    failing_since_ms: int | None = None
+    paused_until_ms: int = 0
+    asked_until_ms: int = 0
+    lost_ms: int | None = None
+
+    def view(self) -> Webhook:
+        """Returns the public snapshot of this webhook, without its secret or header values."""
+        spec = self.spec
+        return Webhook(
+            id=self.id,
+            url=spec.url,
+            events=spec.events,
+            queue=spec.queue,
+            enabled=self.enabled,
+            has_secret=spec.secret is not None,
+            header_names=tuple(name for name, _ in spec.headers),
+            delivered=self.delivered,
+            failed=self.failed,
+            failures_in_a_row=self.in_a_row,
+            last_error=self.last_error,
+            pending=self.undelivered - self.dead,
+            dead=self.dead,
+            lost=self.lost,
+        )
+
+    @property
+    def kinds(self) -> list[str]:
+        """The types of the events that it subscribes to."""
+        return [WEBHOOK_EVENTS[name] for name in self.spec.events]
+
+    def reset_failures(self) -> None:
+        self.in_a_row = self.paused_until_ms = 0
+        self.failing_since_ms = None
+
+
+def heirs_of(removed: Hook, hooks: Iterable[Hook]) -> list[Hook]:
+    """Returns the webhooks that may get the deliveries of a removed one. A delivery passes to the
+    first that subscribes to its event: enabled webhooks come first, and then newer ones."""
+    place = removed.spec.url, removed.spec.queue
+    heirs = [h for h in hooks if h.id != removed.id and (h.spec.url, h.spec.queue) == place]
+    heirs.reverse()
+    return sorted(heirs, key=lambda hook: not hook.enabled)
+
+
+class Claim(NamedTuple):
+    """A delivery that a sender is about to try. `hook` is a copy, and `tries` counts the earlier
+    tries of this delivery."""
+
+    job_id: str
+    token: str
+    hook: Hook
+    tries: int
+    created_ms: int
+    data: bytes
+
+
+class PostResult(NamedTuple):
+    """The result of one request.
+
+    - `status`: the HTTP status, or `None` without a response.
+    - `error`: what went wrong, or `None` on success.
+    - `retry_after_ms`: the wait that the response has asked for.
+    - `is_local`: this process has sent nothing, for example because it does not allow the address.
+    """
+
+    status: int | None
+    error: str | None
+    retry_after_ms: int = 0
+    is_local: bool = False
+
+
+class Setback(NamedTuple):
+    """What a failed try changes.
+
+    - `pause_ms`, `asked_ms`: how long the webhook waits for its back-off, and for `Retry-After`.
+    - `delay_ms`: how long the delivery itself waits; `None` makes it a dead letter.
+    - `disable_after_ms`: the webhook is disabled if it has been failing for this long.
+    """
+
+    error: str
+    pause_ms: int
+    asked_ms: int
+    delay_ms: int | None
+    disable_after_ms: int | None
+
+
+def setback_of(
+    claim: Claim, result: PostResult, now: int, jitter: float, *, disables_failing: bool
+) -> Setback | None:
+    """Decides what follows a try. Returns `None` after a success. `jitter` is from 0 to 1."""
+    if result.error is None:
+        return None
+    pause_ms = _backoff_ms(claim.hook.in_a_row, jitter)
+    asked_ms = min(result.retry_after_ms, MAX_RETRY_AFTER_MS)
+    delay_ms = None
+    if now - claim.created_ms <= GIVE_UP_MS:
+        delay_ms = max(pause_ms, asked_ms, _backoff_ms(claim.tries, jitter))
+    disable_after_ms = None
+    if result.status == GONE:
+        disable_after_ms = 0
+    # A script that lacks `allow_private_webhooks` must not disable the webhook for the service.
+    elif (
+        disables_failing and not result.is_local and claim.hook.in_a_row + 1 >= FAILURES_TO_DISABLE
+    ):
+        disable_after_ms = GIVE_UP_MS
+    return Setback(result.error, pause_ms, asked_ms, delay_ms, disable_after_ms)
+
+
+def _backoff_ms(earlier_failures: int, jitter: float) -> int:
+    longest_ms = min(FIRST_PAUSE_MS << min(earlier_failures, 20), MAX_PAUSE_MS)
+    return round(longest_ms * (1 - jitter / 2))
+
+
+def disabled_text(hook_id: str, error: str | None) -> str:
+    return (
+        f"webhook {hook_id} is disabled, because its deliveries failed: {error}. It gets no new "
+        "events until you call webhooks.enable(id)"
+    )
+
+
+def webhook_conditions(hooks: Iterable[Hook], now: int) -> Iterator[Condition]:
+    """Yields the problems of these webhooks for `health()`. A webhook that the application has
+    disabled has none."""
+    for hook in hooks:
+        if hook.failing_since_ms is not None and not hook.enabled:
+            yield _condition(WEBHOOK_DISABLED, hook, disabled_text(hook.id, hook.last_error))
+        elif hook.failing_since_ms is not None:
+            message = (
+                f"the deliveries of webhook {hook.id} keep failing: {hook.last_error} "
+                f"({hook.undelivered:,} undelivered)"
+            )
+            from_ms = hook.failing_since_ms + FAILING_AFTER_MS
+            yield _condition("webhook_failing", hook, message, from_ms)
+        if hook.enabled and _is_losing(hook, now):
+            message = (
+                f"webhook {hook.id} is losing events, because it keeps at most "
+                f"{MAX_UNDELIVERED:,} undelivered ones ({hook.lost:,} lost so far)"
+            )
+            yield _condition("webhook_full", hook, message)
+
+
+def _condition(reason: str, hook: Hook, message: str, from_ms: int = 0) -> Condition:
+    return Condition(reason, hook.id, message, {"error": message}, from_ms)
+
+
+def _is_losing(hook: Hook, now: int) -> bool:
+    if hook.lost_ms is None:
+        return False
+    # A receiver that is merely too slow keeps its webhook just below the limit most of the time.
+    is_recent = now - hook.lost_ms < LOSING_FOR_MS
+    return hook.undelivered >= (MAX_UNDELIVERED * 0.9 if is_recent else MAX_UNDELIVERED)

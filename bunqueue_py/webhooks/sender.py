@@ -1,0 +1,387 @@
+"""`Sender`: claims deliveries from any engine, signs and posts them, and reports the outcomes."""
+
+from __future__ import annotations
+
+import hmac
+import json
+import threading
+from base64 import b64encode
+from collections.abc import Callable
+from contextlib import suppress
+from email.utils import mktime_tz, parsedate_tz
+from functools import partial
+from typing import Any, Protocol
+
+from bunqueue_py.core.clock import elapsed
+from bunqueue_py.core.engine.context import Context
+from bunqueue_py.core.engine.loop import Alarm, MaintenanceLoop, MaintenanceTask, PassResult
+from bunqueue_py.core.util.display import as_json_value
+from bunqueue_py.core.util.json_tags import for_display
+from bunqueue_py.core.util.locks import check_no_lock_held
+from bunqueue_py.core.util.logs import get_logger
+from bunqueue_py.core.util.numpy_pandas import has_array_or_series
+from bunqueue_py.core.util.threads import LogThrottle, join_thread, spawn
+from bunqueue_py.errors import ManagerClosedError, StorageError
+from bunqueue_py.webhooks.model import (
+    RESERVED,
+    WEBHOOK_EVENTS,
+    Claim,
+    PostResult,
+    Setback,
+    StoredEvent,
+    WebhookSpec,
+    checked_target,
+    disabled_text,
+    is_our_header,
+    setback_of,
+    signing_key,
+)
+
+# -- webhook requests ------------------------------------------------------------------------------
+# Makes the body, headers and signatures of a webhook's request, and posts it.
+
+
+TIMEOUT = 30.0
+"""The timeout of one request, in seconds."""
+MAX_DATA = 256 * 1024
+"""The maximum length of a result in a body, in characters of JSON."""
+_NAMES = {kind: name for name, kind in WEBHOOK_EVENTS.items()}
+
+Body = dict[str, Any]
+
+
+def body_of(event: StoredEvent, loads: Callable[[bytes], Any]) -> Body:
+    """Returns the body that reports the event. `loads` decodes a job's result."""
+    name, group, custom_id = event.labels or (None, None, None)
+    return {
+        "event": _NAMES.get(event.kind, event.kind),
+        "timestamp": event.at_ms,
+        "jobId": event.job_id,
+        "queue": event.queue,
+        "name": name,
+        "group": group,
+        "customId": custom_id,
+        **_fields_of(event.kind, event.details or {}),
+        **({} if event.result is None else _fields_of_result(event.result, loads)),
+    }
+
+
+def _fields_of(kind: str, details: dict[str, Any]) -> Body:
+    fields: Body = {}
+    if details.get("error") is not None:
+        fields["error"] = details["error"]
+    if details.get("is_result_omitted"):
+        fields["dataOmitted"] = True
+    elif kind == "pushed":
+        fields["data"] = {"state": details["state"]}
+    elif kind == "progress":
+        fields["progress"] = details["percent"]
+        if details["message"] is not None:
+            fields["data"] = {"message": details["message"]}
+    elif kind == "cancelled":
+        fields["data"] = {"reason": details["reason"]}
+    elif kind == "failed":
+        fields["data"] = {"attempt": details["attempt"], "terminal": details["terminal"]}
+        if details["terminal"]:
+            fields["data"]["reason"] = details["reason"]
+        else:
+            fields["data"]["retryAt"] = details["retry_at_ms"]
+    return fields
+
+
+def _fields_of_result(result: bytes, loads: Callable[[bytes], Any]) -> Body:
+    try:
+        return {"data": result_as_json(result, loads)}
+    except ManagerClosedError:
+        raise
+    except Exception:  # The application's serializer may raise anything.
+        return {"dataOmitted": True}
+
+
+def result_as_json(result: bytes, loads: Callable[[bytes], Any]) -> Any:
+    """Decodes a result into the values of JSON, in the form that the dashboard shows. Raises
+    `ValueError` for a result that is not sent, and whatever `loads` raises."""
+    if has_array_or_series(result):
+        raise ValueError("the displayed form of an array leaves out most of its values")
+    with for_display():
+        value = loads(result)
+    # This raises for NaN and infinity. A receiver expects a number there, and not a text.
+    json.dumps(value, allow_nan=False, skipkeys=True, default=lambda _: None)
+    plain = as_json_value(value, describe=str)
+    if len(json.dumps(plain)) > MAX_DATA:
+        raise ValueError("the result is too large")
+    return plain
+
+
+def post(
+    context: Context,
+    spec: WebhookSpec,
+    delivery_id: str,
+    body: Body,
+    resolve: Callable[..., list[Any]],
+    timeout: float,
+) -> PostResult:
+    """Posts the body once. Raises `ImportError` without the extra `webhooks`."""
+    from bunqueue_py.webhooks import http
+
+    content = json.dumps(body).encode()
+    try:
+        status, retry_after = http.post(
+            checked_target(spec.url),
+            content,
+            _headers(spec, delivery_id, body["event"], content, context.wall()),
+            timeout=timeout,
+            elapsed_ns=context.clock.elapsed_ns,
+            resolve=resolve,
+            allow_private=context.config.allow_private_webhooks,
+        )
+    except http.PROBLEMS as error:
+        is_local = isinstance(error, http.RefusedAddressError)
+        return PostResult(None, error_text(error), is_local=is_local)
+    if 200 <= status < 300:
+        return PostResult(status, None)
+    return PostResult(status, f"the answer was {status}", _wait_ms(retry_after, context.wall()))
+
+
+def error_text(error: Exception) -> str:
+    """Describes the error in a text that every storage accepts. It may quote the receiver."""
+    text = f"{type(error).__name__}: {error}"[:500]
+    return "".join(character if character.isprintable() else " " for character in text)
+
+
+def _wait_ms(retry_after: str | None, now_ms: int) -> int:
+    """Returns the wait that a header `Retry-After` asks for, as seconds or as a date, or 0."""
+    with suppress(ValueError, OverflowError):
+        if retry_after and (date := parsedate_tz(retry_after)) is not None:
+            return max(0, mktime_tz(date) * 1000 - now_ms)
+        return max(0, round(float(retry_after or 0) * 1000))
+    return 0
+
+
+def _headers(
+    spec: WebhookSpec, delivery_id: str, event: str, content: bytes, now_ms: int
+) -> dict[str, str]:
+    # A webhook that an earlier release has stored may still have one of our headers.
+    headers = {name: text for name, text in spec.headers if not is_our_header(name)}
+    if "user-agent" not in map(str.lower, headers):
+        headers["User-Agent"] = "bunqueue_py"
+    seconds = str(now_ms // 1000)
+    headers |= {
+        "Content-Type": "application/json",
+        "webhook-id": delivery_id,
+        "webhook-timestamp": seconds,
+        "X-Webhook-Event": event,
+        "X-Webhook-Id": delivery_id,
+        "X-Webhook-Timestamp": str(now_ms),
+    }
+    if (secret := spec.secret) is not None:
+        headers["webhook-signature"] = standard_signature(secret, delivery_id, seconds, content)
+        headers["X-Webhook-Signature"] = signature(secret, str(now_ms), content)
+    return headers
+
+
+def signature(secret: str, timestamp: str, body: bytes) -> str:
+    """The hex HMAC-SHA256 of `timestamp + "." + body`.
+
+    >>> signature("s", "1", b"{}")[:8]
+    'b253639b'
+    """
+    return hmac.digest(secret.encode(), timestamp.encode() + b"." + body, "sha256").hex()
+
+
+def standard_signature(secret: str, message_id: str, timestamp: str, body: bytes) -> str:
+    """Returns the Standard Webhooks 1.0 signature of the message id, timestamp and body.
+
+    >>> standard_signature("s", "id", "1", b"{}")
+    'v1,FBhQvUxwRZEwPkHvJlYP68fzcPeHBTuRJdaSnq1LtyA='
+    """
+    signed = f"{message_id}.{timestamp}.".encode() + body
+    return "v1," + b64encode(hmac.digest(signing_key(secret), signed, "sha256")).decode()
+
+
+# -- webhook sender --------------------------------------------------------------------------------
+
+
+_log = get_logger("bunqueue_py.webhooks")
+
+REQUESTS_PER_WEBHOOK = 3
+MANY_REQUESTS = 32
+"""Beyond this many open requests, a webhook gets only one, so that slow receivers leave room for
+the others."""
+MAX_REQUESTS = 256
+"""Each open request takes a thread and a file descriptor from the application."""
+CLOSE_S = 5.0
+"""How long a closing manager sends."""
+_RETRY_MS = 1_000
+_POLL_S = 0.05
+
+
+class Deliveries(Protocol):
+    """What a sender needs of an engine."""
+
+    resolve: Callable[..., list[object]]
+
+    def claim(self, per_webhook: int) -> Claim | int | None:
+        """Claims a delivery of an enabled webhook that is not waiting, and that has fewer than
+        `per_webhook` open requests, or none while it is failing. Untried deliveries come first, so
+        that those which a receiver always rejects cannot hold up the others. Without such a
+        delivery, returns when one is due, if ever."""
+
+    def end(self, claim: Claim, setback: Setback | None) -> bool:
+        """Deletes the delivery, or applies the setback. Returns whether that has disabled the
+        webhook. Does nothing if the claim is no longer valid."""
+
+
+class Sender:
+    """One thread claims due deliveries, and starts a thread for each. That thread goes on with
+    further deliveries until none is due. Without threads, `step` does all the work."""
+
+    def __init__(
+        self, context: Context, deliveries: Deliveries, alarm: Alarm, *, threaded: bool
+    ) -> None:
+        self._context = context
+        self._deliveries = deliveries
+        self._alarm = alarm
+        self._threaded = threaded
+        self._throttle = LogThrottle("bunqueue_py.webhooks", context.now)
+        #: the threads that send; only the thread that calls `_dispatch` replaces this list
+        self._threads: list[threading.Thread] = []
+        #: once the manager closes: the `elapsed.monotonic()` from which nothing is claimed
+        self._end_s: float | None = None
+        self._loop = MaintenanceLoop("webhooks", context.clock, alarm, threaded=threaded)
+        self._loop.add(MaintenanceTask("webhooks", self._tick))
+
+    def start(self) -> None:
+        """Looks for deliveries now, and from then on whenever the alarm is set."""
+        self._alarm.set(self._context.now())
+        self._loop.start()
+
+    def step(self) -> int:
+        """Makes the tries that are due on the calling thread, and returns how many."""
+        tries = 0
+        tried_hooks = set()
+        while isinstance(claim := self._claim(), Claim):
+            self._try(claim)
+            tries += 1
+            # Slow requests can outlast the pauses of failing webhooks, so some try is always due.
+            if claim.hook.in_a_row and claim.hook.id in tried_hooks and self._end_s is None:
+                break
+            tried_hooks.add(claim.hook.id)
+        return tries
+
+    def close(self, timeout: float | None) -> bool:
+        """Sends what is due for at most `CLOSE_S`. Returns whether all requests have ended."""
+        if self._end_s is None:
+            seconds = CLOSE_S if timeout is None else min(CLOSE_S, timeout)
+            self._end_s = elapsed.monotonic() + seconds
+            try:
+                with suppress(ManagerClosedError, StorageError):
+                    self._send_last()
+            finally:
+                self._end_s = 0
+        return self._loop.stop(_POLL_S) and not self._running()
+
+    def _send_last(self) -> None:
+        if not self._threaded:
+            self.step()
+        elif self._loop.stop(self._seconds_left()):
+            self._dispatch()
+            while self._seconds_left() and (threads := self._running()):
+                join_thread(threads[0], min(_POLL_S, self._seconds_left()))
+                self._dispatch()
+
+    def _seconds_left(self) -> float:
+        """Returns how long a request may take from now on."""
+        if self._end_s is None:
+            return TIMEOUT
+        return max(0, self._end_s - elapsed.monotonic())
+
+    def _running(self) -> list[threading.Thread]:
+        return [thread for thread in self._threads if thread.is_alive()]
+
+    def _claim(self) -> Claim | int | None:
+        if not self._seconds_left():
+            return None
+        is_crowded = len(self._threads) >= MANY_REQUESTS
+        return self._deliveries.claim(1 if is_crowded else REQUESTS_PER_WEBHOOK)
+
+    def _tick(self) -> PassResult:
+        try:
+            due_ms = self._dispatch()
+        except StorageError as error:
+            self._context.faults.begin("webhooks", f"webhooks cannot be delivered: {error}")
+            return PassResult(0, self._context.now() + _RETRY_MS)
+        self._context.faults.end("webhooks")
+        return PassResult(0, due_ms)
+
+    def _dispatch(self) -> int | None:
+        """Starts a thread for each delivery that can be claimed. Returns when to look again."""
+        while True:
+            self._threads = self._running()
+            if len(self._threads) >= MAX_REQUESTS:
+                return self._context.now() + _RETRY_MS
+            claim = self._claim()
+            if not isinstance(claim, Claim):
+                return claim
+            try:
+                self._threads.append(spawn("webhook-request", partial(self._send_from, claim)))
+            except RuntimeError:  # The system refuses another thread.
+                self._try(claim)
+
+    def _send_from(self, claim: Claim) -> None:
+        try:
+            while True:
+                self._try(claim)
+                following = self._claim()
+                if not isinstance(following, Claim):
+                    break
+                if claim.hook.in_a_row or following.hook.id != claim.hook.id:
+                    self._alarm.set(self._context.now())  # That webhook may have room for more.
+                claim = following
+        except (ManagerClosedError, StorageError):
+            pass  # The delivery stays stored, and `_tick` reports an error that lasts.
+        finally:
+            self._alarm.set(self._context.now())
+
+    def _try(self, claim: Claim) -> None:
+        check_no_lock_held()
+        context = self._context
+        hook_id = claim.hook.id
+        result = self._post(claim)
+        if result.status is None and not self._seconds_left():
+            return  # The close has cut the request short, which says nothing about the receiver.
+        setback = setback_of(
+            claim,
+            result,
+            context.now(),
+            context.ids.random(),
+            disables_failing=context.config.disable_failing_webhooks,
+        )
+        has_disabled = self._deliveries.end(claim, setback)
+        if setback is None:
+            return
+        if context.events.has_health_listener and context.events.watcher is not None:
+            context.events.watcher.touch(context.now())
+        if has_disabled:
+            _log.warning("%s", disabled_text(hook_id, setback.error))
+        else:
+            outcome = "is now a dead letter" if setback.delay_ms is None else "will be retried"
+            self._throttle.warning(
+                f"a delivery of webhook {hook_id} failed, and {outcome}: {setback.error}"
+            )
+
+    def _post(self, claim: Claim) -> PostResult:
+        try:
+            event = StoredEvent.unpack(claim.data)
+            return post(
+                self._context,
+                claim.hook.spec,
+                claim.job_id.removeprefix(RESERVED),
+                body_of(event, self._context.loads),
+                self._deliveries.resolve,
+                self._seconds_left(),
+            )
+        except ManagerClosedError:
+            raise
+        except Exception as error:  # The stored event may be damaged, or urllib3 may be missing.
+            return PostResult(None, error_text(error), is_local=True)

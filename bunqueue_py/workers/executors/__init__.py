@@ -1,1 +1,0 @@
-"""How a worker claims jobs, calls its handlers and reports their outcomes."""

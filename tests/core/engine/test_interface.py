@@ -1,0 +1,45 @@
+"""The interface between the client and the engines is checked: by mypy, and across processes."""
+
+import pytest
+
+from bunqueue_py.share import codec
+from bunqueue_py.share.engine import SharedEngine
+from tests.support.type_errors import run_mypy
+
+TABLES = """
+from bunqueue_py.core.memory import engine as memory
+from bunqueue_py.core.memory.ops import query
+from bunqueue_py.core.engine.operations import Operations
+from bunqueue_py.postgres import operations as postgres
+from bunqueue_py.postgres import query as postgres_query
+
+
+class Incomplete(Operations):
+    counts = memory.if_open(query.counts)
+
+
+Incomplete()  # error
+
+
+class Mistyped(Operations):
+    counts = memory.with_state(query.is_paused)  # error
+    is_paused = postgres.if_open(postgres_query.counts)  # error
+    obliterate = postgres.sql_change(Operations.release_key, "obliterate")  # error
+"""
+
+
+@pytest.mark.slow
+def test_mypy_finds_a_missing_or_mistyped_operation(tmp_path):
+    found, marked, output = run_mypy(TABLES, tmp_path)
+    assert found == marked, output
+
+
+def test_every_operation_has_a_replay_policy_or_a_method_of_the_shared_engine():
+    assert SharedEngine.__abstractmethods__ == set()
+
+
+def test_the_classes_in_messages_between_processes_have_distinct_names():
+    for module in codec._MODULES:
+        for cls in vars(module).values():
+            if isinstance(cls, type) and cls.__module__.startswith("bunqueue_py."):
+                assert codec._CLASSES[cls.__name__] is cls
