@@ -14,7 +14,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        step: [lint, readme, docs, contract, engines, kills, released, popular, sentry, pandas, slow, long, postgres, servers, browser, threads, tables, payloads, oldest, middle, newest, pythons, stalls, windows, package, benchmarks, coverage]
+        step: [lint, readme, core, docs, contract, engines, kills, released, popular, sentry, pandas, slow, long, postgres, servers, browser, threads, tables, payloads, oldest, middle, newest, pythons, stalls, windows, package, benchmarks, coverage]
     runs-on: ubuntu-latest
     timeout-minutes: ${{ matrix.step == 'coverage' && 150 || 30 }}
     steps:

@@ -1,6 +1,6 @@
 """The calls that the core makes to the packages beside it, without importing them.
 
-`bunqueue_py/_lazy.py` fills in `add_ons` when the package is imported.
+The package's `_lazy.py` fills in `add_ons` when it is imported.
 """
 
 from __future__ import annotations

@@ -26,15 +26,8 @@ from bunqueue_py.types import ResultOf
 # JSON payloads need no table, because their decoder finds a moved class by its own name.
 
 
-_HOMES = (
-    "bunqueue_py",
-    "bunqueue_py.types",
-    "bunqueue_py.core.model.events",
-    "bunqueue_py.core.model.flow_node",
-    "bunqueue_py.core.job",
-    "bunqueue_py.testing",
-)
-"""Where the public classes are, and the private ones that their pickles name."""
+_PRIVATE_HOMES = ("types", "core.model.events", "core.model.flow_node", "core.job")
+"""The modules of the private classes and functions that the pickles of public classes name."""
 
 _CLASSES_IN_DIGESTS = {
     "client.flow_producer": "FlowResult",
@@ -65,15 +58,17 @@ def module_in_digests(cls: type) -> str:
 
 class FormerNamesUnpickler(pickle.Unpickler):
     """Finds a class of this library by its own name if it has left the module that a pickle names.
-    So a move needs no entry here, unless the class is private."""
+    A public class is then in one of the packages around that module, and needs no entry here."""
 
     def find_class(self, module: str, name: str) -> Any:
         try:
             return super().find_class(module, name)
         except (ImportError, AttributeError):
             if module.startswith("bunqueue_py."):
-                for home in _HOMES:
-                    with suppress(AttributeError):
+                parts = module.split(".")
+                packages = (".".join(parts[:length]) for length in range(1, len(parts)))
+                for home in (*packages, *(f"bunqueue_py.{each}" for each in _PRIVATE_HOMES)):
+                    with suppress(ImportError, AttributeError):
                         return super().find_class(home, name)
             raise
 

@@ -38,7 +38,7 @@ from bunqueue_py.core.util.threads import library_thread, on_main_thread, spawn,
 from bunqueue_py.errors import StorageCorruptError, StorageError, StorageFullError, WaitTimeoutError
 
 # -- commit coordinator ----------------------------------------------------------------------------
-# `CommitCoordinator`: decides when the writer commits, and how much. See `writer.py`.
+# `CommitCoordinator`: decides when the writer commits, and how much.
 
 
 COMMIT_ROWS = 1000

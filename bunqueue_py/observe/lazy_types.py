@@ -1,4 +1,4 @@
-"""The classes that signatures of this package name without importing them. See `_lazy_types`."""
+"""The classes that this package's signatures name without importing them."""
 
 from typing import TYPE_CHECKING
 

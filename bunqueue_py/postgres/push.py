@@ -1,6 +1,6 @@
 """Adding jobs: through the manager's own connections, or in a transaction of the application.
 
-`engines/rules` checks and encodes them. They go to the server in *units*: consecutive jobs that
+The core's drafts check and encode them. They go to the server in *units*: consecutive jobs that
 differ only in id, name and data, and that one statement inserts. A unit is a JSON object:
 
 | key | value |

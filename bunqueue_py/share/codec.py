@@ -24,7 +24,7 @@ from bunqueue_py.core.engine.context import decode
 from bunqueue_py.core.engine.operations import DeadLetterStats, LimitsView
 from bunqueue_py.core.engine.runs import RunningHandler
 from bunqueue_py.core.job import Job, JobManager
-from bunqueue_py.core.model import codec as logs
+from bunqueue_py.core.model import codec as stored_forms
 from bunqueue_py.core.model import (
     failure,
     figures,
@@ -78,7 +78,7 @@ from bunqueue_py.errors import SerializationError, StorageError
 from bunqueue_py.share import protocol
 from bunqueue_py.share.protocol import Claim, EventEmitted, Packed, WorkerReport
 from bunqueue_py.types import ANY, JobState, Outcome
-from bunqueue_py.webhooks import model
+from bunqueue_py.webhooks import model as webhooks
 
 # -- sent times ------------------------------------------------------------------------------------
 # Converts the times in a message. Each process has its own timeline, so a message has the system's
@@ -212,35 +212,38 @@ def _moved_event(event: RawEvent, by_ms: int) -> RawEvent:
 # the meaning of a request: a filter without one of its terms selects too many jobs.
 
 
-_MODULES = (
-    errors,
-    types,
-    operations,
-    loop,
-    runs,
-    protocol,
-    failure,
-    figures,
-    flow_node,
-    functions,
-    logs,
-    options,
-    schedule,
-    search,
-    search,
-    search,
-    steps,
-    timing,
-    model,
-)
-_CLASSES: dict[str, type] = {
-    cls.__name__: cls
-    for module in _MODULES
-    for cls in vars(module).values()
-    if isinstance(cls, type) and cls.__module__.startswith("bunqueue_py.")
+_NAMES_BY_MODULE = {
+    errors: " ".join(vars(errors)),
+    types: " ".join(vars(types)),
+    failure: "Failure HandlerError RemoteError",
+    figures: """Distribution HealthFinding HealthReport Histogram HungRun Latency ListenerBuffer
+        ListenerStats ManagerStats MinuteCount OverdueHandler QueueOverview QueueStats StorageStats
+        StorageStatus TaskHealth TaskOverview Throughput Totals WorkerInfo""",
+    flow_node: "FlowNode FlowPlan",
+    functions: "ByPath",
+    loop: "TaskStats",
+    operations: """DeadLetterStats FailResult FlowParent GroupView LimitsView MetricsSnapshot Page
+        Refusal""",
+    options: "JobSpec Keep Options StoredTags",
+    protocol: """Claim EventEmitted Greeting GreetingReply Handshake Run RunCancelled RunProgressed
+        RunRevoked WatchEnded WorkerReport""",
+    runs: "RunningHandler",
+    schedule: "Definition Progress ScheduledJob ScheduleFlags Scheduler",
+    search: """CauseCount DlqSettings JobFilter Linked Load Order Scope StallSettings Taken
+        Window""",
+    steps: "Step StepDatabase StepRow StepState",
+    stored_forms: "LogLine",
+    timing: "Backoff Plan Timing",
+    webhooks: "Webhook WebhookSpec WebhookTest",
 }
-"""The library's classes whose objects may be sent: those that `_MODULES` define or import. A
-message names a class without its module, so moving a class does not change the protocol."""
+_CLASSES: dict[str, type] = {
+    name: cls
+    for module, names in _NAMES_BY_MODULE.items()
+    for name in names.split()
+    if isinstance(cls := getattr(module, name), type) and cls.__module__ == module.__name__
+}
+"""The library's classes whose objects may be sent. A message names a class without its module, so
+moving a class does not change the protocol."""
 _NAMED_TUPLES = frozenset(cls for cls in _CLASSES.values() if issubclass(cls, tuple))
 _LENGTHS = {cls: len(cls._fields) for cls in _NAMED_TUPLES if hasattr(cls, "_fields")}
 _JOB_LENGTH = len(get_args(JobRow)) - 2

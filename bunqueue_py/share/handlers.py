@@ -269,7 +269,7 @@ class Takeover:
 
 
 # -- handlers --------------------------------------------------------------------------------------
-# `Peer` has one object of each `Peer...` class here and in `handlers.py`. Their `state` is the copy
+# `Peer` has one object of each `Peer...` class. Their `state` is the copy
 # of the owner's `State` that `Peer.__init__` adapts to the process.
 
 

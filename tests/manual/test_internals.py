@@ -58,7 +58,7 @@ def test_every_file_on_a_page_exists(page: str) -> None:
 def test_a_name_cited_with_a_file_is_defined_in_that_file(page: str) -> None:
     """As in: `Queue.add` (`core/api/queue.py`)."""
     for name, path in re.findall(r"`([\w.]+)`\s+\(`([\w/]+)\.py`", PROSE[page]):
-        if path.startswith("engines/postgres/") and not has_driver():
+        if path.startswith("postgres/") and not has_driver():
             pytest.skip("psycopg cannot be imported")
         module = import_module(f"bunqueue_py.{path.replace('/', '.')}")
         try:

@@ -7,6 +7,7 @@ and no job or step that ran twice.
 
 import compileall
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -44,10 +45,10 @@ url, role = tools.url, tools.role
 def packages(tmp_path_factory):
     later = tmp_path_factory.mktemp("later")
     shutil.copytree(ROOT / "bunqueue_py", later / "bunqueue_py")
-    engine = later / "bunqueue_py/engines/postgres"
+    engine = later / "bunqueue_py/postgres"
     (engine / f"sql/migrations/{NEXT.version:02}_{NEXT.revision:02}_audit.sql").write_text(REVISION)
-    with (engine / "scripts.py").open("a") as scripts:
-        scripts.write(f"CURRENT = {NEXT!r}\n")
+    schema = engine / "schema.py"
+    schema.write_text(re.sub(r"(?m)^CURRENT = .*", f"CURRENT = {NEXT!r}", schema.read_text()))
     # Compile the package now. Otherwise its first process would do that slowly, while the other
     # processes keep the cores busy.
     compileall.compile_dir(later, quiet=1)

@@ -22,7 +22,7 @@ pytestmark = [
     pytest.mark.skipif(not collector._allocated_blocks(), reason="this Python freezes nothing"),
 ]
 
-ROOT = str(Path(__file__).parents[3])
+ROOT = str(Path(__file__).parents[2])
 ROUNDS = 400 if os.environ.get("BUNQUEUE_SLOW") == "short" else 2000
 REPORT_FREEZES = """
 import gc

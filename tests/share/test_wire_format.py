@@ -27,9 +27,6 @@ from tests.support.waiting import TIMEOUT
 
 STORED = Path(__file__).with_name("wire_format.json")
 
-#: The codec finds these classes in its modules, but no message has their objects.
-NOT_SENT = """CronExpression JobRecord MaintenanceRegistry PerJobOptions RetryPolicy
-    LazyFlow QueueObject Request Tracing WorkerRegistry WorkerStatus""".split()
 #: These classes are sent as a file stores them, which the tests in `tests/released/` pin.
 SENT_AS_STORED = ["Job", "Options", "Timing"]
 
@@ -60,7 +57,7 @@ def wire_format():
     for name, handler in requests().items():
         found[f"request {name}"] = parameters_of(handler, skip=1)
     for name, cls in codec._CLASSES.items():
-        if name not in NOT_SENT + SENT_AS_STORED and not issubclass(cls, dict):
+        if name not in SENT_AS_STORED and not issubclass(cls, dict):
             found[f"class {name}"] = fields_of(cls)
     return found
 

@@ -13,7 +13,7 @@ import pytest
 from tests.support import ROOT
 
 PACKAGE = ROOT / "bunqueue_py"
-CPYTHON = PACKAGE / "_util" / "cpython.py"
+CPYTHON = PACKAGE / "core" / "util" / "cpython.py"
 PRIVATE = re.compile(r"_[a-z]\w*|c_(make|encode)_\w+|scan_once|pending_work_items")
 #: Python's manual documents these names, despite their underscore.
 DOCUMENTED = {"_exit", "_getframe", "_current_frames"}

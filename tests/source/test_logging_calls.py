@@ -19,7 +19,7 @@ def files_with(pattern: str | re.Pattern[str]) -> set[str]:
 
 
 def test_modules_get_their_loggers_from_get_logger() -> None:
-    # `stderr_handler` configures the commands' log handler, and logs nothing.
+    # `upkeep` configures the commands' log handler, and logs nothing.
     assert files_with(r"\bgetLogger\b") == {"core/util/logs.py", "processes/upkeep.py"}
 
 

@@ -252,14 +252,12 @@ def test_ctrl_c_at_any_line_loses_no_later_call(
     # fewer lines, which would end the loop early.
     monkeypatch.setattr(writer, "_GUARD_EVERY", 3600.0)
     files = (
-        "storage/sqlite/journal",
-        "storage/writer",
-        "engines/memory/ops/persistence/journaling",
-        "engines/memory/shard/dirty",
+        "sqlite/journal",
+        "core/writer",
+        "core/memory/ops/locking",
+        "core/memory/shard/dirty",
     )
-    swept = tuple(
-        str(Path(PACKAGE, name)) for name in (*files, "engines/memory/ops/persistence/persist")
-    )
+    swept = tuple(str(Path(PACKAGE, name)) for name in (*files, "core/memory/ops/persist"))
     with never_committing(path) as manager:
         for line in count(1):
             victim = manager.push("q", durable=call == "durable ack")

@@ -30,8 +30,8 @@ def test_a_file_above_the_limit_opens_with_a_warning(path, caplog):
 @pytest.mark.parametrize(
     "step",
     [
-        "storage.sqlite.storage.stored_metadata",
-        "engines.memory.ops.persistence.restore.record_from",
+        "sqlite.storage.stored_metadata",
+        "core.memory.ops.restore.record_from",
     ],
 )
 @pytest.mark.parametrize("error", [MemoryError, SystemError("error return without exception set")])

@@ -37,7 +37,7 @@ from tests.support.payloads import force_backlog_to_disk
 from tests.support.waiting import TIMEOUT, until
 
 METHODS = [name for name in vars(Storage) if not name.startswith("_")]
-CORE_OF_STORAGE = ("base", "commit_coordinator", "reader", "session", "writer")
+
 ARCHIVE = ManagerConfig(keep_completed=None, max_completed_bytes=0, keep_results=0)
 
 
@@ -133,12 +133,8 @@ def test_the_protocol_and_its_page_are_short():
 
 
 def test_the_core_knows_neither_sqlite_nor_a_missing_storage():
-    package = ROOT / "bunqueue_py"
-    files = [
-        *(package / "engines" / "memory").rglob("*.py"),
-        *(package / "storage" / f"{name}.py" for name in CORE_OF_STORAGE),
-    ]
-    mistake = re.compile(r"storage\.sqlite|import sqlite3|state\.storage is\b")
+    files = (ROOT / "bunqueue_py" / "core").rglob("*.py")
+    mistake = re.compile(r"import sqlite3|state\.storage is\b")
     assert [file.name for file in files if mistake.search(file.read_text(encoding="utf-8"))] == []
 
 

@@ -703,7 +703,7 @@ def test_a_foreign_or_missing_file_is_refused_and_unchanged(path: Path, tmp_path
         open_readonly(path)
     with pytest.raises(StorageError, match="is not a file"):
         open_readonly(tmp_path)
-    foreign = tmp_path / "foreign.db"
+    foreign = path.with_name("foreign.db")
     with closing(sqlite3.connect(foreign)) as connection:
         connection.execute("CREATE TABLE theirs (x)")
     with pytest.raises(StorageError, match="another application"):

@@ -473,7 +473,7 @@ def windows(locks: Locks, monkeypatch: pytest.MonkeyPatch) -> Any:
     """A second copy of the module, imported as if on Windows."""
     assert module.__file__ is not None
     spec = importlib.util.spec_from_file_location(
-        "bunqueue_py.storage.sqlite.ownership_on_windows", module.__file__
+        "bunqueue_py.sqlite.ownership_on_windows", module.__file__
     )
     assert spec is not None
     assert spec.loader is not None

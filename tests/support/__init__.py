@@ -4,3 +4,4 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[2]
 """The root of the repository."""
+ENGINES = ("memory", "file", "shared", "postgres")

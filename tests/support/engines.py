@@ -27,8 +27,6 @@ from tests.support.internals import memory_engine, postgres_engine
 from tests.support.storage_check import check_storage
 from tests.support.waiting import TIMEOUT
 
-ENGINES = ("memory", "file", "shared", "postgres")
-
 
 def use_files(patch, folder):
     """Each manager gets a new file in the folder. Returns the storages that were made."""

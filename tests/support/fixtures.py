@@ -14,7 +14,6 @@ from bunqueue_py.testing.pytest_plugin import no_thread_left
 from tests.support import ROOT
 from tests.support.checks import check, is_open
 from tests.support.clocks import StandingClock
-from tests.support.engines import Schemas
 from tests.support.faulty_disk import Disk
 from tests.support.old_releases import export_release
 from tests.support.postgres_server import VARIABLE, any_server, is_available, own_database
@@ -165,6 +164,8 @@ def schema(sql):
 
 @pytest.fixture(scope="session")
 def schemas(sql):
+    from tests.support.engines import Schemas  # The step `core` lacks what this imports.
+
     made = Schemas(sql)
     yield made
     made.drop()

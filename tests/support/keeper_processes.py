@@ -12,7 +12,7 @@ from pathlib import Path
 
 import psutil
 
-_KEEPER = os.path.join("bunqueue_py", "engines", "shared", "keeper")
+_KEEPER = os.path.join("bunqueue_py", "share", "keeper")
 
 
 def is_keeper(command: list[str]) -> bool:

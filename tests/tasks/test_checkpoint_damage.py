@@ -1,6 +1,6 @@
 """A damaged checkpoint gives the right results or raises `StorageError`, with bounded memory."""
 
-import random  # noqa: TID251
+import random
 import sqlite3
 import tracemalloc
 from contextlib import closing

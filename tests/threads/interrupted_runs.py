@@ -60,7 +60,7 @@ def a_process_that_dies(world: World) -> Verb:
 
 
 # An interruption inside `LogStore.add` leaves a surplus log until the next line is added.
-@scenario_with(swept=(os.path.join(PACKAGE, "engines", "memory", "ops"),), keep_logs_jobs=1)
+@scenario_with(swept=(os.path.join(PACKAGE, "core", "memory", "ops"),), keep_logs_jobs=1)
 def log_lines_that_evict_others(world: World) -> Verb:
     first, second = world.hold(), world.hold()
     first.log("old")

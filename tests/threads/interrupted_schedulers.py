@@ -10,11 +10,11 @@ from functools import partial
 from tests.threads.interruption import PACKAGE, SCENARIOS, Scenario, Verb, World
 
 SWEPT = tuple(
-    os.path.join(PACKAGE, "engines", "memory", *parts)
+    os.path.join(PACKAGE, "core", "memory", *parts)
     for parts in (
-        ("registries", "schedules.py"),
+        ("schedules.py",),
         ("ops", "schedule.py"),
-        ("ops", "persistence", "marks.py"),
+        ("ops", "marks.py"),
     )
 )
 

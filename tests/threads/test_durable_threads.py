@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import threading
 import time
 import types
@@ -230,7 +229,9 @@ def test_a_lone_durable_call_commits_on_its_own_thread(disk: Disk, tmp_path: Pat
 
 @pytest.mark.slow
 def test_the_writer_takes_over_a_commit_that_ctrl_c_stops_at_any_line(tmp_path: Path) -> None:
-    path, swept = tmp_path / "jobs.db", (os.path.join(PACKAGE, "storage"),)
+    path = tmp_path / "jobs.db"
+    places = ("sqlite", "core/storage", "core/session", "core/writer")
+    swept = tuple(str(Path(PACKAGE, place)) for place in places)
     with QueueManager(SqliteStorage(path, flush_interval=0.002)) as manager:
         stopped_in = set()
         for at in range(1, 10_000):

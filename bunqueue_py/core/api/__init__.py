@@ -1,5 +1,5 @@
-"""What applications call: `QueueManager`, `Queue`, flows, schedulers, events and transactions.
+"""What applications call: the manager, `Queue`, flows, schedulers and events.
 
-Start at `manager.py`, which opens and closes a manager, and `base_manager.py`, which has `push`,
+Start at `manager.py`, which closes a manager, and `base_manager.py`, which has `push`,
 `pull`, `ack` and its other calls.
 """

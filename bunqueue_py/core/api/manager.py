@@ -71,8 +71,10 @@ class ClosingWorker(Protocol):
 # thread would wait for itself forever.
 
 
-_LOCKING_PACKAGES = tuple(
-    f"bunqueue_py.engines.{name}." for name in ("memory", "postgres", "runtime")
+_LOCKING_PACKAGES = (
+    *(f"bunqueue_py.core.engine.{name}" for name in ("context", "loop", "runs", "subscriptions")),
+    *(f"bunqueue_py.{name}." for name in ("core.memory", "postgres", "webhooks")),
+    "bunqueue_py.transactions.relay",
 )
 """Code in these packages may hold a lock that `close()` needs, whatever it has called."""
 _CO_VARARGS = 4  # Importing `inspect` for this flag would slow down every start.

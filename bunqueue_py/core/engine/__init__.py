@@ -1,1 +1,1 @@
-"""The engines, which keep the jobs. Start reading at `interface` and `operations`."""
+"""What all engines share. Start reading at `operations.py` and `interface.py`."""

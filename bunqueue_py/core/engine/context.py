@@ -464,7 +464,7 @@ class _WeaklyReferable:
 @dataclass(frozen=True, slots=True)
 class Context(_WeaklyReferable):
     """An engine's settings, clock, serializer and registries, but not its jobs. The functions in
-    `engines/rules` take this instead of an engine."""
+    this package take this instead of an engine."""
 
     config: ManagerConfig
     retention: Retention

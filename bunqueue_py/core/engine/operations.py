@@ -207,7 +207,7 @@ class MetricsSnapshot(NamedTuple):
 # -- operations ------------------------------------------------------------------------------------
 # Every operation on jobs and queues, as an abstract method. This is their only documentation.
 #
-# The memory and PostgreSQL engines fill them in with one table in their own `operations.py`, and
+# The memory and PostgreSQL engines fill them in with one table of their own, and
 # mypy checks that table. The methods of a shared file's engine, and the refusals of a read-only
 # view, are derived from the declarations here.
 #

@@ -1,1 +1,1 @@
-"""The engine that keeps its jobs in the memory of this process, and optionally in a file."""
+"""The engine that keeps its jobs in the memory of this process, and saves them in a storage."""

@@ -55,7 +55,7 @@ STORAGE_FAILING = "storage_failing"
 STORAGE_RECOVERED = "storage_recovered"
 WEBHOOK_DISABLED = "webhook_disabled"
 """The reasons of `health` events about storage and webhooks. The others are in
-`engines.rules.health_events`."""
+`core/engine/health.py`."""
 
 
 RawEvent = tuple[str, str, "str | None", int, int, "dict[str, Any] | None"]

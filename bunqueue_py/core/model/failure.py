@@ -10,6 +10,7 @@ from traceback import StackSummary, TracebackException, walk_tb
 from types import FrameType, TracebackType
 from typing import Any, NamedTuple, cast
 
+from bunqueue_py import errors
 from bunqueue_py._arguments import clamped_ms
 from bunqueue_py.types import FailureReason
 
@@ -31,7 +32,7 @@ _CALLERS = re.compile(
 """The modules through which a worker calls a handler."""
 
 _FRAME = '  File "'
-_LIBRARY_FRAME = _FRAME + os.path.dirname(os.path.dirname(__file__)) + os.sep
+_LIBRARY_FRAME = _FRAME + os.path.dirname(errors.__file__) + os.sep
 _PLACE = re.compile(r'  File "(?P<file>.*)", line (?P<line>\d+), in (?P<function>.*)')
 # These go by the names of folders, because the lines may come from another installation of Python.
 _INSTALLED = re.compile(r"[/\\](site|dist)-packages[/\\]")

@@ -176,8 +176,7 @@ def _similar_option(name: str, known: frozenset[str]) -> str | None:
 
 # -- options ---------------------------------------------------------------------------------------
 # `Options` are the settings that many jobs share. `PerJobOptions`, the custom id and the
-# deduplication key with its policy belong to one job. Pickles name `JobSpec` and `JobOptions` by
-# this module, so they must stay here.
+# deduplication key with its policy belong to one job.
 
 
 Data = TypeVar("Data", default=Any, covariant=True)

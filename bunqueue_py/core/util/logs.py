@@ -12,7 +12,7 @@ from contextvars import ContextVar
 from typing import Any
 
 # -- job context -----------------------------------------------------------------------------------
-# The variable behind `model.rows.CURRENT_JOB`. It is here so that the log format can read it.
+# The variable behind the model's `CURRENT_JOB`. It is here so that the log format can read it.
 
 
 JOB: ContextVar[Any] = ContextVar("bunqueue_py current job", default=None)

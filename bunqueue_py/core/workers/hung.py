@@ -81,7 +81,8 @@ def _frames_of(thread_id: int | None) -> list[FrameType]:
 
 
 def _is_outside_worker(frame: FrameType) -> bool:
-    return not str(frame.f_globals.get("__name__")).startswith("bunqueue_py.workers.")
+    module = str(frame.f_globals.get("__name__"))
+    return not module.startswith(("bunqueue_py.core.workers.", "bunqueue_py.processes."))
 
 
 def stack_of_coroutine(coroutine: Any, loop_thread_id: int | None) -> Stack:

@@ -199,7 +199,7 @@ class RunReporter:
 
 
 # -- attached --------------------------------------------------------------------------------------
-# Observers of all workers of this process, such as an error tracker; see `observers.py`.
+# Observers of all workers of this process, such as an error tracker.
 
 
 class AttachedObservers(RunObserver):
@@ -512,7 +512,7 @@ def _duration(seconds: float) -> str:
 
 
 # -- builtin ---------------------------------------------------------------------------------------
-# Chooses the observers of a worker's runs; see `observers.py`.
+# Chooses the observers of a worker's runs.
 
 
 def observers_of(

@@ -110,7 +110,7 @@ def is_interpreter_shutdown(error: BaseException, pools_are_shut_down: bool) -> 
 
 
 # -- retries ---------------------------------------------------------------------------------------
-# Applies `retry_on` and `no_retry_on` to an error, for `outcomes.py`.
+# Applies `retry_on` and `no_retry_on` to an error.
 #
 # A function among the rules must see the real exception, and the parent of a worker process may
 # have only a substitute. So the process applies such rules itself, and sends its answer with the

@@ -32,7 +32,7 @@ def main() -> None:
 
     try:
         folders, parents_release = json.loads(from_parent.readline())
-        # The standard library stays first, because the application may have its own `core/api/queue.py`.
+        # The standard library stays first, because the application may have its own `queue.py`.
         sys.path += folders
         from bunqueue_py.share.keeper import messages, service
 

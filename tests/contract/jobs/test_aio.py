@@ -21,7 +21,6 @@ from bunqueue_py import (
     Queue,
     QueueEvents,
     QueueManager,
-    SqliteStorage,
     ValidationError,
     WaitTimeoutError,
     Worker,
@@ -118,9 +117,9 @@ def test_a_pull_cancelled_while_its_job_is_written_releases_the_job(
 
     async def main(manager: QueueManager) -> Any:
         reached, go_on = threading.Event(), threading.Event()
-        waits = SqliteStorage.wait_committed
+        waits = Writer.wait_committed
 
-        def slow(self: SqliteStorage, *arguments: Any) -> None:
+        def slow(self: Writer, *arguments: Any) -> None:
             reached.set()
             assert go_on.wait(TIMEOUT)
             waits(self, *arguments)
@@ -150,9 +149,9 @@ def test_a_durable_push_does_not_block_the_loop(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with QueueManager(tmp_path / "jobs.db") as manager:
-        waits, go_on = SqliteStorage.wait_committed, threading.Event()
+        waits, go_on = Writer.wait_committed, threading.Event()
 
-        def slow(self: SqliteStorage, *arguments: Any) -> None:
+        def slow(self: Writer, *arguments: Any) -> None:
             assert go_on.wait(TIMEOUT)
             waits(self, *arguments)
 

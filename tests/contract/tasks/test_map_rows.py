@@ -1,4 +1,4 @@
-"""What the rows of `map` may hold. `tests/core/model/test_table_values.py` covers the stored format."""
+"""What the rows of `map` may hold. `test_table_values.py` covers the stored format."""
 
 import asyncio
 import csv

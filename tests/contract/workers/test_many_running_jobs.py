@@ -13,9 +13,9 @@ pytestmark = [pytest.mark.threads, pytest.mark.not_on("postgres", reason="it rep
 
 JOBS = 100
 MODULES_THAT_SCAN = (
-    "workers.executors.base",
-    "engines.shared.connected.workers",
-    "engines.memory.ops.queries.wait_reasons",
+    "core.workers.executor",
+    "share.workers",
+    "core.memory.ops.query",
 )
 
 

@@ -29,7 +29,7 @@ def call_at(point, call):
     points = count()
 
     def profile(frame, event, argument):
-        in_workers = frame.f_globals.get("__name__", "").startswith("bunqueue_py.workers")
+        in_workers = frame.f_globals.get("__name__", "").startswith("bunqueue_py.core.workers")
         if event == "call" and in_workers and not _held.locks and next(points) == point:
             call()
 

@@ -13,7 +13,7 @@ def broken(*_):
 @pytest.mark.parametrize(
     ("function", "subject"),
     [
-        ("registries.schedules.Schedules.due", "'schedules'"),
+        ("schedules.Schedules.due", "'schedules'"),
         ("ops.schedule.plan_firing", "'often'"),
     ],
 )

@@ -13,9 +13,9 @@ from pathlib import Path
 
 
 def package_of(path):
-    """Each engine counts as a package of its own."""
+    """Each part of the core counts as a package of its own."""
     folders = Path(path).parts[1:-1]
-    depth = 2 if folders[:1] == ("engines",) else 1
+    depth = 2 if folders[:1] == ("core",) else 1
     return "/".join(folders[:depth]) or "(top level)"
 
 

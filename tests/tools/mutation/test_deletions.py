@@ -54,7 +54,7 @@ def test_every_accepted_deletion_still_exists_in_the_source() -> None:
     ("tests", "missed"),
     [
         pytest.param("contract/operating/test_health_checks", True, marks=pytest.mark.long),
-        ("client/test_errors", False),
+        ("core/api/test_errors", False),
     ],
 )
 def test_a_deleted_line_that_no_test_detects_is_reported(tests: str, missed: bool) -> None:

@@ -1,15 +1,14 @@
 """The functions that read or change jobs and queues. Their first argument is the `State`.
 
 An operation checks and encodes its arguments, and passes its change to `locking.transact`, which
-takes the lock of a shard and saves the change. `engines.operations` documents the operations.
+takes the lock of a shard and saves the change. `Operations` documents the operations.
 
-- A job's life cycle: `push`, `admit`, `pull`, `start`; then `ack`, `fail` or `requeue`; then
-  `finish`. `expiry` acts if a deadline passes, and `stall_detection` if a run falls silent.
-- Calls from workers: `workers`, `job_locks`, `job_logs`.
-- Schedulers: `schedule`.
-- Support: `queues`, `locking`, `rebuild` (repairs a shard), `notify` (events), `cleanup`,
-  `counters`.
-- The folders have the rest: `control/`, `queries/`, `workflows/` and `persistence/`.
+- A job's life cycle: `admit`, `pull`, `start`, `outcomes` and `finish`. `expiry` acts if a deadline
+  passes or a run falls silent.
+- Changes on request: `by_id`, `steps`, `workers`. Work in parts: `flows`, `dependencies`.
+- Reads: `look_up`, `query`, `selection`, `wait`. Schedulers: `schedule`.
+- The storage: `marks`, `persist`, `restore`, `stored_runs`, `payloads`.
+- Support: `locking`, `rebuild` (repairs a shard), `cleanup`.
 
 These modules use a few terms of their own:
 

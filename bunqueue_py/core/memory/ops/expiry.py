@@ -377,7 +377,7 @@ def _delete_if_too_old(state: State, record: JobRecord, now: int) -> None:
 
 # -- processes -------------------------------------------------------------------------------------
 # The runs of other processes on a shared file. A process loses a run when it has died, or when its
-# heartbeats show that it does not hold the run. `expiry.py` has the rule for silence.
+# heartbeats show that it does not hold the run.
 
 
 UNLISTED_AT_TAKEOVER = -(1 << 62)

@@ -1,0 +1,29 @@
+"""A program that uses only the core loads only the core."""
+
+import subprocess
+import sys
+
+PROGRAM = """
+import sys
+import uuid_utils  # What it imports depends on its version.
+
+before = set(sys.modules)
+from bunqueue_py import Queue, QueueManager, Worker
+
+with QueueManager() as manager:
+    images = Queue("images", manager)
+    with Worker(images, lambda job: job.data, concurrency=4):
+        images.add("resize", "dog.png").result(timeout=60)
+print(*sys.modules.keys() - before)
+"""
+JOINING = """_arguments _lazy _locations _storages _version default_manager errors local_engine
+    manager types"""
+
+
+def test_a_program_in_memory_loads_no_add_on():
+    loaded = subprocess.check_output([sys.executable, "-c", PROGRAM], text=True).split()
+    ours = [name.split(".")[1] for name in loaded if name.startswith("bunqueue_py.")]
+    assert set(ours) == {"core", *JOINING.split()}
+    assert len(ours) < 130
+    assert "sqlite3" not in loaded
+    assert "socket" not in loaded or sys.platform == "win32"
