@@ -21,7 +21,7 @@ from bunqueue_py.core.memory.ops.admit import (
     rename_dependencies,
 )
 from bunqueue_py.core.memory.ops.finish import fail_permanently
-from bunqueue_py.core.memory.ops.flows import add_drafts, find_twins, is_same_flow
+from bunqueue_py.core.memory.ops.flows import add_drafts, find_twins, is_same_flow, separate_flows
 from bunqueue_py.core.memory.ops.locking import (
     NO_WAIT,
     check_storage_writable,
@@ -122,21 +122,19 @@ def take_row(
     def add(now: int) -> None:
         for record in records:
             replace_deleted_queue(state, record)
+        twins = _repeated_jobs(state, records) if is_flow and row_id not in state.index else {}
+        new = [job for job in jobs if job[0].id not in twins]
+        aliases = {own_id: twin for own_id, twin in twins.items() if twin is not None}
         job_id = row_id
-        if row_id in state.index:
-            pass  # An earlier call added the jobs, and Ctrl-C kept it from storing the receipt.
-        elif (
-            is_flow
-            and (twins := find_twins(state, records))
-            and is_same_flow(state, records, twins)
-        ):
-            job_id = twins.pop(row_id, row_id)
-            _store_aliases(state, dirty, twins)
-        else:
+        # An earlier call may have added the jobs, if Ctrl-C kept it from storing the receipt.
+        if new and new[-1][0].id not in state.index:
             awaited = outside & postponed if is_final else outside
             if unknown := first_unknown_error(state, awaited, done_on_file):
                 raise MissingDependencyError(str(unknown))
-            job_id = _add_jobs(state, jobs, is_flow, done_on_file, now)
+            last_id = _add_jobs(state, new, is_flow, done_on_file, now)
+            job_id = last_id if new[-1][0].id == row_id else job_id
+        job_id = aliases.pop(row_id, job_id)
+        _store_aliases(state, dirty, aliases)
         if dirty is not None:
             dirty.mark_metadata(RECEIPT_KIND, row_id, [database, job_id])
         state.outboxes.add_receipt(row_id, database, job_id)
@@ -144,6 +142,16 @@ def take_row(
     transact_all(state, shards, add, NO_WAIT)
     postponed -= own_ids
     return len(jobs)
+
+
+def _repeated_jobs(state: State, records: Sequence[JobRecord]) -> dict[str, str | None]:
+    """Returns the ids of the records whose flows exist already, each with the id of the existing
+    job, if there is one. A row of `add_bulk` may have new flows beside repeated ones."""
+    repeated: dict[str, str | None] = {}
+    for flow in separate_flows(records) if any(record.custom_id for record in records) else ():
+        if (twins := find_twins(state, flow)) and is_same_flow(state, flow, twins):
+            repeated |= {record.id: twins.get(record.id) for record in flow}
+    return repeated
 
 
 def _store_aliases(state: State, dirty: Dirty | None, aliases: dict[str, str]) -> None:

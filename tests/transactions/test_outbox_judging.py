@@ -70,6 +70,24 @@ def test_a_duplicate_flow_resolves_to_the_existing_jobs(manager, transaction, cl
     assert manager.health().ok
 
 
+@pytest.mark.parametrize("numbers", [(1, 2), (2, 1), (2, 1, 3)])
+def test_a_bulk_adds_its_new_flows_beside_a_repeated_one(manager, transaction, numbers):
+    def order(number):
+        return FlowNode("q", "receipt", children=[FlowNode("q", "pack")], custom_id=f"o{number}")
+
+    first = FlowProducer(manager).add(order(1))
+    with transaction():
+        trees = FlowProducer(manager).add_bulk([order(number) for number in numbers])
+    repeated = trees[numbers.index(1)]
+    assert (repeated.job.id, repeated.children[0].job.id) == (
+        first.job.id,
+        first.children[0].job.id,
+    )
+    assert [tree.job.duplicate for tree in trees] == [number == 1 for number in numbers]
+    counts = manager.counts()
+    assert (counts.waiting, counts.total) == (len(numbers), 2 * len(numbers))
+
+
 @pytest.mark.parametrize("kind", ["other parent", "bulk"])
 def test_another_flow_with_a_taken_custom_id_becomes_dead_letters(manager, transaction, kind):
     add_order(manager, "charge")

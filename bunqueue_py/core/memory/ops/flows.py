@@ -151,6 +151,25 @@ def is_same_flow(state: State, flow: Sequence[JobRecord], twins: dict[str, str])
     )
 
 
+def separate_flows(records: Sequence[JobRecord]) -> list[list[JobRecord]]:
+    """Divides new records into the groups that no edge connects, each in the given order."""
+    leaders = {record.id: record.id for record in records}
+
+    def leader_of(job_id: str) -> str:
+        while leaders[job_id] != job_id:
+            leaders[job_id] = leaders[leaders[job_id]]
+            job_id = leaders[job_id]
+        return job_id
+
+    for record in records:
+        for job_id in filter(leaders.__contains__, _edges(record)):
+            leaders[leader_of(job_id)] = leader_of(record.id)
+    flows: defaultdict[str, list[JobRecord]] = defaultdict(list)
+    for record in records:
+        flows[leader_of(record.id)].append(record)
+    return list(flows.values())
+
+
 def _ends_flow(record: JobRecord) -> bool:
     return record.extras is not None and record.extras.ends_flow
 
