@@ -347,8 +347,22 @@ def _bytecode(code: CodeType) -> str:
 
 def _class_text(cls: type) -> str:
     if cls not in _class_sources:
-        _class_sources[cls] = _parsed_source(cls) or ""
+        _class_sources[cls] = _class_by_name(cls) or _parsed_source(cls) or ""
     return _class_sources[cls]
+
+
+def _class_by_name(cls: type) -> str | None:
+    """Returns the source of the nearest class of that name in the file. From Python 3.13 on,
+    `inspect` reads the line at which the class was defined, although an edit may have moved it."""
+    try:
+        line, path = vars(cls)["__firstlineno__"], inspect.getfile(cls)
+        linecache.checkcache(path)
+        nodes = ast.walk(ast.parse("".join(linecache.getlines(path))))
+    except (KeyError, OSError, SyntaxError, TypeError, ValueError):
+        return None
+    namesakes = [n for n in nodes if isinstance(n, ast.ClassDef) and n.name == cls.__name__]
+    namesakes.sort(key=lambda node: abs(node.lineno - line))
+    return ast.unparse(namesakes[0]) if namesakes else None
 
 
 def _function_source(fn: FunctionType) -> str:
