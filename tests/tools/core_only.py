@@ -9,10 +9,8 @@ from pathlib import Path
 
 import pytest
 
-import bunqueue_py
-
-PACKAGE = Path(bunqueue_py.__file__).parent
-AT_LEAST = 2_000
+PACKAGE = Path(__file__).resolve().parents[2] / "bunqueue_py"
+AT_LEAST = 3_000
 
 
 def missing_add_on(error):
