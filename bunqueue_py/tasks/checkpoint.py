@@ -1,7 +1,7 @@
 """The checkpoint file of `Task.map(checkpoint=...)`. It stores the encoded result of each call of
 the task, under a digest of the call's input.
 
-This is a stored format; see `docs/internals/decisions/checkpoints.md`.
+This is a stored format; see `docs/internals/add_ons.md`.
 """
 
 from __future__ import annotations

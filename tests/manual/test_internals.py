@@ -31,8 +31,6 @@ PROSE = {
     page: re.sub(r"^ *```.*?^ *```$", "", text, flags=re.M | re.S) for page, text in PAGES.items()
 }
 NOT_OURS = {
-    "memo",
-    "region",
     "rename",
     "ProcessPoolExecutor",
     "httpx",

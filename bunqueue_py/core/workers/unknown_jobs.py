@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 #
 # A row runs with the globals of whichever process takes it. So a map whose process has a worker for
 # its task names that process in each row, and the workers of other processes postpone the row
-# before any code of the application sees it. See `docs/internals/decisions/checkpoints.md`.
+# before any code of the application sees it. See `docs/internals/add_ons.md`.
 
 
 PARKED_MS = 86_400_017
@@ -181,7 +181,7 @@ class _Gate:
 # Decides whether a worker leaves a job for which it has no handler to other workers.
 #
 # During a deployment, new code adds jobs that the old workers do not know. See
-# `docs/internals/decisions/overlapping-releases.md`.
+# `docs/internals/add_ons.md`.
 
 
 _log = get_logger("bunqueue_py.worker")
