@@ -127,6 +127,11 @@ class JsonSerializer:
     task's `map`, may also contain integer keys, NaN, infinity, numeric arrays and the rows of
     pandas, which `dumps` refuses.
 
+    A Series is refused if it has several index levels, categories, periods, intervals, complex
+    numbers or nanoseconds, or a dtype that pandas cannot parse from its name. That includes the
+    time zones of dateutil, and Arrow's decimals, lists and structs. A Series loses its `attrs` and
+    the `freq` of its index. An array counts a third more than its bytes against `max_data_bytes`.
+
     >>> serializer = JsonSerializer()
     >>> serializer.dumps({"to": "ada@example.com", "n": 3})
     b'{"to":"ada@example.com","n":3}'

@@ -69,6 +69,9 @@ class Webhooks(ABC):
         Raises `ValidationError` for a URL that is not http(s) or contains credentials. Unless
         `allow_private_webhooks` is set, the host must have only public addresses, which is checked
         again at every connection. Raises `ImportError` without the extra.
+
+        A URL has at most 2,048 characters, a secret at most 1,024, and a webhook at most 32
+        headers.
         """
 
     @abstractmethod

@@ -157,7 +157,11 @@ class QueueLimits(QueuePart):
 
     def set_rate_limit(self, max: int, per: Duration = 1, ttl: Duration | None = None) -> None:
         """Allows at most `max` jobs (1 to 100,000) to start in any period of length `per`. With
-        `ttl`, the limit expires after that duration."""
+        `ttl`, the limit expires after that duration.
+
+        A new limit counts the starts that the previous one has recorded, unless you call
+        `clear_rate_limit` first.
+        """
         self._engine.set_rate(self._queue, None, *checked_rate_limit(max, per, ttl))
 
     def clear_rate_limit(self) -> None:

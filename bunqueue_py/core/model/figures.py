@@ -203,6 +203,11 @@ class TaskOverview:
 
     `since` and `partial` are the same in all rows of a queue. Times of less than 0.1 seconds are
     estimates, because prefetched jobs are timed in batches.
+
+    Jobs that were removed on completion do not count. `run_total` omits stalled attempts, runs that
+    ended to wait for a step, and all but a job's last 50 failed attempts. With a batch handler,
+    each job counts the time of its whole batch. In memory and on a file, a job that changes its
+    state during the call may be counted twice or missed.
     """
 
     queue: str
