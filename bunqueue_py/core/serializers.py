@@ -35,8 +35,8 @@ _CLASSES_IN_DIGESTS = {
     "config": "ManagerConfig",
     "model.backoff": "Backoff",
     "model.figures": """HealthFinding Latency ListenerStats ManagerStats MinuteCount QueueOverview
-        TaskOverview WorkerInfo""",
-    "model.health": "HealthReport OverdueHandler StorageStatus TaskHealth",
+        TaskOverview""",
+    "model.health": "HealthReport OverdueHandler StorageStatus TaskHealth WorkerInfo",
     "model.job_logs": "LogEntry LogPage",
     "model.schedule": "ScheduledJob Scheduler",
     "model.steps": "Step",
