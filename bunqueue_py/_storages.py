@@ -1,4 +1,8 @@
-"""Turns the argument `storage` into a storage object, without importing an engine."""
+"""Turns the argument `storage` into a storage object, without importing an engine.
+
+`import bunqueue_py` loads this module. So it names `Storage` and `MemoryStorage` through the
+package, which imports them and the model of jobs only for an argument that may be a storage.
+"""
 
 from __future__ import annotations
 
@@ -15,9 +19,9 @@ from bunqueue_py._locations import (
     is_postgres_address,
     without_address,
 )
-from bunqueue_py.core.storage import MemoryStorage, Storage
 from bunqueue_py.core.util.objects import is_instance_without_import
 from bunqueue_py.errors import ValidationError
+from bunqueue_py.types import PathInput
 
 
 def is_sqlite(storage: object) -> TypeIs[bunqueue_py.SqliteStorage]:
@@ -28,20 +32,28 @@ def is_postgres(storage: object) -> TypeIs[bunqueue_py.PostgresStorage]:
     return is_instance_without_import(storage, "bunqueue_py.postgres.storage", "PostgresStorage")
 
 
-def is_own_storage(storage: object) -> TypeGuard[Storage]:
+def is_own_storage(storage: object) -> TypeGuard[bunqueue_py.Storage]:
     """Whether this is a `Storage` of the application's, rather than one of the library's."""
-    is_storage = isinstance(storage, Storage) and not isinstance(storage, type)
-    return is_storage and not (_is_memory(storage) or is_sqlite(storage))
+    is_storage = hasattr(storage, "commit") and isinstance(storage, bunqueue_py.Storage)
+    return is_storage and not (
+        isinstance(storage, type) or _is_memory(storage) or is_sqlite(storage)
+    )
+
+
+def is_path(storage: object) -> TypeGuard[PathInput]:
+    """Whether this names an SQLite file. An application's storage may be path-like too."""
+    return isinstance(storage, (str, bytes, os.PathLike)) and not is_own_storage(storage)
 
 
 def _is_memory(storage: object) -> bool:
     # A subclass of `MemoryStorage` that has a `commit` of its own means to keep its jobs.
-    return storage is None or getattr(type(storage), "commit", None) is MemoryStorage.commit
+    commit = getattr(type(storage), "commit", None)
+    return storage is None or (commit is not None and commit is bunqueue_py.MemoryStorage.commit)
 
 
 def checked_storage(
     storage: object,
-) -> Storage | bunqueue_py.PostgresStorage | None:
+) -> bunqueue_py.Storage | bunqueue_py.PostgresStorage | None:
     """Returns the storage for that argument of `QueueManager`; `None` for memory."""
     if _is_memory(storage):
         return None
@@ -49,14 +61,15 @@ def checked_storage(
         return storage
     if is_postgres_address(storage):
         return bunqueue_py.PostgresStorage(str(storage))
-    if isinstance(storage, (str, bytes, os.PathLike)):
+    if is_path(storage):
         # Check the path here, so that an error names the argument `storage`.
         absolute(storage, "storage")
         return bunqueue_py.SqliteStorage(storage)
     if is_own_storage(storage):
         return storage
     check_no_url_object(storage, "storage")
-    missing = [name for name in vars(Storage) if name[0] != "_" and not hasattr(storage, name)]
+    methods = [name for name in vars(bunqueue_py.Storage) if name[0] != "_"]
+    missing = [name for name in methods if not hasattr(storage, name)]
     if 0 < len(missing) <= 2:
         raise ValidationError(
             f"{type(storage).__name__} is no Storage, because it lacks these methods: "

@@ -15,7 +15,7 @@ from typing_extensions import Unpack
 import bunqueue_py
 from bunqueue_py._arguments import shown
 from bunqueue_py._locations import absolute, address_and_schema, is_postgres_address
-from bunqueue_py._storages import checked_storage, is_own_storage, is_sqlite
+from bunqueue_py._storages import checked_storage, is_own_storage, is_path, is_sqlite
 from bunqueue_py.core.clock import SystemClock
 from bunqueue_py.core.config import ConfigFields, ManagerConfig
 from bunqueue_py.core.util import forks
@@ -139,7 +139,7 @@ def _declare_storage(argument: object) -> _Declared:
     if is_postgres_address(argument):
         address_and_schema(str(argument), None)
         return str(argument)
-    if isinstance(argument, (str, bytes, os.PathLike)):
+    if is_path(argument):
         return _declare_file(absolute(argument, "storage"), os.fsdecode(argument))
     storage = checked_storage(argument)
     if is_sqlite(storage):

@@ -27,3 +27,9 @@ def test_a_program_in_memory_loads_no_add_on():
     assert len(ours) < 130
     assert "sqlite3" not in loaded
     assert "socket" not in loaded or sys.platform == "win32"
+
+
+def test_naming_a_file_loads_neither_a_storage_nor_the_model_of_jobs(tmp_path):
+    program = "import sys, bunqueue_py; bunqueue_py.configure('jobs.db'); print(*sys.modules)"
+    loaded = subprocess.check_output([sys.executable, "-c", program], text=True, cwd=tmp_path)
+    assert not {"bunqueue_py.core.storage", "bunqueue_py.core.model.options"} & {*loaded.split()}

@@ -193,6 +193,18 @@ def test_tasks_and_configure_take_a_storage(path, monkeypatch):
             bunqueue_py.configure(TableStorage(path))
 
 
+@pytest.mark.parametrize("make", [QueueManager, lambda storage: Tasks(storage).manager])
+def test_a_storage_that_is_path_like_is_not_taken_for_a_file(path, make):
+    class PathLikeStorage(TableStorage):
+        def __fspath__(self):
+            return str(self.path)
+
+    with make(PathLikeStorage(path)) as manager:
+        manager.push("q", 1)
+    with QueueManager(TableStorage(path)) as manager:
+        assert manager.counts("q").waiting == 1
+
+
 def test_a_harness_crashes_and_starts_again_on_a_storage(path):
     with Harness(TableStorage(path)) as harness:
         first = harness.manager.push("q", 1)
