@@ -130,15 +130,16 @@ class LocalEngine(MemoryEngine):
         return ended
 
     def _stop_add_ons(self, timeout: float | None) -> bool:
+        # Another thread may have loaded the relay since `_finish_add_ons`.
+        if self._relay is not None:
+            self._relay.close(0)
         return self._close_webhooks(timeout)
 
     def abort_open(self) -> None:
         try:
             super().abort_open()
         finally:
-            if self._relay is not None:
-                self._relay.close(0)
-            self._close_webhooks(0)
+            self._stop_add_ons(0)
 
     def _warn_of_lost_jobs(self) -> None:
         super()._warn_of_lost_jobs()

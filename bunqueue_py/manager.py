@@ -9,7 +9,7 @@ import contextlib
 import sys
 from collections.abc import Callable, Iterator
 from functools import cached_property, partial
-from typing import TYPE_CHECKING, Any, Literal, cast
+from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
 
 import bunqueue_py
 from bunqueue_py import default_manager
@@ -50,6 +50,21 @@ if TYPE_CHECKING:
     from bunqueue_py.postgres.engine import PostgresEngine
     from bunqueue_py.postgres.storage import DjangoDatabase
     from bunqueue_py.share.sharing import Sharing
+
+
+_T = TypeVar("_T")
+
+
+class _cached_without_lock(cached_property[_T]):  # noqa: N801 - it is used like `cached_property`
+    """Before Python 3.12, `cached_property` has one lock for all objects. A forked child would
+    inherit it from a thread that waits for the fork, and could never take it."""
+
+    if not TYPE_CHECKING:
+
+        def __get__(self, instance, owner=None):
+            if instance is None:
+                return self
+            return vars(instance).setdefault(self.attrname, self.func(instance))
 
 
 class QueueManager(Manager):
@@ -322,7 +337,7 @@ class QueueManager(Manager):
 
     # -- add-ons, each imported at its first use -----------------------------------------------
 
-    @cached_property
+    @_cached_without_lock
     def metrics(self) -> bunqueue_py.Metrics:
         """The metrics for Prometheus."""
         return bunqueue_py.Metrics(lambda: self._engine, self._task_runs)

@@ -224,10 +224,10 @@ def repair(state: State, shard: Shard) -> None:
     """Rebuilds the shard if an exception has interrupted a change. The caller holds its lock."""
     if shard.status == CHANGING:
         shard.durable_id = shard.follow_up = None
-        if shard is state.shards.deliveries:
-            state.reserved.load().rebuild()
-        else:
+        if shard is not state.shards.deliveries:
             rebuild(state, shard)
+        elif state.reserved.tenant is not None:
+            state.reserved.tenant.rebuild()
         shard.status = OPEN
 
 
