@@ -28,7 +28,7 @@ from bunqueue_py.core.util.process import (
 from bunqueue_py.errors import BunqueueError, ManagerClosedError, StorageError, ValidationError
 from bunqueue_py.types import Duration, PathInput
 
-# -- harness override ------------------------------------------------------------------------------
+# -- test suites -----------------------------------------------------------------------------------
 # Tells the library whether a test suite is running, which then replaces the application's storage;
 # see `testing/suite.py`.
 

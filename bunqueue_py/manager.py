@@ -55,7 +55,7 @@ if TYPE_CHECKING:
 _T = TypeVar("_T")
 
 
-class _cached_without_lock(cached_property[_T]):  # noqa: N801 - it is used like `cached_property`
+class _cached_without_lock(cached_property[_T]):
     """Before Python 3.12, `cached_property` has one lock for all objects. A forked child would
     inherit it from a thread that waits for the fork, and could never take it."""
 

@@ -18,7 +18,7 @@ from bunqueue_py.core.util.cpython import running_loop
 from bunqueue_py.core.util.logs import enable_loggers, get_logger
 from bunqueue_py.core.util.threads import library_thread
 
-# -- django connections ----------------------------------------------------------------------------
+# -- connections -----------------------------------------------------------------------------------
 # Django's rule for database connections in a request, applied to handlers and listeners.
 #
 # Before a request, Django clears its query log. Before and after the request, it closes each
@@ -200,10 +200,8 @@ def _close_stale(connections: list[Any], *, by_age: bool) -> None:
                 connection.close()
 
 
-# -- django support --------------------------------------------------------------------------------
+# -- workers ---------------------------------------------------------------------------------------
 # What workers do in a Django project: set Django up, and close its database connections.
-#
-# Django is looked up in `sys.modules`, so that a program without Django imports nothing of it.
 
 
 def set_up_django() -> None:

@@ -217,6 +217,7 @@ class WorkerReport(NamedTuple):
 
 
 # -- notices ---------------------------------------------------------------------------------------
+# The messages from the owner of a shared file that are not replies.
 
 
 class EventEmitted(NamedTuple):
@@ -288,8 +289,7 @@ for _name, _replay in (dict.fromkeys(Queries.__abstractmethods__, repeatable) | 
 update_abstractmethods(ForwardedOperations)  # type: ignore[type-abstract]
 
 
-# -- notices ---------------------------------------------------------------------------------------
-# Notices: the messages from the owner of a shared file that are not replies.
+# -- the buffer of notices -------------------------------------------------------------------------
 
 
 class Notices(Mailbox):

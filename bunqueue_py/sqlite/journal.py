@@ -287,7 +287,7 @@ def _next_candidate(data: bytes, start: int, end: int, highest: int) -> int:
 # -- journal ---------------------------------------------------------------------------------------
 # A record has all changes since the record before it. Records are numbered, and each commit stores
 # the number of the last record that it contains. When the database is next opened, the records with
-# higher numbers are applied to it; see `journal_recovery`. The file is never synced, so it does not
+# higher numbers are applied to it; see `recovery.py`. The file is never synced, so it does not
 # protect against a power cut.
 
 

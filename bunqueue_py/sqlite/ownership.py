@@ -173,7 +173,7 @@ def refuse_mounted_file(path: str) -> None:
 # Because people delete lock files that look stale, the owner also locks SQLite's write-ahead log,
 # which exists while the database is open. SQLite itself never locks that file. The lock is made
 # with `flock`, so closing its descriptor does not free SQLite's own locks. A third lock, on the
-# database itself, refuses a manager that reaches the file by another path; see `file_locks`.
+# database itself, refuses a manager that reaches the file by another path; see "file locks".
 
 
 if sys.platform == "win32":

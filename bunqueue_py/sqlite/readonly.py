@@ -155,7 +155,7 @@ from bunqueue_py.sqlite.reader import (
 from bunqueue_py.sqlite.rows import RowDecoder, UndecodableRowError, text_of
 from bunqueue_py.types import Duration, FailureReason, JobCounts, JobState, PathInput
 
-# -- readonly --------------------------------------------------------------------------------------
+# -- the engine ------------------------------------------------------------------------------------
 
 
 P = ParamSpec("P")
@@ -749,7 +749,7 @@ def _names_a_queue(name: object) -> bool:
     return True
 
 
-# -- readonly --------------------------------------------------------------------------------------
+# -- the manager -----------------------------------------------------------------------------------
 # `ReadonlyManager`: reads the file of a manager that runs in another process, or has ended.
 
 

@@ -164,7 +164,7 @@ class _Rows:
 
 # -- journal recovery ------------------------------------------------------------------------------
 # The last record may be incomplete after a kill, and its call has then not returned. So a missing
-# record proves a loss only if a valid record with a higher number follows; see `journal_salvage`.
+# record proves a loss only if a valid record with a higher number follows; see "journal salvage".
 
 
 _log = get_logger("bunqueue_py.storage")

@@ -522,7 +522,7 @@ class StorageSession(Session):
         self._ownership.disown()
         self.journal.disown()
 
-    # -- forks; see `fork_safety` ------------------------------------------------------------
+    # -- forks; see "fork safety" in `connection.py` -----------------------------------------
 
     def _disconnect(self) -> None:
         """Closes the connections before a fork. The lock file keeps other managers out."""

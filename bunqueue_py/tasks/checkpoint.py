@@ -87,7 +87,7 @@ class Checkpoint:
         self._serializer = serializer
         self._real_path = os.path.realpath(path)
         self._is_connected = self._is_closed = False
-        #: A fork waits for this lock, and closes the connection; see `fork_safety`.
+        #: A fork waits for this lock, and closes the connection; see `sqlite/connection.py`.
         self._in_use = threading.RLock()
         forks.wait_for(self, self._in_use)
         forks.pause_for(self, Checkpoint._disconnect_if_idle, lambda _: None)

@@ -39,7 +39,7 @@ from bunqueue_py.webhooks.model import (
     webhook_conditions,
 )
 
-# -- webhooks --------------------------------------------------------------------------------------
+# -- registry --------------------------------------------------------------------------------------
 # `WebhookRegistry`: the webhooks, and the queues that have their deliveries as jobs.
 
 

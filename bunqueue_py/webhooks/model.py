@@ -293,7 +293,7 @@ def checked_webhook_id(hook_id: object) -> str:
 
 
 # -- deliveries ------------------------------------------------------------------------------------
-# A delivery is one event for one webhook. This module has its stored form, the state of its
+# A delivery is one event for one webhook. This section has its stored form, the state of its
 # webhook, and the rules for retries and health, which are the same for all engines.
 #
 # Each webhook has a reserved queue, and a delivery is a job of that queue. The names of these

@@ -57,7 +57,7 @@ class Condition(NamedTuple):
     """What a rule has found.
 
     - `reason`, `subject`: identify the condition from one report to the next. Each reason has an
-      entry in `health_events.ENDS`.
+      entry in `ENDS`.
     - `details`: further fields of its `health` event.
     - `from_ms`: when it enters the report, which may be a future time. `None` if it is not in the
       report, but is too close to its threshold for an event to announce its end.

@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 # request, and the handlers stay for that time even if the workers end sooner. SIGHUP is never a
 # second request: a terminal that closes says nothing about how long to wait.
 #
-# **What a forked child inherits.** Nothing of this module: the child has the earlier handlers, and
+# **What a forked child inherits.** Nothing of these rules: the child has the earlier handlers, and
 # its signals do not reach the parent. Otherwise a task could not terminate its own children, and
 # the attempt would stop the worker. Signals are blocked during the fork, because a signal can
 # arrive before the child has restored the handlers.

@@ -37,7 +37,7 @@ from bunqueue_py.sqlite.storage import SqliteStorage
 #
 # A full collection stops all threads while it examines every job record, although reference
 # counting alone frees those records. `gc.freeze` hides objects from collections. It affects the
-# whole process, so an application's process must never use this module.
+# whole process, so an application's process must never use this class.
 
 
 TICK_S = 0.25

@@ -74,7 +74,7 @@ from bunqueue_py.errors import (
 from bunqueue_py.types import JobState
 
 # -- admit -----------------------------------------------------------------------------------------
-# Adds a new job to its queue ("admits" it), unless it duplicates an existing job. This module also
+# Adds a new job to its queue ("admits" it), unless it duplicates an existing job. This section also
 # manages deduplication keys, and adds the next run of a repeating job.
 
 
