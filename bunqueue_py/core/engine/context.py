@@ -446,7 +446,7 @@ class FailureLog:
 # -- context ---------------------------------------------------------------------------------------
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, eq=False, repr=False)
 class LatestRuns:
     """A cache for one queue, valid until `until_ms`. For each repeating job, `by_series` has the
     scheduled time and the job id of the latest unfinished run."""
@@ -461,7 +461,7 @@ class _WeaklyReferable:
     __slots__ = ("__weakref__",)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, eq=False, repr=False)
 class Context(_WeaklyReferable):
     """An engine's settings, clock, serializer and registries, but not its jobs. The functions in
     this package take this instead of an engine."""

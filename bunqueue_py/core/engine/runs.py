@@ -357,7 +357,7 @@ class WorkerStatus(Protocol):
         """The handlers that have not returned."""
 
 
-@dataclass(eq=False, slots=True)
+@dataclass(eq=False, slots=True, repr=False)
 class WorkerEntry:
     """The registry's record of one worker.
 

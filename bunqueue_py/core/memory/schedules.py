@@ -25,7 +25,7 @@ SWEEP_AT = 64
 _UNPLANNED = Progress(None)
 
 
-@dataclass(eq=False, slots=True)
+@dataclass(eq=False, slots=True, repr=False)
 class Schedule:
     """One scheduler. It is guarded by the lock of its queue's shard.
 

@@ -490,7 +490,7 @@ class Reserved:
 # -- state -----------------------------------------------------------------------------------------
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, eq=False, repr=False)
 class State(Context):
     """The `Context` of a memory engine, and all its jobs."""
 

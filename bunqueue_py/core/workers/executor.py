@@ -74,7 +74,7 @@ Finished = tuple[Job, "bytes | None"]
 """A job whose handler has returned, and its encoded result."""
 
 
-@dataclass(slots=True, eq=False)
+@dataclass(slots=True, eq=False, repr=False)
 class Slot:
     """One thread of a worker.
 
@@ -199,7 +199,7 @@ class ExecutorStatus:
             self.failed += failed
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, eq=False, repr=False)
 class ExecutorSetup:
     """What a worker passes to its executor.
 

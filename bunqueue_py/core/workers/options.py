@@ -185,7 +185,7 @@ def _is_coroutine_function(fn: Any) -> bool:
 # -- the other arguments ---------------------------------------------------------------------------
 
 
-@dataclass(frozen=True)
+@dataclass(frozen=True, eq=False, repr=False)
 class WorkerOptions:
     """The checked arguments of a `Worker`, with durations in milliseconds. `prefetch` is `None` for
     "auto". `rate` is a `RateLimit` as (number of jobs, milliseconds)."""

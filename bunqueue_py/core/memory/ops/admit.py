@@ -774,7 +774,7 @@ def _call(function: Callable[..., T], *args: Any) -> T:
     return function(*args)
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, eq=False, repr=False)
 class _BatchResult:
     jobs: list[Job]
     """The jobs that were admitted. Admission stops at the first job that is refused."""
