@@ -33,3 +33,10 @@ def test_naming_a_file_loads_neither_a_storage_nor_the_model_of_jobs(tmp_path):
     program = "import sys, bunqueue_py; bunqueue_py.configure('jobs.db'); print(*sys.modules)"
     loaded = subprocess.check_output([sys.executable, "-c", program], text=True, cwd=tmp_path)
     assert not {"bunqueue_py.core.storage", "bunqueue_py.core.model.options"} & {*loaded.split()}
+
+
+def test_defining_tasks_loads_neither_an_engine_nor_its_interface():
+    program = "import sys; from bunqueue_py import Tasks; Tasks(None); print(*sys.modules)"
+    loaded = subprocess.check_output([sys.executable, "-c", program], text=True).split()
+    heavy = "engine.context engine.operations memory model.figures storage workers".split()
+    assert [name for name in heavy if f"bunqueue_py.core.{name}" in loaded] == []

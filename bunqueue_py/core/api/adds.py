@@ -11,7 +11,6 @@ from copy import copy
 from itertools import islice
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
-from bunqueue_py.core.engine.interface import Engine
 from bunqueue_py.core.job import Job
 from bunqueue_py.core.model.checks import FINISHED, checked_iterable
 from bunqueue_py.core.model.flow_node import (
@@ -32,7 +31,7 @@ from bunqueue_py.errors import FlowError, GroupFullError, ValidationError
 
 if TYPE_CHECKING:
     from bunqueue_py.core.api.base_manager import BaseManager
-    from bunqueue_py.core.engine.interface import Transaction
+    from bunqueue_py.core.engine.interface import Engine, Transaction
 
 
 # -- joining ---------------------------------------------------------------------------------------

@@ -6,10 +6,9 @@ import inspect
 import json
 import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import Any, overload
+from typing import TYPE_CHECKING, Any, overload
 
 from bunqueue_py._arguments import ms_to_datetime, shown, to_ms
-from bunqueue_py.core.engine.operations import Queries
 from bunqueue_py.core.job import Job, SearchResult
 from bunqueue_py.core.model.checks import (
     ALL_STATES,
@@ -35,6 +34,10 @@ from bunqueue_py.core.model.search import (
 from bunqueue_py.core.util.objects import signature_of
 from bunqueue_py.errors import UnrecoverableError, ValidationError
 from bunqueue_py.types import DlqCause, Duration, JobState, StateName
+
+if TYPE_CHECKING:
+    from bunqueue_py.core.engine.operations import Queries
+
 
 # -- arguments -------------------------------------------------------------------------------------
 # Checks of the arguments that many calls have: a queue, job states, pages and limits.

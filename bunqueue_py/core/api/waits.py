@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from bunqueue_py._arguments import shown
 from bunqueue_py.core.engine.explain import NO_WORKER
-from bunqueue_py.core.engine.interface import Engine
 from bunqueue_py.core.engine.runs import Waiter
 from bunqueue_py.core.job import Job, id_of_job, not_found_error
 from bunqueue_py.core.model.checks import FINISHED
@@ -38,6 +37,7 @@ from bunqueue_py.types import JobState
 
 if TYPE_CHECKING:
     from bunqueue_py.core.api.base_manager import BaseManager
+    from bunqueue_py.core.engine.interface import Engine
 
 
 # -- polling ---------------------------------------------------------------------------------------
