@@ -9,7 +9,7 @@ import contextlib
 import sys
 from collections.abc import Callable, Iterator
 from functools import cached_property, partial
-from typing import TYPE_CHECKING, Any, Literal, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Literal, cast
 
 import bunqueue_py
 from bunqueue_py import default_manager
@@ -50,21 +50,6 @@ if TYPE_CHECKING:
     from bunqueue_py.postgres.engine import PostgresEngine
     from bunqueue_py.postgres.storage import DjangoDatabase
     from bunqueue_py.share.sharing import Sharing
-
-
-_T = TypeVar("_T")
-
-
-class _cached_without_lock(cached_property[_T]):
-    """Before Python 3.12, `cached_property` has one lock for all objects. A forked child would
-    inherit it from a thread that waits for the fork, and could never take it."""
-
-    if not TYPE_CHECKING:
-
-        def __get__(self, instance, owner=None):
-            if instance is None:
-                return self
-            return vars(instance).setdefault(self.attrname, self.func(instance))
 
 
 class QueueManager(Manager):
@@ -337,10 +322,14 @@ class QueueManager(Manager):
 
     # -- add-ons, each imported at its first use -----------------------------------------------
 
-    @_cached_without_lock
+    @cached_property
     def metrics(self) -> bunqueue_py.Metrics:
         """The metrics for Prometheus."""
         return bunqueue_py.Metrics(lambda: self._engine, self._task_runs)
+
+    # Before Python 3.12, `cached_property` has one lock for all objects. A forked child could
+    # inherit it from a thread that waits for the fork, and could then never take it.
+    vars(metrics)["lock"] = contextlib.nullcontext()
 
     @property
     def webhooks(self) -> bunqueue_py.Webhooks:
