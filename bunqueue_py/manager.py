@@ -327,6 +327,10 @@ class QueueManager(Manager):
         """The metrics for Prometheus."""
         return bunqueue_py.Metrics(lambda: self._engine, self._task_runs)
 
+    # Before Python 3.12, `cached_property` has one lock for all objects. A forked child could
+    # inherit it from a thread that waits for the fork, and could then never take it.
+    vars(metrics)["lock"] = contextlib.nullcontext()
+
     @property
     def webhooks(self) -> bunqueue_py.Webhooks:
         """Webhooks: HTTP requests that report events to other programs."""

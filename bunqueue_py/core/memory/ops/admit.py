@@ -74,7 +74,7 @@ from bunqueue_py.errors import (
 from bunqueue_py.types import JobState
 
 # -- admit -----------------------------------------------------------------------------------------
-# Adds a new job to its queue ("admits" it), unless it duplicates an existing job. This module also
+# Adds a new job to its queue ("admits" it), unless it duplicates an existing job. This section also
 # manages deduplication keys, and adds the next run of a repeating job.
 
 
@@ -774,7 +774,7 @@ def _call(function: Callable[..., T], *args: Any) -> T:
     return function(*args)
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, eq=False, repr=False)
 class _BatchResult:
     jobs: list[Job]
     """The jobs that were admitted. Admission stops at the first job that is refused."""
