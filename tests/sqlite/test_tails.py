@@ -204,18 +204,14 @@ def test_a_bulk_call_keeps_no_record_for_each_job_of_a_tail(path, monkeypatch, c
 
 
 def test_drain_deletes_the_jobs_that_it_found_wherever_they_go(path, monkeypatch):
-    scan_tail = OwnerReader.scan_tail
-
-    def scan_after_other_calls(*arguments):
-        monkeypatch.setattr(OwnerReader, "scan_tail", scan_tail)
+    def make_other_calls():
         manager.get_job(ids[-1]).change_priority(1)
         manager.push("q", "later")
         manager.flush()
-        return scan_tail(*arguments)
 
     with unhurried(path) as manager:
         ids = fill(manager)
-        monkeypatch.setattr(OwnerReader, "scan_tail", scan_after_other_calls)
+        during_the_next_read(monkeypatch, make_other_calls)
         assert Queue("q", manager).drain() == JOBS
         assert run_all(manager) == ["later"]
 
@@ -227,6 +223,54 @@ def test_obliterate_deletes_nothing_of_a_tail_while_a_job_is_active(path):
         with pytest.raises(BunqueueError, match="active"):
             Queue("q", manager).obliterate()
         assert manager.counts().waiting == JOBS - 1
+
+
+def during_the_next_read(monkeypatch, call):
+    """Makes the call just before the next page of a tail is read."""
+    scan_tail = OwnerReader.scan_tail
+
+    def call_and_scan(*arguments):
+        monkeypatch.setattr(OwnerReader, "scan_tail", scan_tail)
+        call()
+        return scan_tail(*arguments)
+
+    monkeypatch.setattr(OwnerReader, "scan_tail", call_and_scan)
+
+
+@pytest.mark.parametrize("group", [None, "g"])
+def test_no_job_starts_while_obliterate_deletes_it(path, monkeypatch, group):
+    pulled = []
+    with unhurried(path) as manager:
+        fill(manager, group=group)
+        during_the_next_read(monkeypatch, lambda: pulled.extend(manager.pull_batch("q", JOBS)))
+        assert Queue("q", manager).obliterate() == JOBS
+        assert (pulled, manager.counts().total) == ([], 0)
+        check(manager)
+        check_storage(manager, str(path))
+
+
+@pytest.mark.parametrize("group", [None, "g"])
+def test_obliterate_keeps_the_jobs_that_are_added_meanwhile(path, monkeypatch, group):
+    with unhurried(path) as manager:
+        fill(manager, group=group)
+        during_the_next_read(monkeypatch, lambda: fill(manager, 7, group=group))
+        assert Queue("q", manager).obliterate() == JOBS
+        check(manager)
+        check_storage(manager, str(path))
+        assert run_all(manager) == list(range(7))
+
+
+def test_the_jobs_that_a_failed_obliterate_has_left_still_run(path, monkeypatch):
+    def fail():
+        raise StorageError("disk I/O error")
+
+    with unhurried(path) as manager:
+        fill(manager)
+        during_the_next_read(monkeypatch, fail)
+        with pytest.raises(StorageError):
+            Queue("q", manager).obliterate()
+        assert manager.counts().waiting == JOBS - HEAD
+        assert run_all(manager) == list(range(HEAD, JOBS))
 
 
 def test_reading_jobs_does_not_load_them(path):

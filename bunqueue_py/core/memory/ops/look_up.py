@@ -12,14 +12,14 @@ from operator import itemgetter
 from typing import TypeVar
 
 from bunqueue_py.core.job import Job, not_found_error
-from bunqueue_py.core.memory.ops.finish import fail_permanently
+from bunqueue_py.core.memory.ops.finish import delete_record, fail_permanently, notify_watchers
 from bunqueue_py.core.memory.ops.locking import DEFER, check_open, read, transact
 from bunqueue_py.core.memory.ops.marks import file_keeps_completed
 from bunqueue_py.core.memory.results import Tombstone
 from bunqueue_py.core.memory.shard import tail as tails
 from bunqueue_py.core.memory.shard.dirty import moved_metadata
 from bunqueue_py.core.memory.shard.queue_state import QueueState
-from bunqueue_py.core.memory.shard.ready_queue import JobRecord, unqueued_key
+from bunqueue_py.core.memory.shard.ready_queue import JobRecord, seq_of, unqueued_key
 from bunqueue_py.core.memory.shard.tail import Numbered, Tail, TailView
 from bunqueue_py.core.memory.state import State
 from bunqueue_py.core.model.job_record import COMPLETED
@@ -181,8 +181,9 @@ def load_pages(state: State, view: TailView) -> Iterator[list[str]]:
 
 
 def load(state: State, tail: Tail, jobs: Sequence[Numbered], up_to: int, now: int) -> None:
-    """Moves jobs from the tail to memory; see `Tail.load`. A job whose row is damaged becomes a
-    dead letter. Called under the shard's lock."""
+    """Moves jobs from the tail to memory; see `Tail.load`. A job that `obliterate` has
+    condemned is deleted, and one whose row is damaged becomes a dead letter. Called under the
+    shard's lock."""
     queue = tail.queue
     if queue.tail is not tail:
         return
@@ -198,9 +199,18 @@ def load(state: State, tail: Tail, jobs: Sequence[Numbered], up_to: int, now: in
             text = "%d waiting jobs of queue %r are missing from the file"
             queue.shard.after.append(partial(_log.error, text, missing, queue.name))
             queue.wake_if_idle()
+    last_condemned = max((view.last_seq for view in tail.condemned.copy()), default=0)
     for record in records:
-        if record.extras is not None and record.extras.failure is not None:
+        if last_condemned and (seq_of(record) or 0) <= last_condemned:
+            obliterate_job(state, record)
+        elif record.extras is not None and record.extras.failure is not None:
             fail_permanently(state, queue, record, record.extras.failure, now)
+
+
+def obliterate_job(state: State, record: JobRecord) -> None:
+    """Deletes a job with its result, and remembers nothing of it. Called under the shard's lock."""
+    delete_record(state, record.queue, record, remember=False, erase=True)
+    notify_watchers(record.queue, record.id, "removed", None)
 
 
 # -- archive ---------------------------------------------------------------------------------------

@@ -15,14 +15,8 @@ from bunqueue_py.core.engine.job_calls import (
 )
 from bunqueue_py.core.engine.operations import GroupView, LimitsView
 from bunqueue_py.core.engine.runs import WorkerEntry
-from bunqueue_py.core.memory.ops.by_id import remove_jobs
 from bunqueue_py.core.memory.ops.cleanup import purge_from_file, request_cleanup, request_cleanup_at
-from bunqueue_py.core.memory.ops.finish import (
-    delete_record,
-    notify_watchers,
-    plan_queue_deletion,
-    skips_rate_limit,
-)
+from bunqueue_py.core.memory.ops.finish import plan_queue_deletion, skips_rate_limit
 from bunqueue_py.core.memory.ops.locking import (
     DEFER,
     ENDS_RUN,
@@ -35,7 +29,7 @@ from bunqueue_py.core.memory.ops.locking import (
     transact_queue,
     wait_for_writer,
 )
-from bunqueue_py.core.memory.ops.look_up import load, load_job, load_pages, tail_view
+from bunqueue_py.core.memory.ops.look_up import load_job, load_pages, obliterate_job, tail_view
 from bunqueue_py.core.memory.ops.marks import (
     cancel_reason,
     delete_log_lines,
@@ -65,9 +59,7 @@ from bunqueue_py.core.model.handler_options import Limits
 from bunqueue_py.core.model.job_record import links_of, previous_token
 from bunqueue_py.core.model.links import continues_parent
 from bunqueue_py.core.model.run import CLOSING, LOCK_LOST, Cancellation, Holder, reason_for_handler
-from bunqueue_py.core.model.search import Scope
 from bunqueue_py.errors import JobNotFoundError, LockError, ManagerClosedError, StorageError
-from bunqueue_py.types import JobState
 
 # -- workers ---------------------------------------------------------------------------------------
 # What workers report apart from outcomes: starting and leaving, released jobs and progress. Also
@@ -425,42 +417,51 @@ def set_paused(state: State, queue_name: str, paused: bool) -> None:
 
 
 def obliterate(state: State, queue_name: str, *, force: bool) -> int:
-    """Deletes all jobs of the queue, and returns how many. The queue's tail goes first, in pages.
-    The jobs in memory are then deleted without releasing the lock. Completed jobs that are only in
-    the file follow in batches. Also erases the results of the queue's jobs that were deleted
+    """Deletes all jobs of the queue, and returns how many. One transaction deletes the jobs in
+    memory and condemns those in the tail, so that none of them can start. The jobs that are only in
+    the file then go in batches. Also erases the results of the queue's jobs that were deleted
     earlier."""
-    from_tail = 0
 
-    def change(queue: QueueState, now: int) -> int | TailView:
+    view: TailView | None = None
+
+    def change(queue: QueueState, now: int) -> int:
+        nonlocal view
         if queue.active and not force:
             raise active_jobs_error(queue_name, len(queue.active))
-        if (tail := queue.tail) is not None and tail.totals.jobs == len(tail.recent):
-            load(state, tail, list(tail.recent.values()), 0, now)
-        if (view := tail_view(state, queue)) is not None:
-            return view
         records = sorted(queue.records(), key=lambda record: continues_parent(links_of(record)))
         for record in records:
-            delete_record(state, queue, record, remember=False, erase=True)
-            notify_watchers(queue, record.id, "removed", None)
+            obliterate_job(state, record)
         is_served = any(entry.queue == queue_name for entry in state.workers.entries())
         if queue.takes_failure_calls and not is_served:
             queue.takes_failure_calls = False
             mark_queue(queue)
-        emit(state, queue, "obliterated", None, now, {"count": from_tail + len(records)})
-        queue.wake_if_idle()
-        return from_tail + len(records)
+        view = tail_view(state, queue)
+        if view is None:
+            announce(len(records), queue, now)
+            return len(records)
+        view.tail.condemned.add(view)
+        return len(records) + view.tail.totals.jobs
 
-    waiting = Scope(queue_name, [JobState.WAITING])
-    while isinstance(deleted := transact_queue(state, queue_name, change), TailView):
-        for ids in load_pages(state, deleted):
-            from_tail += len(ids) - len(remove_jobs(state, ids, waiting, quietly=True))
-        force = True  # A job that starts from now on must not leave the queue half deleted.
-    deleted += len(clean_archive(state, queue_name, state.now(), sys.maxsize))
-    if state.tombstones.may_have_results(queue_name):
-        for job_id in state.tombstones.of_queue(queue_name, state.results.ids()):
-            state.results.erase(job_id)
+    def announce(count: int, queue: QueueState, now: int) -> None:
+        emit(state, queue, "obliterated", None, now, {"count": count})
+        queue.wake_if_idle()
+
+    try:
+        deleted = transact_queue(state, queue_name, change)
+        archived = len(clean_archive(state, queue_name, state.now(), sys.maxsize))
+        if state.tombstones.may_have_results(queue_name):
+            for job_id in state.tombstones.of_queue(queue_name, state.results.ids()):
+                state.results.erase(job_id)
+        if view is not None:
+            for _ in load_pages(state, view):
+                wait_for_writer(state)
+            transact_queue(state, queue_name, partial(announce, deleted))
+    finally:
+        # After an exception, the jobs that are left must not vanish later.
+        if view is not None:
+            view.tail.condemned.discard(view)
     request_cleanup(state)
-    return deleted
+    return deleted + archived
 
 
 def take_failure_calls(state: State, queue_name: str) -> None:

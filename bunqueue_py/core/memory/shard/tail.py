@@ -77,12 +77,16 @@ class Tail:
     Its jobs are the marked rows whose admission number is above `after` and not in `taken`.
     `recent` has those that are not committed yet, by id and in order. They belong to `lane`, which
     is that of `group`, or the queue's own if `group` is `None`.
+
+    `condemned` has a view for each `obliterate` that is under way. Whoever loads a job of such a
+    view deletes the job in the same transaction, so no call can start or change it.
     """
 
     __slots__ = (
         "_last_load",
         "_prune_at",
         "after",
+        "condemned",
         "group",
         "lane",
         "queue",
@@ -99,6 +103,7 @@ class Tail:
         self.after = after
         self.totals = totals
         self.taken: set[int] = set()
+        self.condemned: set[TailView] = set()
         self.recent: OrderedDict[str, Numbered] = OrderedDict()
         self.timings = [Timing(0, 0)]
         self._last_load = _Load((), after, totals)
