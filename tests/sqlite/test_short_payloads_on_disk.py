@@ -155,15 +155,17 @@ def test_a_search_has_the_short_data_of_its_jobs(path):
         assert set(sizes) == {None, len(A) + 2}
 
 
-def test_results_leave_memory_unless_they_outlast_their_jobs(path):
-    with QueueManager(path, background=False) as manager:
-        results = {A: False, B * 10: False, "c" * 2000: True}
-        jobs = [manager.push("q", remove_on_complete=remove) for remove in results.values()]
-        for result in results:
-            manager.ack(manager.pull("q"), result)
+def test_a_result_outlasts_its_job_beyond_the_memory_budget(path):
+    config = ManagerConfig(keep_completed=20, keep_results=10)
+    with QueueManager(path, config=config, background=False) as manager:
+        report = manager.push("reports")
+        manager.ack(manager.pull("reports"), A)
         manager.flush()
-        assert memory_engine(manager).state.results.ids() == {jobs[2].id}
-        assert [manager.get_result(job.id) for job in jobs] == list(results)
+        for _ in range(50):
+            manager.push("mail")
+            manager.ack(manager.pull("mail"))
+        assert manager.get_job(report.id) is None
+        assert manager.get_result(report.id) == A
 
 
 def fail_all(manager):

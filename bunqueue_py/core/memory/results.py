@@ -95,13 +95,6 @@ class ResultStore:
                 return data
             return self.held.get(job_id, self.pinned.get(job_id))
 
-    def uncache(self, job_id: str, data: bytes) -> None:
-        """Evicts a result that the file has, unless the job has another result by now."""
-        with self._lock:
-            if self._results.get(job_id) is data:
-                del self._results[job_id]
-                self.size -= len(data)
-
     def drop(self, job_id: str) -> None:
         """Deletes the result, if there is one."""
         with self._lock:

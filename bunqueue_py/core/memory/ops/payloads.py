@@ -14,7 +14,6 @@ from itertools import groupby, islice
 from operator import attrgetter
 
 from bunqueue_py.core.job import Job
-from bunqueue_py.core.memory import state as budget
 from bunqueue_py.core.memory.ops.locking import check_open, hold
 from bunqueue_py.core.memory.shard.queue_state import QueueState
 from bunqueue_py.core.memory.shard.ready_queue import JobRecord
@@ -23,7 +22,7 @@ from bunqueue_py.core.model import job_record
 from bunqueue_py.core.model.checks import FINISHED
 from bunqueue_py.core.model.failure import ON_FAILURE_TAG, queue_of_failure_calls
 from bunqueue_py.core.model.job_record import REMOVED, OnDisk, PendingCopy, in_memory
-from bunqueue_py.core.model.rows import DATA, RESULT, RESULT_SIZE, Marks, with_data
+from bunqueue_py.core.model.rows import DATA, RESULT_SIZE, Marks, with_data
 from bunqueue_py.core.model.search import SEARCHED_BYTES, JobFilter, Load
 from bunqueue_py.core.util.logs import get_logger
 from bunqueue_py.errors import ManagerClosedError, StorageCorruptError, StorageError
@@ -46,30 +45,6 @@ def drop_committed(state: State, committed: Marks) -> None:
         if tail.recent:
             hold(tail.queue.shard, partial(tail.forget_committed, committed.jobs))
     _drop_payloads(state, committed)
-    if state.results.size > budget.RECENT_BYTES:
-        _drop_results(state, committed)
-
-
-def _drop_results(state: State, committed: Marks) -> None:
-    """Drops the committed results from the cache, which has exceeded its budget."""
-    for job_id, row in committed.jobs.items():
-        data = None if row is None else row[RESULT] or committed.results.get(job_id)
-        if data is not None and len(data) > job_record.TINY_BYTES:
-            record = state.index.get(job_id)
-            if record is not None and not _result_outlasts_job(state, record):
-                state.results.uncache(job_id, data)
-
-
-def _result_outlasts_job(state: State, record: JobRecord) -> bool:
-    """Whether the file may delete the job long before `keep_results` would let its result go. Then
-    the cache is the only place that still has the result."""
-    kept_jobs = state.retention.keep_completed
-    return (
-        record.options.remove_on_complete is not False
-        or record.custom_id is not None  # The next job with this custom id deletes the job.
-        or len(record.data) >= record.result_size  # `max_completed_bytes` counts the data too.
-        or (kept_jobs is not None and kept_jobs < state.retention.keep_results)
-    )
 
 
 def _drop_payloads(state: State, committed: Marks) -> None:
