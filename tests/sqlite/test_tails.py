@@ -283,6 +283,19 @@ def test_reading_jobs_does_not_load_them(path):
         assert in_memory(manager) == HEAD
 
 
+def test_iter_jobs_continues_when_the_group_with_the_tail_is_deleted(path, monkeypatch):
+    monkeypatch.setattr(selection, "PAGE", PAGE)
+    with unhurried(path) as manager:
+        queue = Queue("q", manager)
+        long, other = fill(manager, group="long"), fill(manager, group="other")
+        walk = queue.iter_jobs()
+        seen = [next(walk) for _ in range(HEAD + PAGE)]
+        for job_id in long:
+            queue.remove(job_id)
+        fill(manager, group="long")
+        assert [job.id for job in (*seen, *walk)] == long[: HEAD + PAGE] + other
+
+
 def test_jobs_that_are_not_committed_yet_run_in_order(path):
     with unhurried(path) as manager:
         fill(manager, 10)

@@ -521,7 +521,10 @@ def test_the_cost_of_iter_jobs_per_page_does_not_grow_with_the_groups(
 def test_iter_jobs_continues_when_its_current_group_is_deleted(
     manager: QueueManager, queue: Queue
 ) -> None:
-    jobs = queue.add_bulk([JobSpec("job", i, group=f"g{i}") for i in range(3 * SMALL_PAGE)])
+    # The custom ids keep the jobs out of a tail, which would end the first page early.
+    jobs = queue.add_bulk(
+        [JobSpec("job", i, group=f"g{i}", custom_id=f"c{i}") for i in range(3 * SMALL_PAGE)]
+    )
     walk = queue.iter_jobs()
     seen = [next(walk) for _ in range(SMALL_PAGE)]
     for job in jobs[SMALL_PAGE - 5 : SMALL_PAGE + 5]:
@@ -530,10 +533,7 @@ def test_iter_jobs_continues_when_its_current_group_is_deleted(
         [JobSpec("again", group=f"g{i}") for i in (0, SMALL_PAGE, SMALL_PAGE + 1)]
     )
     seen += walk
-    # The engine chooses the size of a page, so it may have read a job before its removal.
-    read_early = set(ids(jobs[SMALL_PAGE : SMALL_PAGE + 5]))
-    kept = [job for job in seen if job.id not in read_early]
-    assert ids(kept) == ids([*jobs[:SMALL_PAGE], *jobs[SMALL_PAGE + 5 :]])
+    assert ids(seen) == ids([*jobs[:SMALL_PAGE], *jobs[SMALL_PAGE + 5 :]])
     assert not set(ids(again)) & set(ids(seen))
 
 
