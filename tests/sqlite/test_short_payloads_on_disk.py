@@ -192,6 +192,21 @@ def test_earlier_attempts_of_dead_letters_take_little_memory(path):
     assert size < 4000
 
 
+@pytest.mark.parametrize("attempts", [1, 3], ids=["dead letters", "retrying"])
+def test_jobs_that_fail_in_one_place_share_the_lines_of_their_tracebacks(path, attempts):
+    with QueueManager(path, background=False) as manager:
+        for number in range(2):
+            manager.push("q", attempts=attempts, backoff=3600)
+            try:
+                raise ConnectionError(f"job {number}")
+            except ConnectionError as error:
+                manager.fail(manager.pull("q"), error)
+        records = memory_engine(manager).state.index.values()
+        first, second = (record.extras.failure for record in records)
+        assert (first.error, second.error) == ("ConnectionError: job 0", "ConnectionError: job 1")
+        assert first.stack[0] is second.stack[0]
+
+
 def test_a_dead_letter_keeps_its_history_through_retries_and_restarts(path):
     with Harness(path) as h:
         job_id = h.manager.push("q", 7, attempts=2, backoff=0).id

@@ -8,10 +8,10 @@ import struct
 import zlib
 from collections.abc import Callable, Iterable
 from functools import lru_cache
-from typing import Any, NamedTuple, TypeVar, cast
+from typing import Any, NamedTuple, TypeVar
 
 from bunqueue_py.core.model.checks import LOG_LEVELS, MAX_LOG_TEXT
-from bunqueue_py.core.model.failure import Failure
+from bunqueue_py.core.model.failure import Failure, shared
 from bunqueue_py.core.model.functions import ByPath, import_path
 from bunqueue_py.core.model.job_record import (
     STILL_BLOCKED,
@@ -240,15 +240,6 @@ def read_extras(parts: Any) -> ExtrasRow:
     return tuple.__new__(ExtrasRow, values)
 
 
-def _shared(value: T) -> T:
-    """Returns an equal value that was read recently, if there is one. Jobs mostly fail with the
-    same few errors and tracebacks, which then take their memory only once."""
-    return cast("T", _first_equal(value))
-
-
-_first_equal: Callable[[Any], Any] = lru_cache(256, typed=True)(lambda value: value)
-
-
 def _require(right: bool) -> None:
     if not right:
         raise ValueError("a value is not of its kind")
@@ -296,20 +287,20 @@ def _failure(parts: Any) -> Failure | None:
         return None
     reason, error, stack = _checked(parts, list)
     lines = tuple(_checked(line, str) for line in _checked(stack, list))
-    return _shared(Failure(_reason(reason), _shared(_checked(error, str)), _shared(lines)))
+    return shared(Failure(_reason(reason), shared(_checked(error, str)), shared(lines)))
 
 
 def _attempt(parts: Any) -> AttemptRow:
     attempt, started_ms, failed_ms, reason, error, *more = _checked(parts, list)
     error_type, worker = map(_text_or_none, more or (None, None))  # schema 2 has neither
-    failure = _shared(Failure(_reason(reason), _shared(_checked(error, str))))
+    failure = shared(Failure(_reason(reason), shared(_checked(error, str))))
     return AttemptRow(
         _natural(attempt),
         _natural_or_none(started_ms),
         _natural(failed_ms),
         failure,
-        _shared(error_type),
-        _shared(worker),
+        shared(error_type),
+        shared(worker),
     )
 
 
@@ -333,7 +324,7 @@ def _timeline(parts: Any) -> tuple[tuple[str, int], ...] | int | None:
     if parts is None or is_int(parts, STILL_BLOCKED, LIMIT):
         return parts  # type: ignore[no-any-return]
     return tuple(
-        _shared((_shared(_checked(step, str)), _natural(at))) for step, at in _checked(parts, list)
+        shared((shared(_checked(step, str)), _natural(at))) for step, at in _checked(parts, list)
     )
 
 

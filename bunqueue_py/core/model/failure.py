@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from enum import IntEnum, auto
+from functools import lru_cache
 from traceback import StackSummary, TracebackException, walk_tb
 from types import FrameType, TracebackType
-from typing import Any, NamedTuple, cast
+from typing import Any, NamedTuple, TypeVar, cast
 
 from bunqueue_py import errors
 from bunqueue_py._arguments import clamped_ms
@@ -272,6 +273,23 @@ class Failure(NamedTuple):
     reason: FailureReason
     error: str
     stack: tuple[str, ...] = ()
+
+
+T = TypeVar("T")
+_first_equal: Callable[[Any], Any] = lru_cache(256, typed=True)(lambda value: value)
+
+
+def shared(value: T) -> T:
+    """Returns an equal value that was seen recently, if there is one. Jobs mostly fail with the
+    same few errors and tracebacks, which then take their memory only once."""
+    return cast("T", _first_equal(value))
+
+
+@lru_cache(32)
+def shared_failure(failure: Failure) -> Failure:
+    """Returns one object for equal failures. Failures that differ, for example by an id in the
+    error's text, still share the equal lines of their tracebacks."""
+    return Failure(failure.reason, shared(failure.error), tuple(map(_first_equal, failure.stack)))
 
 
 def dependency_timeout_failure(timeout_ms: int) -> Failure:

@@ -10,7 +10,7 @@ from typing import Any, Generic, NamedTuple, Protocol
 
 from typing_extensions import TypeVar
 
-from bunqueue_py.core.model.failure import CANCELLED_REASONS, Failure
+from bunqueue_py.core.model.failure import CANCELLED_REASONS, Failure, shared, shared_failure
 from bunqueue_py.core.model.links import Links, LinksRow, links_from
 from bunqueue_py.core.model.options import AnyDedupPolicy, Options, PerJobOptions
 from bunqueue_py.core.model.run import Cancellation, Holder
@@ -487,7 +487,8 @@ class JobRecord(Generic[QueueT]):
         """Returns the entry for the job's history of attempts if the current run fails now."""
         owner = None if self.delivery is None else self.delivery.owner
         worker = None if owner is None else str(owner)  # plain text, which keeps no worker alive
-        return AttemptRow(self.attempts_made + 1, self.started_ms, now, failure, error_type, worker)
+        texts = shared_failure(failure), shared(error_type), shared(worker)
+        return AttemptRow(self.attempts_made + 1, self.started_ms, now, *texts)
 
     def _count_attempt(self, extras: JobExtras, row: AttemptRow | None, lost: bool) -> None:
         if row is not None:

@@ -24,7 +24,7 @@ from bunqueue_py.core.model.codec import (
     packed,
     unpacked,
 )
-from bunqueue_py.core.model.failure import FINAL_REASONS, Failure
+from bunqueue_py.core.model.failure import FINAL_REASONS, Failure, shared_failure
 from bunqueue_py.core.model.figures import Throughput, Totals
 from bunqueue_py.core.model.job_record import (
     AttemptRow,
@@ -147,7 +147,7 @@ def pack_history(extras: JobExtras) -> None:
     times += (time_ms for _, time_ms in timeline)
     last_ms = timeline[-1][1]
     ages = [None if time_ms is None else last_ms - time_ms for time_ms in times]
-    extras.failure = _shared(extras.failure)
+    extras.failure = shared_failure(extras.failure)
     # The extras are complete after each of these lines, for Ctrl-C and for readers without a lock.
     extras.packed = texts, pickle.dumps((last_ms, extras.retired, *ages))
     extras.__class__ = _PackedExtras
@@ -165,13 +165,6 @@ class _PackedExtras(JobExtras):
         if name not in _PACKED_FIELDS or self.packed is None:
             raise AttributeError(name)
         return _unpacked(*self.packed)[_PACKED_FIELDS.index(name)]
-
-
-@lru_cache(32)
-def _shared(failure: Failure) -> Failure:
-    """Returns one object for equal failures. Its traceback does not repeat the error's text."""
-    error = failure.error
-    return failure._replace(stack=tuple(error if line == error else line for line in failure.stack))
 
 
 @lru_cache(32)
