@@ -131,7 +131,45 @@ class Calls:
         return break_off(self._h.manager)
 
 
-NAMES = [name for name in vars(Calls) if name[0] != "_"] + ["add_bulk", "add", "run"] * 2
+class GroupCalls(Calls):
+    """Adds the calls that limit, pause, list and cancel a group."""
+
+    def _some_group(self):
+        return self._queue.groups[self._chance.choice(list(filter(None, self._groups)))]
+
+    def add_within_limit(self):
+        limit = self._chance.randrange(1, 20)
+        return self._queue.add("limited", group=self._some_group().name, group_limit=limit)
+
+    def pause_or_resume(self):
+        group = self._some_group()
+        return group.pause() if self._chance.random() < 0.3 else group.resume()
+
+    def limit_concurrency(self):
+        return self._some_group().set_concurrency(self._chance.choice([None, 1, 2]))
+
+    def limit_rate(self):
+        group = self._some_group()
+        return (
+            group.set_rate_limit(2, 1) if self._chance.random() < 0.4 else group.clear_rate_limit()
+        )
+
+    def run_group(self):
+        job = self._h.manager.pull("q", group=self._some_group().name)
+        return [job, job and self._h.manager.ack(job)]
+
+    def describe_group(self):
+        group = self._some_group()
+        jobs = sorted(group.jobs(), key=lambda job: job.id)
+        return [jobs, group.pending(), group.counts_per_priority(), sorted(self._queue.groups)]
+
+    def cancel_group(self):
+        return self._some_group().cancel() if self._chance.random() < 0.3 else None
+
+
+def names_of(*classes):
+    names = [name for each in classes for name in vars(each) if name[0] != "_"]
+    return names + ["add_bulk", "add", "run"] * 2
 
 
 def plain(answer):
@@ -140,14 +178,14 @@ def plain(answer):
     return [plain(each) for each in answer] if isinstance(answer, list) else answer
 
 
-def answers(path, seed, groups):
+def answers(path, seed, groups, kind):
     """Returns the answers, and whether the queue ever had a tail."""
     chance = random.Random(seed)
     result = []
     had_tail = False
     with Harness(path) as h:
-        calls = Calls(h, chance, groups)
-        for name in chance.choices(NAMES, k=150):
+        calls = kind(h, chance, groups)
+        for name in chance.choices(names_of(*kind.__mro__[:-1]), k=150):
             try:
                 result.append((name, plain(getattr(calls, name)())))
             except BunqueueError as error:
@@ -158,15 +196,25 @@ def answers(path, seed, groups):
     return result, had_tail
 
 
-@pytest.mark.parametrize("groups", [[None], ["g", None], ["g", "h", None]], ids=str)
+@pytest.mark.parametrize(
+    ("groups", "kind"),
+    [
+        ([None], Calls),
+        (["g", None], Calls),
+        (["g", "h", None], Calls),
+        (["g", None], GroupCalls),
+        (["g", "h", None], GroupCalls),
+    ],
+    ids=lambda value: getattr(value, "__name__", str(value)),
+)
 @pytest.mark.parametrize("seed", range(6))
-def test_no_call_can_tell_that_a_queue_has_a_tail(tmp_path, monkeypatch, seed, groups):
-    expected, had_tail = answers(tmp_path / "without.db", seed, groups)
+def test_no_call_can_tell_that_a_queue_has_a_tail(tmp_path, monkeypatch, seed, groups, kind):
+    expected, had_tail = answers(tmp_path / "without.db", seed, groups, kind)
     assert not had_tail
     monkeypatch.setattr(tail, "HEAD", seed % 3)
     monkeypatch.setattr(tail, "PAGE", 2 + seed % 2)
     monkeypatch.setattr(state, "RECENT_BYTES", 0)
-    got, had_tail = answers(tmp_path / "with.db", seed, groups)
+    got, had_tail = answers(tmp_path / "with.db", seed, groups, kind)
     assert had_tail
     for number, (answer, wanted) in enumerate(zip(got, expected, strict=True)):
         assert answer == wanted, f"call {number}"
