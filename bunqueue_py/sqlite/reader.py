@@ -453,7 +453,7 @@ class OwnerReader:
             return ()
         value = "data" if size is None else f"substr(data, 1, {size})"
         with self.query_lock:
-            return self._query(_payloads_query(len(job_ids), value), *_twice(job_ids))[0]
+            return self._query(_payloads_query(len(job_ids), value), *job_ids)[0]
 
     def read_short_payloads(self, job_ids: Sequence[str], most: int) -> Sequence[bytes | None]:
         """See `Pager.read_short_payloads`."""
@@ -461,7 +461,7 @@ class OwnerReader:
             return ()
         query = _payloads_query(len(job_ids), f"CASE WHEN length(data) <= {most} THEN data END")
         with self.query_lock:
-            return self._query(query, *_twice(job_ids))[0]
+            return self._query(query, *job_ids)[0]
 
     def scan_tail(
         self, queue: str, after: int, before: int, limit: int, newest_first: bool
@@ -534,17 +534,9 @@ def _metadata_rows(kind: str, found: Iterable[tuple[Any, ...]]) -> list[StorageR
     return rows
 
 
-def _twice(job_ids: Iterable[object]) -> list[object]:
-    return [job_id for job_id in job_ids for _ in range(2)]
-
-
-def _payload_of(value: str = "data") -> str:
-    """Returns SQL for a job's payload. It takes the job's id twice, because Python 3.12.0 to 3.12.3
-    warn of numbered parameters."""
-    where = "WHERE id = ? AND typeof(data) = 'blob'"
-    return f"COALESCE((SELECT {value} FROM jobs {where}), (SELECT {value} FROM payloads {where}))"
-
-
 @lru_cache(128)
 def _payloads_query(count: int, value: str) -> str:
-    return "SELECT " + ",".join([_payload_of(value)] * count)
+    """Returns a query that takes `count` job ids, and selects `value` of each job's payload."""
+    long = f"SELECT {value} FROM payloads p WHERE p.id = jobs.id AND typeof(data) = 'blob'"
+    one = f"SELECT CASE WHEN typeof(data) = 'blob' THEN {value} ELSE ({long}) END FROM jobs"
+    return "SELECT " + ",".join([f"({one} WHERE id = ?)"] * count)

@@ -32,14 +32,14 @@ class OnDisk:
     `prefetched` is the payload, if it was read together with that of an earlier job in the queue.
     """
 
-    __slots__ = ("_size", "prefetched")
+    __slots__ = ("prefetched", "size")
 
     def __init__(self, size: int) -> None:
-        self._size = size
+        self.size = size
         self.prefetched: bytes | None = None
 
     def __len__(self) -> int:
-        return self._size
+        return self.size
 
 
 class PendingCopy(OnDisk):

@@ -156,7 +156,7 @@ def read_ahead(state: State, job_ids: Iterable[str], size: int | None = None) ->
             not_in_memory.append(job_id)
         elif isinstance(data := record.data, OnDisk) and total < _BATCH_BYTES:
             wanted[job_id] = record, data
-            total += len(data)
+            total += data.size
     try:
         payloads = pager.read_payloads(list(wanted), size)
         others = pager.read_short_payloads(not_in_memory, _BATCH_BYTES // _BATCH_JOBS)
@@ -168,7 +168,7 @@ def read_ahead(state: State, job_ids: Iterable[str], size: int | None = None) ->
         for (record, data), stored in zip(wanted.values(), payloads, strict=True)
         if record.data is data
         and stored is not None
-        and len(stored) == min(len(data), size or len(data))
+        and len(stored) == (data.size if size is None else min(data.size, size))
     }
 
 
@@ -193,10 +193,10 @@ def read_for_pull(state: State, queue: QueueState, job_ids: Iterable[str]) -> di
             for record in islice(lane.live(), _BATCH_JOBS - len(pulled))
             if type(data := record.data) is OnDisk
             and data.prefetched is None
-            and Load.SHORT_DATA.includes(len(data))
+            and Load.SHORT_DATA.includes(data.size)
         }
 
-    following = hold(queue.shard, next_on_disk)
+    following = hold(queue.shard, next_on_disk) if len(pulled) < _BATCH_JOBS else {}
     payloads = read_ahead(state, [*pulled, *following])
     for job_id, on_disk in following.items():
         on_disk.prefetched = payloads.pop(job_id, None)
