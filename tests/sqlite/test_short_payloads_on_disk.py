@@ -155,15 +155,17 @@ def test_a_search_has_the_short_data_of_its_jobs(path):
         assert set(sizes) == {None, len(A) + 2}
 
 
-def test_results_leave_memory_unless_they_outlast_their_jobs(path):
-    with QueueManager(path, background=False) as manager:
-        results = {A: False, B * 10: False, "c" * 2000: True}
-        jobs = [manager.push("q", remove_on_complete=remove) for remove in results.values()]
-        for result in results:
-            manager.ack(manager.pull("q"), result)
+def test_a_result_outlasts_its_job_beyond_the_memory_budget(path):
+    config = ManagerConfig(keep_completed=20, keep_results=10)
+    with QueueManager(path, config=config, background=False) as manager:
+        report = manager.push("reports")
+        manager.ack(manager.pull("reports"), A)
         manager.flush()
-        assert memory_engine(manager).state.results.ids() == {jobs[2].id}
-        assert [manager.get_result(job.id) for job in jobs] == list(results)
+        for _ in range(50):
+            manager.push("mail")
+            manager.ack(manager.pull("mail"))
+        assert manager.get_job(report.id) is None
+        assert manager.get_result(report.id) == A
 
 
 def fail_all(manager):
@@ -188,6 +190,21 @@ def test_earlier_attempts_of_dead_letters_take_little_memory(path):
     manager, size = bytes_for_each(lambda: QueueManager(path, background=False))
     manager.close()
     assert size < 4000
+
+
+@pytest.mark.parametrize("attempts", [1, 3], ids=["dead letters", "retrying"])
+def test_jobs_that_fail_in_one_place_share_the_lines_of_their_tracebacks(path, attempts):
+    with QueueManager(path, background=False) as manager:
+        for number in range(2):
+            manager.push("q", attempts=attempts, backoff=3600)
+            try:
+                raise ConnectionError(f"job {number}")
+            except ConnectionError as error:
+                manager.fail(manager.pull("q"), error)
+        records = memory_engine(manager).state.index.values()
+        first, second = (record.extras.failure for record in records)
+        assert (first.error, second.error) == ("ConnectionError: job 0", "ConnectionError: job 1")
+        assert first.stack[0] is second.stack[0]
 
 
 def test_a_dead_letter_keeps_its_history_through_retries_and_restarts(path):
