@@ -7,15 +7,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
+import bunqueue_py.testing
 from bunqueue_py.core.job import Job
 from bunqueue_py.core.model.events import JobEvent, RawEvent
 from bunqueue_py.core.model.rows import EXTRAS, ID, NAME, OPTIONS, QUEUE
-
-if TYPE_CHECKING:
-    from bunqueue_py.testing.harness import Harness
-
 
 # -- history ---------------------------------------------------------------------------------------
 # The reports of a harness, and its history of events and jobs. A test may simulate a year, so older
@@ -302,7 +299,7 @@ class AsyncHarness:
     6
     """
 
-    def __init__(self, harness: Harness) -> None:
+    def __init__(self, harness: bunqueue_py.testing.Harness) -> None:
         self._harness = harness
         self._off_loop = harness._simulation.off_loop
 

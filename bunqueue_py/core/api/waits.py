@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import threading
 from collections.abc import Awaitable, Callable, Container, Iterable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
 from itertools import islice
@@ -9,10 +10,8 @@ from threading import Lock, get_ident
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from bunqueue_py._arguments import shown
-from bunqueue_py.core.engine.explain import NO_WORKER
-from bunqueue_py.core.engine.runs import Waiter
 from bunqueue_py.core.job import Job, id_of_job, not_found_error
-from bunqueue_py.core.model.checks import FINISHED
+from bunqueue_py.core.model.checks import FINISHED, NO_WORKER
 from bunqueue_py.core.model.failure import JobTraceback
 from bunqueue_py.core.model.links import MET
 from bunqueue_py.core.model.rows import CURRENT_JOB, edges_of, retried_error
@@ -144,9 +143,11 @@ class DueSchedulers:
     def wait(self) -> int | None:
         """Blocks until the due schedulers have added their jobs, or the time limit has passed.
         Returns the milliseconds left of the caller's timeout, or `None` if there is no timeout."""
+        held = threading.Lock()  # Nobody releases it, so each wait lasts for its whole pause.
+        held.acquire()
         self.poll()
         while not self.is_over:
-            self._engine.clock.wait(Waiter().lock, next_pause_ms(self._waited_ms(), self._limit_ms))
+            self._engine.clock.wait(held, next_pause_ms(self._waited_ms(), self._limit_ms))
             self.poll()
         if self._timeout_ms is None or self._timeout_ms == 0:
             return self._timeout_ms

@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import NamedTuple
 
-from bunqueue_py.core.model.checks import FINISHED
+from bunqueue_py.core.model.checks import FINISHED, NO_WORKER
 from bunqueue_py.core.model.failure import one_line
 from bunqueue_py.core.model.job_record import (
     ACTIVE,
@@ -24,7 +24,6 @@ from bunqueue_py.core.util.display import counted, time_span
 from bunqueue_py.errors import JobNotFoundError, WaitTimeoutError
 from bunqueue_py.types import JobCounts, JobState
 
-NO_WORKER = "no worker runs for queue"
 SLOTS_TAKEN = "every slot of the queue's workers is taken"
 FREE_THE_SLOT = "start the other job with steps.start, which frees the slot during the wait"
 _JOBS_NAMED = GROUPS_NAMED = 3

@@ -201,6 +201,9 @@ UNSUCCESSFUL_STATES = (JobState.FAILED, JobState.CANCELLED)
 FINISHED = (JobState.COMPLETED, *UNSUCCESSFUL_STATES)
 NOT_ACTIVE = (*WAITING_STATES, *FINISHED)
 
+NO_WORKER = "no worker runs for queue"
+"""How the reason begins for which a job waits if its queue has no worker."""
+
 STATES_BY_WORD: dict[str, tuple[StateName, ...]] = {
     "waiting": ("waiting", "prioritized"),
     "running": ("active",),
