@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 from bunqueue_py._locations import is_postgres_address
 from bunqueue_py._storages import is_postgres
 from bunqueue_py.core.engine.interface import Engine, Transaction
+from bunqueue_py.core.engine.job_calls import closed_error
 from bunqueue_py.core.memory.engine import MemoryEngine
 from bunqueue_py.core.memory.shard.shard import CLOSED
 from bunqueue_py.core.session import file_of, unsupported
@@ -198,6 +199,11 @@ class InertEngine(LocalEngine):
         for shard in self.state.shards.shards:
             shard.status = CLOSED
             shard.closed_error = _placeholder_error
+
+    def _seal(self) -> None:
+        super()._seal()
+        for shard in self.state.shards.shards:
+            shard.closed_error = closed_error
 
     def make_queue(self, queue: str, /) -> None:
         pass

@@ -32,7 +32,7 @@ def fires_each_once(n: int, path: Path | None, when: dict[str, Any]) -> None:
     clock = VirtualClock()
     with QueueManager(path, clock=clock, background=False, _ids=SeededIds()) as manager:
         storage: Any = memory_engine(manager).state.storage
-        if storage is not None:
+        if memory_engine(manager).state.is_stored:
             storage._skip_syncing()
         fill(manager, n, **when)
         manager.run_pending()
