@@ -42,6 +42,9 @@ DATA_KIND = "data"
 RESULT_KIND = "result"
 """The kinds of the three rows that have a job's id as their key. All other kinds are metadata."""
 
+RESERVED = "/"
+"""Begins the names and ids of an add-on's queues and jobs, and none of the application's."""
+
 ROW_VERSION = 1
 """The first byte of the body of a job's row or a row of metadata. A checksum and JSON follow. The
 body of data or a result is what the serializer has made."""

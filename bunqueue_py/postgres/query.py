@@ -62,9 +62,9 @@ from bunqueue_py.core.model.search import (
     linked_among,
     take,
 )
+from bunqueue_py.core.storage import RESERVED
 from bunqueue_py.postgres.rows import QueueRow, WorkerRow, jobs_from, record_of, worker_row
 from bunqueue_py.types import JobCounts, JobState
-from bunqueue_py.webhooks.model import RESERVED
 
 if TYPE_CHECKING:
     from bunqueue_py.postgres.engine import PostgresEngine

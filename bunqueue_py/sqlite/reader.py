@@ -27,6 +27,7 @@ from bunqueue_py.core.model.search import JobFilter, Order, Scope, Window
 from bunqueue_py.core.storage import (
     DATA_KIND,
     JOB_KIND,
+    RESERVED,
     RESULT_KIND,
     DecodedJobs,
     StorageRow,
@@ -56,7 +57,6 @@ from bunqueue_py.sqlite.recovery import (
 )
 from bunqueue_py.sqlite.rows import JOB_QUERY, RowDecoder, bindable, text_of, text_or_bytes, to_json
 from bunqueue_py.types import JobCounts, JobState
-from bunqueue_py.webhooks.model import RESERVED
 
 T = TypeVar("T")
 

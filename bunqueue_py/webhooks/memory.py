@@ -24,11 +24,11 @@ from bunqueue_py.core.model.checks import checked_int
 from bunqueue_py.core.model.failure import Failure
 from bunqueue_py.core.model.job_record import ACTIVE, FAILED, PENDING, REMOVED, new_delivery
 from bunqueue_py.core.model.rows import INLINE_BYTES, QUEUE, JobRow, record_from
+from bunqueue_py.core.storage import RESERVED
 from bunqueue_py.types import FailureReason
 from bunqueue_py.webhooks import model
 from bunqueue_py.webhooks.calls import SendingWebhooks
 from bunqueue_py.webhooks.model import (
-    RESERVED,
     Claim,
     Hook,
     Setback,

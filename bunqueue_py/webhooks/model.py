@@ -16,6 +16,7 @@ from bunqueue_py._arguments import shown
 from bunqueue_py.core.engine.health import Condition
 from bunqueue_py.core.model.checks import checked_choices, checked_name
 from bunqueue_py.core.model.events import WEBHOOK_DISABLED
+from bunqueue_py.core.storage import RESERVED
 from bunqueue_py.errors import ValidationError
 
 # -- webhooks --------------------------------------------------------------------------------------
@@ -300,8 +301,6 @@ def checked_webhook_id(hook_id: object) -> str:
 # queues and the ids of their jobs begin with `RESERVED`, which no name or id of the application
 # can.
 
-
-RESERVED = "/"
 
 # `16_webhooks.sql` repeats the next four limits.
 MAX_UNDELIVERED = 100_000

@@ -15,6 +15,7 @@ from typing import Any, Protocol
 from bunqueue_py.core.clock import elapsed
 from bunqueue_py.core.engine.context import Context
 from bunqueue_py.core.engine.loop import Alarm, MaintenanceLoop, MaintenanceTask, PassResult
+from bunqueue_py.core.storage import RESERVED
 from bunqueue_py.core.util.display import as_json_value
 from bunqueue_py.core.util.json_tags import for_display
 from bunqueue_py.core.util.locks import check_no_lock_held
@@ -23,7 +24,6 @@ from bunqueue_py.core.util.numpy_pandas import has_array_or_series
 from bunqueue_py.core.util.threads import LogThrottle, join_thread, spawn
 from bunqueue_py.errors import ManagerClosedError, StorageError
 from bunqueue_py.webhooks.model import (
-    RESERVED,
     WEBHOOK_EVENTS,
     Claim,
     PostResult,

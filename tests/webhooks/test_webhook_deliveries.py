@@ -10,8 +10,9 @@ from bunqueue_py import QueueManager, SqliteStorage
 from bunqueue_py.core.memory.ops.locking import hold, journal_shard
 from bunqueue_py.core.memory.shard.dirty import Dirty
 from bunqueue_py.core.model.job_record import OnDisk
+from bunqueue_py.core.storage import RESERVED
 from bunqueue_py.core.writer import Recorder
-from bunqueue_py.webhooks.model import RESERVED, StoredEvent
+from bunqueue_py.webhooks.model import StoredEvent
 from tests.support.internals import memory_engine
 from tests.support.journal import never_committing, rows_after_kill
 from tests.support.webhook_server import URL, FakeReceiver
