@@ -31,15 +31,12 @@ if TYPE_CHECKING:
     from bunqueue_py.webhooks.memory import MemoryWebhooks
 
 
-# -- local engine ----------------------------------------------------------------------------------
-# `LocalEngine`: the core's memory engine, joined with webhooks and transactions.
-
-
 _log = get_logger("bunqueue_py.manager")
 
 
 class LocalEngine(MemoryEngine):
-    """Loads each add-on when a call or a stored row first needs it."""
+    """The core's memory engine, joined with webhooks and transactions. Loads each add-on when a
+    call or a stored row first needs it."""
 
     holds_webhooks = False
     """Whether webhooks are sent only on request, as on a harness."""

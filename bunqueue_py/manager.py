@@ -142,6 +142,7 @@ class QueueManager(Manager):
             else:
                 engine = self._choose_engine(checked, clock, background, share)
             self._begin(engine)
+            vars(self).pop("metrics", None)  # A harness opens its manager again after a crash.
             with self._opening(engine.current()):
                 self._at_exit = AtExit(self)
 

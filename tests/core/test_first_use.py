@@ -10,6 +10,7 @@ import pytest
 import bunqueue_py
 from bunqueue_py import QueueManager
 from bunqueue_py.core.memory.ops.locking import transact
+from bunqueue_py.testing import Harness
 from tests.support.waiting import TIMEOUT
 
 
@@ -66,3 +67,13 @@ def test_a_test_can_patch_the_metrics_before_and_after_their_first_use():
                 assert manager.metrics is patched
             assert isinstance(manager.metrics, bunqueue_py.Metrics)
             assert manager.metrics is manager.metrics
+
+
+def test_the_metrics_count_the_runs_after_a_simulated_crash():
+    with Harness() as harness:
+        assert "task_runs_total{" not in harness.manager.metrics.render_prometheus()
+        harness.crash()
+        harness.worker("q", lambda job: None)
+        harness.queue("q").add("send")
+        harness.run_until_idle()
+        assert "task_runs_total{" in harness.manager.metrics.render_prometheus()
