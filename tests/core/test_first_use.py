@@ -72,7 +72,7 @@ def test_a_test_can_patch_the_metrics_before_and_after_their_first_use():
 def test_the_metrics_count_the_runs_after_a_simulated_crash():
     with Harness() as harness:
         assert "task_runs_total{" not in harness.manager.metrics.render_prometheus()
-        harness.crash()
+        harness.crash_and_restart()
         harness.worker("q", lambda job: None)
         harness.queue("q").add("send")
         harness.run_until_idle()

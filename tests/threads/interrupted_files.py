@@ -75,6 +75,14 @@ def calls_on_a_queue_with_a_tail(world: World) -> Verb:
     return verb
 
 
+@scenario
+def obliterating_a_queue_with_a_tail(world: World) -> Verb:
+    world.closers.enter_context(patch.multiple(tail, HEAD=1, PAGE=2))
+    for number in range(5):
+        world.may_go.add(world.push(number).id)
+    return lambda: world.manager.obliterate("q")
+
+
 def only_in_the_file(world: World, queue: str) -> list[Job]:
     """Returns two completed jobs that have left memory, as has their queue."""
     jobs = world.manager.push_batch(queue, [("job", "x" * 3000)] * 2)
