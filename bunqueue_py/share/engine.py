@@ -245,7 +245,7 @@ class SharedEngine(ForwardedOperations, EngineThreads):
     def _encoded_row(self, index: int, row: RowSpec) -> JobSpec:
         """Converts a row of a map to an ordinary `JobSpec`."""
         try:
-            spec = JobSpec(row.name, Encoded(self.encode(row.data, "data")))
+            spec = JobSpec(row.name, Encoded(row.encoded or self.encode(row.data, "data")))
         except SerializationError as error:
             _with_batch_index(index, error)
             raise

@@ -149,7 +149,6 @@ _test_folders: WeakKeyDictionary[object, str] = WeakKeyDictionary()
 
 class _Input(NamedTuple):
     spec: RowSpec
-    data: bytes
     digest: bytes
 
 
@@ -216,9 +215,9 @@ class ResumableCalls:
         return not self.ready and bool(self._order) and self._order[0][0] in self._unfinished
 
     def capture(self, arguments: tuple[Any, ...]) -> _Input:
-        spec, data = self.jobs.next_row(arguments)
+        row, spec, data = self.jobs.next_row(arguments)
         self._check_options(spec.options)  # A hook may have added some.
-        return _Input(spec, data, self._digests.of_call(spec, data))
+        return _Input(row, self._digests.of_call(spec, data))
 
     def _check_options(self, options: dict[str, Any]) -> None:
         task = self._task
@@ -327,7 +326,6 @@ class ResumableCalls:
             return None
         self._order.append((number, key))
         self._unfinished[number] = _Call(key, call.spec)
-        self.jobs.fix_data(call.spec, call.data)
         custom_id = custom_id_of(self._job_prefix, key)
         call.spec.options.update(custom_id=custom_id, remove_on_complete=False)
         if self.jobs.is_private:

@@ -330,9 +330,10 @@ def draft_batch(
                     linked = linked or "depends_on" in options
                     if len(options) > 1:
                         options = options.copy()
-                if encoded is None and spec.__class__ is RowSpec:
-                    encoded = encode(context, spec.data, "data")
-                drafts.append(draft(context, queue, spec.name, spec.data, options, encoded))
+                if spec.__class__ is RowSpec:
+                    encoded = spec.encoded or encode(context, spec.data, "data")
+                data = spec.data if encoded is None else None
+                drafts.append(draft(context, queue, spec.name, data, options, encoded))
             elif isinstance(spec, tuple) and len(spec) == 2:
                 drafts.append(draft(context, queue, spec[0], spec[1], {}, encoded))
             else:
@@ -353,7 +354,7 @@ def _encoded_data(context: Context, entries: list[Any]) -> list[bytes]:
         return []
     values = []
     for spec in entries:
-        if spec.__class__ is JobSpec or spec.__class__ is RowSpec or spec.__class__ is TaskSpec:
+        if spec.__class__ is JobSpec or spec.__class__ is TaskSpec:
             values.append(spec.data)
         elif spec.__class__ is tuple and len(spec) == 2:
             values.append(spec[1])

@@ -86,14 +86,17 @@ def is_caller_module(name: str) -> bool:
     return _CALLERS.match(name) is not None
 
 
+def _without_callers(trace: TracebackType | None) -> TracebackType | None:
+    """Returns the traceback from the application's code on. If it has no such code, returns only
+    the frame that has raised the exception."""
+    while trace is not None and trace.tb_next is not None and is_caller(trace.tb_frame):
+        trace = trace.tb_next
+    return trace
+
+
 def application_frames(trace: TracebackType | None) -> list[tuple[FrameType, int]]:
-    """Returns the frames and their line numbers, beginning at the application's code. If the
-    traceback has no such code, returns only the frame that has raised the exception."""
-    frames = list(walk_tb(trace))
-    for index, (frame, _) in enumerate(frames):
-        if not is_caller(frame):
-            return frames[index:][-_MAX_FRAMES:]
-    return frames[-1:]
+    """Returns the frames and their line numbers, beginning at the application's code."""
+    return list(walk_tb(_without_callers(trace)))[-_MAX_FRAMES:]
 
 
 def _drop_callers(summary: TracebackException, error: Any) -> None:
@@ -138,7 +141,7 @@ def traceback_lines(error: BaseException, trace: TracebackType | None, text: str
     """Formats an exception with its causes, notes and members. `text` is the line with the
     exception's class and message."""
     try:
-        whole = TracebackException(type(error), error, trace, limit=-_MAX_FRAMES)
+        whole = TracebackException(type(error), error, _without_callers(trace), limit=-_MAX_FRAMES)
         _drop_callers(whole, error)
         _drop_job_tracebacks(whole, error)
         parts = list(whole.format())

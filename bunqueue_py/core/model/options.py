@@ -822,14 +822,31 @@ class BatchTooLargeError(ValidationError):
 class RowSpec(JobSpec):
     """The job for one row of `Task.map`, with the row's `position` in the input, and its encoded
     `size`. Its data may contain whatever a result may, such as NaN or numeric arrays. The data of a
-    plain `JobSpec` is checked as strictly as for `push`."""
+    plain `JobSpec` is checked as strictly as for `push`.
 
-    __slots__ = ("position", "size")
+    The row is kept as `encoded`, because the input may change it when the next row is read. Whoever
+    reads `data` may change that copy, so `encoded` is `None` from then on."""
 
-    def __init__(self, spec: JobSpec, position: int, size: int) -> None:
+    __slots__ = ("_data", "_decode", "encoded", "position", "size")
+
+    def __init__(
+        self, spec: JobSpec, position: int, encoded: bytes, decode: Callable[[bytes], Any]
+    ) -> None:
         self.name = spec.name
-        self.data = spec.data
         self.options = spec.options
         self.origin = None
         self.position = position
-        self.size = size
+        self.size = len(encoded)
+        self.encoded: bytes | None = encoded
+        self._decode = decode
+
+    @property
+    def data(self) -> Any:
+        if self.encoded is not None:
+            self.data = self._decode(self.encoded)
+        return self._data
+
+    @data.setter
+    def data(self, value: Any) -> None:
+        self._data = value
+        self.encoded = None

@@ -177,6 +177,30 @@ def test_the_default_window_is_bounded_in_bytes(mapped, monkeypatch, tasks, opti
     assert max(distances) in ahead
 
 
+def test_a_row_is_encoded_once_and_decoded_only_for_its_handler():
+    calls = []
+
+    class Counting(JsonSerializer):
+        def dumps(self, value):
+            calls.append(("dumps", value))
+            return super().dumps(value)
+
+        def loads(self, data):
+            calls.append(("loads", super().loads(data)))
+            return calls[-1][1]
+
+    with QueueManager(config=ManagerConfig(serializer=Counting())) as manager:
+        tasks = Tasks(manager)
+
+        @tasks.task
+        def count(row):
+            return len(row)
+
+        with tasks.workers():
+            assert list(count.map([[1, 2]], timeout=TIMEOUT)) == [2]
+    assert [call for call, value in calls if value == {"row": [1, 2]}] == ["dumps", "loads"]
+
+
 def test_a_row_keeps_the_value_that_it_had_when_it_was_read(mapped):
     def rows():
         row = {"depths": []}
