@@ -473,6 +473,8 @@ class Journal:
             for number, last in self._last_by_commit.items():
                 if number <= commit:
                     self._last_in_commit = last
+                # This `continue` keeps the loop safe from Ctrl-C (see locking.md).
+                continue
         if self._last_in_commit == self._last_in_database:
             return marks
         metadata = marks.metadata | {POSITION: self._position()}
@@ -486,6 +488,8 @@ class Journal:
             for number in [*self._last_by_commit]:
                 if number <= commit:
                     del self._last_by_commit[number]
+                # This `continue` keeps the loop safe from Ctrl-C (see locking.md).
+                continue
             if self._full_until <= commit:
                 self._full_until = 0
 

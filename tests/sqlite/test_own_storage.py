@@ -9,7 +9,7 @@ import sqlite3
 import subprocess
 import sys
 import threading
-from contextlib import closing
+from contextlib import ExitStack, closing
 
 import pytest
 
@@ -95,6 +95,18 @@ MISTAKES = [
 ]
 
 
+@pytest.fixture
+def closing_connections(monkeypatch):
+    """Closes the connections that a broken storage leaves open, of which Python 3.13 warns."""
+    connect = sqlite3.connect
+    with ExitStack() as stack:
+        monkeypatch.setattr(
+            sqlite3, "connect", lambda *a, **k: stack.enter_context(closing(connect(*a, **k)))
+        )
+        yield
+
+
+@pytest.mark.usefixtures("closing_connections")
 @pytest.mark.parametrize(("right", "wrong", "test"), MISTAKES)
 def test_the_contract_fails_for_a_broken_storage(tmp_path, right, wrong, test):
     assert CODE.count(right) == 1
