@@ -22,7 +22,7 @@ from bunqueue_py.core.model.checks import is_function
 from bunqueue_py.core.model.failure import members_of
 from bunqueue_py.core.model.flow_node import FlowNode, FlowPlan
 from bunqueue_py.core.model.functions import Tracing
-from bunqueue_py.core.model.options import MAX_TRACE, TRACE, JobSpec, RowSpec
+from bunqueue_py.core.model.options import MAX_TRACE, TRACE, JobSpec
 from bunqueue_py.core.model.rows import current_snapshot
 from bunqueue_py.core.model.run import ON_TIMEOUT, TIMEOUT
 from bunqueue_py.core.model.steps import Suspension
@@ -158,7 +158,7 @@ def _traced_plan(plan: FlowPlan) -> FlowPlan:
 def _with_trace(spec: object, context: str) -> object:
     # An invalid entry is returned unchanged, because `push_batch` refuses it and names its index.
     if isinstance(spec, JobSpec):
-        traced = copy(spec) if isinstance(spec, RowSpec) else JobSpec(spec.name, spec.data)
+        traced = spec._copy()
         traced.options = {**spec.options, TRACE: context}
         traced.origin = spec.origin or spec
         return traced

@@ -278,8 +278,9 @@ class Fingerprint:
             for member in members
             for layer in _layers(member)
             if type(layer) is FunctionType and layer.__globals__ is self._globals
-            # A dataclass generates methods, whose code differs between versions of Python.
-            if layer.__code__.co_filename != "<string>"
+            # Leave out generated functions, which differ between versions of Python: the methods of
+            # a dataclass, and the function in which 3.14 keeps the annotations of a class.
+            if layer.__code__.co_filename != "<string>" and layer.__code__.co_name != "__annotate__"
         ]
         self._visit(cls)
         for method in methods:

@@ -850,3 +850,10 @@ class RowSpec(JobSpec):
     def data(self, value: Any) -> None:
         self._data = value
         self.encoded = None
+
+    def _copy(self) -> RowSpec:
+        row = RowSpec(self, self.position, self.encoded or b"", self._decode)
+        if self.encoded is None:
+            row.data = self._data
+        row.options = copied_options(self.options)
+        return row

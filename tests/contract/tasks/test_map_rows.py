@@ -177,7 +177,10 @@ def test_the_default_window_is_bounded_in_bytes(mapped, monkeypatch, tasks, opti
     assert max(distances) in ahead
 
 
-def test_a_row_is_encoded_once_and_decoded_only_for_its_handler():
+@pytest.mark.parametrize("is_traced", [False, True])
+def test_a_row_is_encoded_once_and_decoded_only_for_its_handler(is_traced):
+    from opentelemetry.sdk.trace import TracerProvider
+
     calls = []
 
     class Counting(JsonSerializer):
@@ -189,7 +192,8 @@ def test_a_row_is_encoded_once_and_decoded_only_for_its_handler():
             calls.append(("loads", super().loads(data)))
             return calls[-1][1]
 
-    with QueueManager(config=ManagerConfig(serializer=Counting())) as manager:
+    config = ManagerConfig(serializer=Counting(), tracing=is_traced and TracerProvider())
+    with QueueManager(config=config) as manager:
         tasks = Tasks(manager)
 
         @tasks.task
