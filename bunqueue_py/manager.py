@@ -33,7 +33,6 @@ from bunqueue_py.core.session import unsupported
 from bunqueue_py.core.storage import Storage
 from bunqueue_py.core.util import forks
 from bunqueue_py.core.util.locks import delaying_forks
-from bunqueue_py.core.util.logs import enable_loggers
 from bunqueue_py.core.util.process import DJANGO_TEST_MODULE, in_child_of_worker
 from bunqueue_py.default_manager import declared_files, was_named_by_relative_path
 from bunqueue_py.errors import ValidationError
@@ -121,7 +120,6 @@ class QueueManager(Manager):
         # modules and an open file.
         with delaying_forks():
             forks.notice()
-            enable_loggers()
             is_inert = not self._is_of_harness and must_be_inert(storage, share)
             checked = None if is_inert else checked_storage(storage)
             self._source = storage

@@ -11,7 +11,6 @@ from django.conf import settings
 from django.core import checks
 
 from bunqueue_py._locations import is_postgres_address
-from bunqueue_py.core.util.logs import enable_loggers
 from bunqueue_py.django.atomic_blocks import follow_atomic_blocks
 
 
@@ -20,7 +19,6 @@ class BunqueueConfig(AppConfig):
     label = "bunqueue"
 
     def ready(self) -> None:
-        enable_loggers()  # Django has just applied the project's `LOGGING`.
         follow_atomic_blocks()
         if django.VERSION >= (5, 1):  # Earlier versions have no `transaction_mode`.
             checks.register(check_sqlite_transactions)

@@ -15,7 +15,7 @@ from bunqueue_py.core.clock import elapsed
 from bunqueue_py.core.model.checks import is_function
 from bunqueue_py.core.model.failure import describe
 from bunqueue_py.core.util.cpython import running_loop
-from bunqueue_py.core.util.logs import enable_loggers, get_logger
+from bunqueue_py.core.util.logs import get_logger
 from bunqueue_py.core.util.threads import library_thread
 
 # -- connections -----------------------------------------------------------------------------------
@@ -221,7 +221,6 @@ def set_up_django() -> None:
         )
     else:
         import_module("django").setup()
-        enable_loggers()  # Django has just applied the project's `LOGGING`.
 
 
 def closing_connections(handler: Any) -> Any:

@@ -47,7 +47,7 @@ from bunqueue_py.core.serializers import JsonSerializer, Serializer, bounded_dum
 from bunqueue_py.core.util import cpython, windows
 from bunqueue_py.core.util.json_tags import Mode
 from bunqueue_py.core.util.locks import CONNECTION, MANAGER, make_lock
-from bunqueue_py.core.util.logs import enable_loggers, get_logger
+from bunqueue_py.core.util.logs import get_logger
 from bunqueue_py.core.util.process import child_is_ready, in_django_test
 from bunqueue_py.core.util.signals import leave_stopping_to_parent, unlock_killed_pools
 from bunqueue_py.core.util.threads import ExitForkedChild, LogThrottle, flush_output, spawn
@@ -284,7 +284,6 @@ def _load_and_serve(pipe: Connection, settings: ProcessSettings) -> None:
     except BaseException as error:  # the imported modules may raise anything
         _report_unusable(pipe, "import its handler", error)
         return
-    enable_loggers()  # The imported modules may have configured logging.
     upkeep.show_as_in_parent()
     for name, text in failures.items():
         get_logger("bunqueue_py.worker").warning(

@@ -122,7 +122,7 @@ from bunqueue_py.core.model.search import (
 )
 from bunqueue_py.core.model.steps import STEP_KIND, JobSteps, StepRow, read_step
 from bunqueue_py.core.serializers import JsonSerializer, Serializer
-from bunqueue_py.core.util.logs import enable_loggers, get_logger
+from bunqueue_py.core.util.logs import get_logger
 from bunqueue_py.errors import (
     ManagerClosedError,
     ResultExpiredError,
@@ -812,7 +812,6 @@ class ReadonlyManager(BaseManager):
         *,
         _serializer: Serializer | None = None,
     ) -> None:
-        enable_loggers()
         self._config = ManagerConfig(serializer=_serializer or JsonSerializer())
         super().__init__(
             ReadonlyEngine(self, reader, loads, clock or SystemClock())  # type: ignore[arg-type]

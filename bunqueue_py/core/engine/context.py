@@ -362,7 +362,7 @@ class FailureLog:
         """
         final = wait_ms is None
         level = logging.ERROR if final else logging.WARNING
-        if failure.reason in CANCELLED_REASONS or not _log.logger.isEnabledFor(level):
+        if failure.reason in CANCELLED_REASONS or not _log.isEnabledFor(level):
             return
         is_follow_up = failure.reason is FailureReason.DEPENDENCY_FAILED
         kind = _Kind(final, has_exception=bool(failure.stack), is_follow_up=is_follow_up)

@@ -30,24 +30,22 @@ def get_logger(name: str) -> GuardedLogger:
     return GuardedLogger(logging.getLogger(name))
 
 
-def enable_loggers() -> None:
-    """Enables the package's loggers. By default, `dictConfig` and `fileConfig` disable all loggers
-    that exist, which would hide even permanent failures."""
-    for name, logger in logging.root.manager.loggerDict.copy().items():
-        if name.partition(".")[0] == "bunqueue_py" and isinstance(logger, logging.Logger):
-            logger.disabled = False
-
-
 class GuardedLogger(logging.LoggerAdapter):  # type: ignore[type-arg]
     """Logs to a plain logger, and survives a log handler, filter or record factory that raises.
     `warning` and the other inherited methods all call `log`."""
 
     logger: logging.Logger
 
+    def isEnabledFor(self, level: int) -> bool:
+        # By default, `dictConfig` and `fileConfig` disable all loggers that exist, which would hide
+        # even permanent failures. A task that runs Alembic makes such a call at any time.
+        self.logger.disabled = False
+        return self.logger.isEnabledFor(level)
+
     def log(
         self, level: int, msg: object, *args: object, stacklevel: int = 1, **options: Any
     ) -> None:
-        if not self.logger.isEnabledFor(level):
+        if not self.isEnabledFor(level):
             return
         try:
             if options.keys() == {"extra"} and logging.getLogRecordFactory() != logging.LogRecord:
@@ -87,9 +85,10 @@ def handle_logging_error(error: BaseException) -> None:
 def log_record_of_other_process(attributes: dict[str, Any]) -> None:
     """Passes a record with these attributes to the handlers of this process."""
     try:
-        logger = get_logger(attributes["name"]).logger
-        if not logger.isEnabledFor(attributes["levelno"]):
+        guarded = get_logger(attributes["name"])
+        if not guarded.isEnabledFor(attributes["levelno"]):
             return
+        logger = guarded.logger
         # `logging.makeLogRecord` would call the application's record factory with empty values.
         record = logger.makeRecord(
             logger.name,

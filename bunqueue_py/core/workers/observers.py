@@ -418,7 +418,7 @@ class RunLog(RunObserver):
             _log_job(DEBUG, job, "started attempt %d", job.attempts_made + 1)
 
     def ended(self, jobs: Sequence[Job], end: RunEnd) -> None:
-        if not _is_enabled_for(INFO):
+        if not _log.isEnabledFor(INFO):
             return
         if end.outcome == "completed":
             self._completed(jobs)

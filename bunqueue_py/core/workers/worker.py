@@ -47,7 +47,7 @@ from bunqueue_py.core.model.handler_options import (
 from bunqueue_py.core.model.run import fail_fast
 from bunqueue_py.core.util.display import counted
 from bunqueue_py.core.util.locks import WORKER, make_lock
-from bunqueue_py.core.util.logs import enable_loggers, get_logger
+from bunqueue_py.core.util.logs import get_logger
 from bunqueue_py.core.util.process import child_is_ready, is_importing
 from bunqueue_py.core.util.threads import LogThrottle, spawn
 from bunqueue_py.core.workers.closing import (
@@ -442,7 +442,6 @@ class Worker(WorkerEmitter):
         return self._start(on_loop=False)
 
     def _start(self, *, on_loop: bool) -> Self:
-        enable_loggers()
         if not self._connect():
             return self
         check_process(self._engine)

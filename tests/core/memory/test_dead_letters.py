@@ -30,9 +30,9 @@ CONFIGS = st.fixed_dictionaries(
 @pytest.fixture(autouse=True)
 def quiet_rebuilds() -> Iterator[None]:
     log = logging.getLogger("bunqueue_py.recover")
-    log.disabled = True
+    log.setLevel(logging.CRITICAL)
     yield
-    log.disabled = False
+    log.setLevel(logging.NOTSET)
 
 
 class Letter:

@@ -1,4 +1,4 @@
-"""Failures reach the application's log, if the application configures it before a start."""
+"""Failures reach the application's log, whenever the application configures it."""
 
 import re
 import subprocess
@@ -6,14 +6,13 @@ import sys
 
 import pytest
 
-from bunqueue_py import QueueManager
 from tests.support.waiting import TIMEOUT
 
 pytestmark = pytest.mark.slow
 
 PROGRAM = """
 import configparser, logging.config
-from bunqueue_py import Queue, QueueManager, Tasks, Worker
+from bunqueue_py import Queue, QueueManager, Worker
 
 def from_dict(**loggers):
     logging.config.dictConfig(dict(version=1, loggers=loggers))
@@ -68,16 +67,17 @@ def output_of(tmp_path):
     return run
 
 
-@pytest.mark.parametrize("place", ["on_import", "before_start"])
+@pytest.mark.parametrize("place", ["on_import", "before_start", "in_task"])
 @pytest.mark.parametrize("call", ["from_dict()", "from_file()"])
 def test_a_configuration_does_not_hide_failures(output_of, place, call):
     assert "failed permanently" in output_of(**{place: call})
 
 
-def test_a_later_configuration_must_leave_existing_loggers_enabled(output_of):
-    assert output_of(in_task="from_dict()") == ""
-    keeping = "logging.config.dictConfig(dict(version=1, disable_existing_loggers=False))"
-    assert "failed permanently" in output_of(in_task=keeping)
+def test_a_configuration_in_a_task_does_not_hide_the_summary_of_runs(output_of):
+    root = "dict(level='INFO', handlers=['out'])"
+    handlers = "dict(out={'class': 'logging.StreamHandler'})"
+    call = f"logging.config.dictConfig(dict(version=1, root={root}, handlers={handlers}))"
+    assert "completed" in output_of(in_task=f"return {call}")
 
 
 @pytest.mark.parametrize(
@@ -91,54 +91,10 @@ def test_an_application_can_silence_the_loggers_by_name(output_of, code):
     assert output_of(on_import=code) == ""
 
 
-LOGGERS = """
-names = ["bunqueue_py", "bunqueue_py.web", "bunqueue_python", "other"]
-loggers = list(map(logging.getLogger, names))
-def disabled():
-    return [each.name for each in loggers if each.disabled]
-"""
-OTHERS = "['bunqueue_python', 'other']"
-
-
-@pytest.mark.parametrize("opener", ["QueueManager", "QueueManager.open_readonly"])
-def test_opening_a_manager_enables_only_the_loggers_of_the_library(output_of, path, opener):
-    QueueManager(path).close()
-    at_end = f"from_dict(); {opener}({str(path)!r}).close(); print(disabled())"
-    assert OTHERS in output_of(on_import=LOGGERS, at_end=at_end)
-
-
-def test_a_worker_process_enables_the_loggers_after_its_imports(output_of):
-    output = output_of(
-        executor="process",
-        on_import=f"{LOGGERS}from_dict()",
-        in_task="raise ValueError(disabled())",
-    )
-    assert f"ValueError: {OTHERS}" in output
-
-
-CONFIGURING_TASKS = """
-def lifespan():
-    from_file()
-    yield
-
-with QueueManager() as manager:
-    tasks = Tasks(manager)
-    {}
-    with tasks.workers():
-        print(task.delay().result(30))
-"""
-
-
-@pytest.mark.parametrize(
-    "code",
-    [
-        "task = tasks.task(disabled); tasks.lifespan(lifespan)",
-        "task = tasks.task(setup=from_file)(disabled)",
-    ],
-    ids=["lifespan", "setup"],
-)
-def test_a_lifespan_or_a_setup_may_configure_logging(output_of, code):
-    assert OTHERS in output_of(on_import=LOGGERS + CONFIGURING_TASKS.format(code))
+def test_other_loggers_stay_disabled(output_of):
+    on_import = "other = logging.getLogger('bunqueue_python')"
+    output = output_of(on_import=on_import, in_task="from_dict()", at_end="print(other.disabled)")
+    assert "True" in output.splitlines()
 
 
 def test_django_can_write_its_error_mail_for_an_exception_from_a_worker_process(output_of):
