@@ -151,7 +151,8 @@ def test_a_retry_resumes_after_the_steps_and_can_overlap_the_cancelled_run(queue
         gate(job)
         return number
 
-    with Worker(queue, handler, concurrency=2, group_concurrency=1):
+    # The retry waits for the cancelled run for one `lock_duration`.
+    with Worker(queue, handler, concurrency=2, group_concurrency=1, lock_duration=3):
         try:
             job = queue.add("n", group="acme")
             gate.await_begun()
