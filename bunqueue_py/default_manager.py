@@ -19,6 +19,7 @@ from bunqueue_py._storages import checked_storage, is_own_storage, is_path, is_s
 from bunqueue_py.core.clock import SystemClock
 from bunqueue_py.core.config import ConfigFields, ManagerConfig
 from bunqueue_py.core.util import forks
+from bunqueue_py.core.util.locks import unranked_lock
 from bunqueue_py.core.util.process import (
     DJANGO_TEST_MODULE,
     child_is_ready,
@@ -100,7 +101,7 @@ def is_inert(manager: object) -> bool:
 DATA_PATH = "BUNQUEUE_DATA_PATH"
 SHARE = "BUNQUEUE_SHARE"
 
-_lock = threading.Lock()
+_lock = unranked_lock()
 _manager: bunqueue_py.QueueManager | None = None
 _settings: tuple[_Declared, bool | Literal["join"], ManagerConfig] | None = None
 _arguments: tuple[object, ...] = ()
@@ -340,7 +341,7 @@ def _reset_in_child() -> None:
     it reconnects by itself. One in memory is kept too, and refuses every call: jobs in a new one
     would never reach the parent's workers."""
     global _lock, _manager
-    _lock = threading.Lock()
+    _lock = unranked_lock()
     if _manager is not None and _manager._sharing is None:
         engine = _manager._current_engine
         if _manager._is_deferred or not (engine.uses_network or engine.is_in_memory):

@@ -14,7 +14,6 @@ rolled back, it drops them. Otherwise it passes them to the block around it, or 
 from __future__ import annotations
 
 import os
-import threading
 from collections.abc import Callable
 from functools import partial, wraps
 from typing import TYPE_CHECKING, Any
@@ -22,6 +21,7 @@ from typing import TYPE_CHECKING, Any
 from django.db.transaction import Atomic, get_connection
 
 from bunqueue_py.core.api.adds import ImplicitBlock, implicit_blocks
+from bunqueue_py.core.util.locks import unranked_lock
 
 if TYPE_CHECKING:
     from bunqueue_py.core.api.base_manager import BaseManager
@@ -64,7 +64,7 @@ class AtomicBlock(ImplicitBlock):
         self._waiting: list[Waiting] = []
         self._is_kept = False
         # A coroutine that was started in the block may add a job on another thread as it ends.
-        self._lock = threading.Lock()
+        self._lock = unranked_lock()
 
     def applies(self) -> bool:
         # A forked child inherits the block, but never ends it.

@@ -20,6 +20,7 @@ from bunqueue_py.core.engine.context import Faults
 from bunqueue_py.core.engine.job_calls import OR_UNCOMMITTED, closed_error
 from bunqueue_py.core.model.run import should_fail_fast
 from bunqueue_py.core.util import forks
+from bunqueue_py.core.util.locks import unranked_lock
 from bunqueue_py.errors import BunqueueError, ForkedManagerError, StorageError, StorageFullError
 from bunqueue_py.postgres.connection import (
     POLL_S,
@@ -630,7 +631,7 @@ class SharedCall(Generic[Request, Reply]):
 
     def __init__(self, while_waiting: Callable[[], None]) -> None:
         self._while_waiting = while_waiting
-        self._lock = threading.Lock()
+        self._lock = unranked_lock()
         self._callers: list[_Caller[Request, Reply]] = []
         self._last_size = 0
         self._is_full = threading.Event()

@@ -33,6 +33,7 @@ from bunqueue_py.core.model.figures import HealthReport
 from bunqueue_py.core.model.run import Cancellation
 from bunqueue_py.core.model.steps import StepDatabase, StepRow
 from bunqueue_py.core.util import forks
+from bunqueue_py.core.util.locks import unranked_lock
 from bunqueue_py.core.util.logs import get_logger
 from bunqueue_py.core.util.threads import ThreadPool
 from bunqueue_py.errors import SchemaVersionError, StorageError, ValidationError
@@ -136,7 +137,7 @@ class PostgresEngine(EngineBase, PostgresOperations):
         self.outcome_calls = ThreadPool()
         self.outcome_slots = threading.Semaphore(max(1, storage._connections // 2))
         self.is_closed = self._has_started = False
-        self._start_lock = threading.Lock()
+        self._start_lock = unranked_lock()
         #: set when a newer release has migrated the schema
         self.version_error: SchemaVersionError | None = None
         #: why `finish_listeners` could not read the last events

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import threading
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from functools import partial
@@ -63,6 +62,7 @@ from bunqueue_py.core.model.search import (
     take,
 )
 from bunqueue_py.core.storage import RESERVED
+from bunqueue_py.core.util.locks import unranked_lock
 from bunqueue_py.postgres.rows import QueueRow, WorkerRow, jobs_from, record_of, worker_row
 from bunqueue_py.types import JobCounts, JobState
 
@@ -274,7 +274,7 @@ class PageEnds:
     the edges before it."""
 
     def __init__(self) -> None:
-        self._lock = threading.Lock()
+        self._lock = unranked_lock()
         self._ends: TTLCache[str, tuple[int, int]] = TTLCache(1024, ttl=10)
 
     def note(self, job_id: str, offset: int, number: int) -> None:

@@ -34,6 +34,7 @@ from bunqueue_py.core.model.run import (
 )
 from bunqueue_py.core.model.steps import steps_to_redo
 from bunqueue_py.core.model.timing import Plan
+from bunqueue_py.core.util.locks import unranked_lock
 from bunqueue_py.errors import BunqueueError, StorageError
 from bunqueue_py.postgres.connection import Rows
 from bunqueue_py.postgres.database import Locked, SharedCall
@@ -71,7 +72,7 @@ class Acks:
 
     def __init__(self, engine: PostgresEngine) -> None:
         self._engine = engine
-        self._lock = threading.Lock()
+        self._lock = unranked_lock()
         self._plain: SharedCall[AckItems, list[Outcome]] = SharedCall(self._check_fail_fast)
         #: Each worker's shared call that acks and claims. The key has the `id()` of the worker's
         #: holder, since two workers may have the same name.
@@ -287,7 +288,7 @@ class Runs:
 
     def __init__(self, engine: PostgresEngine) -> None:
         self._engine = engine
-        self._lock = threading.Lock()
+        self._lock = unranked_lock()
         self._runs: dict[str | None, _Run] = {}
         #: by queue: the position at which the next claim begins, and when that position expires
         self._cursors: LRUCache[str, tuple[int, int]] = LRUCache(1024)

@@ -15,7 +15,7 @@ from bunqueue_py.core.engine.job_calls import closed_error
 from bunqueue_py.core.engine.operations import FailResult, Operations, Replay
 from bunqueue_py.core.job import Job
 from bunqueue_py.core.util import forks
-from bunqueue_py.core.util.locks import LEAF, make_lock
+from bunqueue_py.core.util.locks import LEAF, make_lock, unranked_lock
 from bunqueue_py.core.util.logs import get_logger
 from bunqueue_py.core.util.threads import join_thread, spawn
 from bunqueue_py.errors import (
@@ -142,7 +142,7 @@ class OwnerCalls:
         self._finder: threading.Thread | None = None
         self._has_link = threading.Event()
         #: held while workers and listeners are registered with a new owner
-        self._introducing = threading.Lock()
+        self._introducing = unranked_lock()
         self._pending: dict[PendingCall, None] = {}
         #: The calls that ended runs in the owner's memory, but that the owner could not journal.
         #: They are resent to the next owner, unless a later reply shows that they have been

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import threading
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing, suppress
@@ -21,6 +20,7 @@ from bunqueue_py.core.model.checks import PENDING_STATES, UNSUCCESSFUL_STATES, W
 from bunqueue_py.core.model.options import MAP_CHECKPOINT, RowSpec
 from bunqueue_py.core.model.search import Scope, batches
 from bunqueue_py.core.util.display import counted
+from bunqueue_py.core.util.locks import unranked_lock
 from bunqueue_py.core.util.logs import get_logger
 from bunqueue_py.core.workers.unknown_jobs import (
     PARKED_MS,
@@ -200,7 +200,7 @@ class ResumableCalls:
         self._is_last_wait = False
         self._has_warned = False
         # When an event loop ends, `close` can begin while `work` still runs on another thread.
-        self._lock = threading.Lock()
+        self._lock = unranked_lock()
 
     # -- reading inputs ------------------------------------------------------------------------
 

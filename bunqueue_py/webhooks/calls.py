@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import socket
-import threading
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
@@ -12,7 +11,7 @@ from typing import TYPE_CHECKING, Any
 from bunqueue_py.core.engine.context import Context
 from bunqueue_py.core.engine.loop import Alarm
 from bunqueue_py.core.model.checks import QueueObject, name_of_queue
-from bunqueue_py.core.util.locks import check_no_lock_held
+from bunqueue_py.core.util.locks import check_no_lock_held, unranked_lock
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.webhooks.model import (
     Claim,
@@ -120,7 +119,7 @@ class SendingWebhooks(Webhooks):
         #: wakes the sender; it may be set under a shard's lock
         self._alarm = Alarm()
         self._sender: Sender | None = None
-        self._sender_lock = threading.Lock()
+        self._sender_lock = unranked_lock()
         self._is_closing = False
 
     def add(

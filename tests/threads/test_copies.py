@@ -74,7 +74,7 @@ def unfinished_jobs_of_a_call():
 
 def shards_that_the_journal_lacks():
     behind = set(range(SIZE))
-    state = SimpleNamespace(shards=SimpleNamespace(shards=[None] * (SIZE + 1)))
+    state = SimpleNamespace(shards=SimpleNamespace(stored=[None] * (SIZE + 1)))
 
     def read():
         with patch.object(locking, "hold_all", lambda *_: True):
@@ -96,11 +96,6 @@ def dependents_in_a_shard():
     return lambda: finish._few_dependents_in_shard(state, None, ids), change
 
 
-def edges_for_a_retry():
-    edges = {}
-    return lambda: finish.in_retry_order([record_with(edges)]), changing_dict(edges)
-
-
 def edges_below_a_job():
     edges = {}
     state = SimpleNamespace(index={"job": record_with(edges)})
@@ -118,7 +113,6 @@ def edges_below_a_job():
         shards_that_the_journal_lacks,
         dependents_of_a_job,
         dependents_in_a_shard,
-        edges_for_a_retry,
         edges_below_a_job,
     ],
 )

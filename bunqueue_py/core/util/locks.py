@@ -143,6 +143,11 @@ def make_lock(name: str, rank: int) -> AnyLock:
     """Creates a lock: a plain one, or with `BUNQUEUE_CHECK_LOCKS=1` a `CheckingLock`."""
     if os.environ.get("BUNQUEUE_CHECK_LOCKS") == "1":
         return CheckingLock(name, rank)
+    return unranked_lock()
+
+
+def unranked_lock() -> AnyLock:
+    """Creates a lock that Ctrl-C cannot keep, for a `with` that may run on the main thread."""
     return InterruptSafeLock() if sys.version_info[:2] == (3, 14) else threading.Lock()
 
 
