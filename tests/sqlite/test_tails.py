@@ -525,7 +525,7 @@ def interrupt_at(line, call):
 
 # Since 3.13, Python also traces a line when it finalizes a generator, where no exception can
 # propagate.
-@pytest.mark.filterwarnings("ignore:Exception ignored (while closing|in. <)generator")
+@pytest.mark.filterwarnings("ignore:Exception ignored (while closing |in. <)generator")
 @pytest.mark.parametrize("call", ["add", "load a page", "load by id"])
 @pytest.mark.parametrize("group", [None, "g"])
 def test_ctrl_c_at_any_line_loses_doubles_and_reorders_nothing(path, call, group):
