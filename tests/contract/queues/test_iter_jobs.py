@@ -472,12 +472,12 @@ def test_the_cost_of_iter_jobs_per_page_does_not_grow_with_the_queue(
     clock: VirtualClock, manager: QueueManager
 ) -> None:
     pages = {}
-    for n in (2000, 16_000):
+    for n in (8000, 64_000):  # On a file, both queues have a tail, whose pages cost more.
         queue = Queue(f"q{n}", manager)
         fill(queue, n // 4, ["waiting", "low", "prioritized", "delayed"])
         walk = queue.iter_jobs()
         pages[n] = [steps(lambda walk=walk: list(islice(walk, PAGE))) for _ in range(n // PAGE)]  # type: ignore[misc]
-    assert max(pages[16_000]) <= 1.5 * max(pages[2000])
+    assert max(pages[64_000]) <= 1.5 * max(pages[8000])
 
 
 @pytest.mark.not_on("file shared postgres", reason="it looks into the memory engine")
