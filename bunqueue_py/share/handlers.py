@@ -41,7 +41,6 @@ from bunqueue_py.core.memory.ops import outcomes as ack
 from bunqueue_py.core.memory.ops import workers as queue_changes
 from bunqueue_py.core.memory.ops.dependencies import dependency_status
 from bunqueue_py.core.memory.ops.locking import hold_all
-from bunqueue_py.core.memory.ops.look_up import load_jobs
 from bunqueue_py.core.memory.ops.marks import emit, mark
 from bunqueue_py.core.memory.shard.ready_queue import Delivery
 from bunqueue_py.core.memory.state import DEAD, State
@@ -361,7 +360,8 @@ class PeerChanges:
 
     def _check_ids(self, ids: Sequence[str]) -> None:
         check_new_ids(ids)
-        load_jobs(self._state, ids)
+        # The ids are new UUIDs, and only a faulty process repeats one. So look only in memory:
+        # searching the file too would double the time of every add to a long queue.
         if not self._state.index.keys().isdisjoint(ids):
             raise ValidationError("a request is malformed: a new job has the id of another job")
 

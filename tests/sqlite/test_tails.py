@@ -498,6 +498,16 @@ def test_rows_that_vanish_from_the_file_are_reported_and_do_not_block_the_queue(
     assert "5 waiting jobs of queue 'q' are missing from the file" in caplog.text
 
 
+def test_the_adds_of_a_connected_process_read_nothing_from_the_tail(path, monkeypatch):
+    with QueueManager(path, share=True) as owner, QueueManager(path, share=True) as connected:
+        fill(owner)
+        reads = []
+        monkeypatch.setattr(OwnerReader, "read_tail", lambda _, ids: reads.append(ids) or [])
+        connected.push("q", "single")
+        connected.push_batch("q", [("n", "in a batch")])
+        assert (reads, owner.counts("q").waiting) == ([], JOBS + 2)
+
+
 def interrupt_at(line, call):
     """Raises `KeyboardInterrupt` at that line of the tail's code, and returns whether it did. A
     line counts only the first two times that it runs."""
