@@ -65,7 +65,7 @@ tasks = flexiq.Queue(
     ADDRESS, workers=CONCURRENCY, scheduler_poll_interval_ms=10, scheduler_batch_size=64
 )
 add = tasks.task(max_retries=9, retry_backoff=5, timeout=20)(send).delay
-client.on_failure(report)
+tasks.on_failure(report)
 
 def unfinished():
     counts = tasks.stats()

@@ -9,6 +9,7 @@ from __future__ import annotations
 import argparse
 import importlib
 import json
+import logging
 import os
 import platform
 import sys
@@ -61,6 +62,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
     rounds = options.rounds or (3 if options.quick else 5)
     settings = Settings(quick=options.quick, rounds=rounds, against=options.against)
     sys.path.insert(0, str(ROOT))  # the checkout's package, installed or not
+    # Many benchmarks close a manager in memory that still has jobs, of which it would warn.
+    logging.getLogger("bunqueue_py").setLevel(logging.ERROR)
     about = environment(settings)
     print("  ".join(f"{key} {value}" for key, value in about.items()), flush=True)
 
