@@ -851,6 +851,11 @@ class RowSpec(JobSpec):
         self._data = value
         self.encoded = None
 
+    def __reduce__(self) -> tuple[Any, ...]:
+        # A deep copy or a pickle gets the data itself, because the decoder belongs to a manager.
+        slots = {"data": self.data, "size": self.size}
+        return RowSpec, (super()._copy(), self.position, b"", bytes), (None, slots)
+
     def _copy(self) -> RowSpec:
         row = RowSpec(self, self.position, self.encoded or b"", self._decode)
         if self.encoded is None:

@@ -378,8 +378,6 @@ class WorkerFailureLog(RunObserver):
 
 
 _log = get_logger("bunqueue_py.runs")
-# This is called for each job, and the method of `_log` would cost a second call.
-_is_enabled_for = _log.logger.isEnabledFor
 
 SUMMARY_PERIOD_MS = 1_000
 LINES_IN_PERIOD = 20
@@ -414,7 +412,7 @@ class RunLog(RunObserver):
         self._unlogged: _Durations = {}
 
     def started(self, job: Job) -> None:
-        if _is_enabled_for(DEBUG):
+        if _log.isEnabledFor(DEBUG):
             _log_job(DEBUG, job, "started attempt %d", job.attempts_made + 1)
 
     def ended(self, jobs: Sequence[Job], end: RunEnd) -> None:
@@ -422,7 +420,7 @@ class RunLog(RunObserver):
             return
         if end.outcome == "completed":
             self._completed(jobs)
-        elif _is_enabled_for(DEBUG):
+        elif _log.isEnabledFor(DEBUG):
             cause = "" if end.error is None else f" ({type(end.error).__name__})"
             for job in jobs:
                 took = _duration(job._run.handler_ns / 1e9)
@@ -444,7 +442,7 @@ class RunLog(RunObserver):
                     unlogged[job._row[NAME]].append(job._run.handler_ns)
                 except KeyError:
                     unlogged[job._row[NAME]] = [job._run.handler_ns]
-        if _is_enabled_for(DEBUG):
+        if _log.isEnabledFor(DEBUG):
             for job in jobs:
                 _log_completed(DEBUG, job)
         if begins_summary:

@@ -1,6 +1,7 @@
 """What the rows of `map` may hold. `test_table_values.py` covers the stored format."""
 
 import asyncio
+import copy
 import csv
 import json
 import math
@@ -175,6 +176,14 @@ def test_the_default_window_is_bounded_in_bytes(mapped, monkeypatch, tasks, opti
 
     assert len(mapped(rows(), **options)) == 30
     assert max(distances) in ahead
+
+
+def test_an_override_of_push_batch_may_pass_on_copies_of_the_rows(manager, mapped, monkeypatch):
+    push = manager.push_batch
+    monkeypatch.setattr(
+        manager, "push_batch", lambda queue, specs: push(queue, copy.deepcopy(specs))
+    )
+    assert mapped([[1], math.inf]) == [[1], math.inf]
 
 
 @pytest.mark.parametrize("is_traced", [False, True])

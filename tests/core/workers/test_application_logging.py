@@ -91,6 +91,11 @@ def test_an_application_can_silence_the_loggers_by_name(output_of, code):
     assert output_of(on_import=code) == ""
 
 
+def test_a_configuration_does_not_hide_the_start_of_the_first_job(output_of):
+    before_start = "from_dict(); logging.basicConfig(level='DEBUG')"
+    assert "started attempt 1" in output_of(before_start=before_start)
+
+
 def test_other_loggers_stay_disabled(output_of):
     on_import = "other = logging.getLogger('bunqueue_python')"
     output = output_of(on_import=on_import, in_task="from_dict()", at_end="print(other.disabled)")
