@@ -13,7 +13,7 @@ SEARCHES = """
 def search(jobs):
     queue = Queue("backlog", tasks.manager)
     list(queue.iter_jobs(group="customer-7"))
-    assert queue.find(tag="customer-7", look_at=jobs).looked_at == jobs
+    assert queue.find(tag="customer-7", look_at=jobs).cursor is None
 
 def cancel_all():
     # Without --yes and a terminal, the command selects the jobs and then stops.
