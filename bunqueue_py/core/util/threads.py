@@ -196,8 +196,6 @@ class ThreadPool:
         self._lock = make_lock("aio threads", LEAF)
         self._calls: SimpleQueue[_Call | None] = SimpleQueue()
         self._threads: list[threading.Thread] = []
-        #: the idents of its threads
-        self._idents: set[int] = set()
         #: the number of threads minus that of unfinished calls; negative while calls wait
         self._idle = 0
         #: the event loops on which a call of `_grow` is scheduled
@@ -251,11 +249,6 @@ class ThreadPool:
             raise NoThreadError(*error.args) from None
         self._idle += 1
 
-    @property
-    def runs_caller(self) -> bool:
-        """Whether this is called on one of its threads."""
-        return threading.get_ident() in self._idents
-
     def close(self, timeout: float | None = None) -> bool:
         """Ends the threads after the calls that were requested. Waits up to `timeout` for each
         thread; returns whether all have ended."""
@@ -271,7 +264,6 @@ class ThreadPool:
         return not any(t.is_alive() and t is not me for t in self._threads)
 
     def _serve(self) -> None:
-        self._idents.add(threading.get_ident())
         while True:
             item = self._calls.get()
             if item is None:
