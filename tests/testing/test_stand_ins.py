@@ -439,6 +439,11 @@ DJANGO = """
         def test_marked(self):
             orders.add("method")
 
+        @real_storage
+        async def test_marked_coroutine(self):
+            await asyncio.sleep(0)
+            orders.add("coroutine")
+
     @real_storage
     class Second(SimpleTestCase):
         def setUp(self):
@@ -493,7 +498,7 @@ def django_project(tmp_path):
 def test_djangos_runners_replace_real_storage(django_project, settings, arguments):
     folder = django_project(DJANGO, settings)
     python(folder, "manage.py", "test", *arguments)
-    assert stored_jobs(folder) == ["audit", "method"]
+    assert stored_jobs(folder) == ["audit", "coroutine", "method"]
 
 
 @needs("django", "django_tasks")
@@ -527,7 +532,7 @@ def test_pytest_django_alone_replaces_real_storage(django_project, processes):
     """
     folder = django_project(DJANGO + tests)
     python(folder, "-m", "pytest", "--ds=settings", processes)
-    assert stored_jobs(folder) == ["audit", "method"]
+    assert stored_jobs(folder) == ["audit", "coroutine", "method"]
 
 
 @needs("django", "django_tasks")

@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from bunqueue_py import Backoff
+from bunqueue_py import Backoff, Deduplication
 from bunqueue_py.reports.changes import Changes
 from bunqueue_py.web.actions import ON_SELECTED
 from tests.support.dashboard import OWN, addresses, client, fail
@@ -147,6 +147,15 @@ def test_a_retry_says_how_many_jobs_are_blocked(manager, page):
     label = "Retry (?:all|the whole queue)"
     button = button_of(web, follow(web, f"?page={page}&queue=q", label))
     assert "Retried 0 jobs. Skipped 1 job whose retry is blocked" in post(web, button)
+
+
+def test_the_retry_of_one_job_names_the_job_that_has_taken_its_key(manager):
+    failed = fail(manager, "no", deduplication=Deduplication("invoice"))
+    owner = manager.push("q", deduplication=Deduplication("invoice"))
+    web = client(manager)
+    reply = web.post(button_of(web, f"?page=job&id={failed.id}", "Retry"), headers=OWN)
+    assert (reply.status_code, f"belongs to job {owner.id}" in reply.text) == (409, True)
+    assert failed.refresh().state == "failed"
 
 
 @pytest.mark.parametrize(

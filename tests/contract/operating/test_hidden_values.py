@@ -4,11 +4,21 @@ import builtins
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
+from types import SimpleNamespace
 from unittest.mock import patch
 
 import pytest
 
-from bunqueue_py import JobFailedError, JobSpec, Tasks, as_completed, steps
+from bunqueue_py import (
+    JobFailedError,
+    JobSpec,
+    ManagerConfig,
+    PickleSerializer,
+    Tasks,
+    as_completed,
+    steps,
+)
+from bunqueue_py.testing import Harness
 from bunqueue_py.web.redaction import Hider
 from tests.support.dashboard import OWN, addresses, client, crawl, fail
 from tests.support.waiting import TIMEOUT, until
@@ -161,6 +171,14 @@ def test_a_search_counts_only_visible_matches_and_says_what_it_leaves_out(manage
     manager.push("q", {"flower": "tulip"})
     page = client(manager).get("?page=jobs&text=tulip").text
     assert ("1 job found" in page, "Hidden values are not searched" in page) == (True, True)
+
+
+def test_a_pickled_object_is_shown_only_if_its_repr_can_have_no_hidden_value():
+    with Harness(config=ManagerConfig(serializer=PickleSerializer(allow_unsafe=True))) as h:
+        h.manager.push("q", [SimpleNamespace(password=MARK), SimpleNamespace(flower="tulip")])
+        usual, strict = (crawl(client(h.manager, hide=hide)) for hide in ((), {"iban"}))
+    assert (MARK in usual, "tulip" in usual) == (False, True)
+    assert (MARK in strict, "tulip" in strict, "SimpleNamespace" in strict) == (False, False, True)
 
 
 def test_by_default_the_retries_of_a_tag_can_be_spread(manager):
