@@ -308,6 +308,8 @@ class Closing:
     def _serve_handlers(self) -> bool:
         for worker in self._late:
             worker._log_given_up()  # The close of the other workers may take much longer.
+        # A call moves from a claim to a handler or back to its queue, so look in that order.
+        is_claiming = any(worker._executor.may_hold_claim for worker in self._failure_workers)
         handlers = list(self._handlers(self._workers))
         overdue = [each for each in handlers if each.jobs and not self._has_time(each)]
         if overdue or elapsed.monotonic() >= self._next_search:
@@ -319,15 +321,16 @@ class Closing:
                 handler.worker._executor.give_up(handler.runner)
         # A handler whose time has run out since `overdue` was listed needs another pass.
         has_unlisted = sum(bool(each.jobs) for each in handlers) > len(overdue)
-        return has_unlisted or any(map(self._has_time, handlers)) or self._has_failure_calls()
+        has_handlers = has_unlisted or any(map(self._has_time, handlers))
+        return has_handlers or self._has_failure_calls(is_claiming)
 
-    def _has_failure_calls(self) -> bool:
-        """Whether a call of `on_failure` may be about to be added, is ready, or was offered and is
-        active. A call is active shortly before its worker lists it among its handlers."""
+    def _has_failure_calls(self, is_claiming: bool) -> bool:
+        """Whether a call of `on_failure` may be about to be added, is ready, or is being claimed.
+        A call is active shortly before its worker lists it among its handlers."""
         is_storing = any(worker._executor.is_storing_outcome for worker in self._workers)
         with suppress(BunqueueError):  # The calls stay in their queue.
             for queue in self._queues_of_calls():
-                if is_storing or self._oldest_ids(queue, READY):
+                if is_storing or is_claiming or self._oldest_ids(queue, READY):
                     return True
                 if self._offered_calls.intersection(self._oldest_ids(queue, [JobState.ACTIVE])):
                     return True

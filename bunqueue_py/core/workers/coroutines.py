@@ -170,6 +170,8 @@ class AsyncExecutor(Executor):
             setup, self._loop, self._changed, lambda: self._engine, self._ack, self._flush_and_claim
         )
         self._is_claiming = False
+        #: whether `_claim_until_stopped` has yet to end
+        self._takes_jobs = True
         #: stands for the next call of a batch handler, while its claim may be waiting for more jobs
         self._filling_call: HandlerCall | None = None
         #: the acks that their jobs' asyncio tasks are sending themselves, by token
@@ -238,7 +240,7 @@ class AsyncExecutor(Executor):
         return self._calls.unfinished_jobs()
 
     def busy_runners(self) -> Mapping[HandlerCall, Sequence[Job]]:
-        if self._done.is_set() or self._loop.is_stuck:
+        if not self._can_continue:
             return {}
         filling = self._filling_call
         calls = self._calls.running.copy()
@@ -251,8 +253,16 @@ class AsyncExecutor(Executor):
         }
 
     @property
+    def may_hold_claim(self) -> bool:
+        return bool(self._takes_jobs or self._acks.sending) and self._can_continue
+
+    @property
     def is_storing_outcome(self) -> bool:
-        return bool(self._reporting) and not (self._done.is_set() or self._loop.is_stuck)
+        return bool(self._reporting) and self._can_continue
+
+    @property
+    def _can_continue(self) -> bool:
+        return not (self._done.is_set() or self._loop.is_stuck)
 
     def give_up(self, runner: HandlerCall) -> None:
         super().give_up(runner)
@@ -384,6 +394,7 @@ class AsyncExecutor(Executor):
             # with an empty call: if the worker is closed during Python's exit, no thread can start.
             self._acks.send_soon(lambda: None)
             await self._claim_until_stopped()
+            self._takes_jobs = False
             if self._isolated and self._is_open:
                 await self._off_loop(self._requeue_isolated)
             while self.lingers and self._is_open:

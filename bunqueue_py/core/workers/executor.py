@@ -673,6 +673,12 @@ class Executor:
         raise NotImplementedError
 
     @property
+    def may_hold_claim(self) -> bool:
+        """Whether a claim from before `stop_claims` may hold jobs that `busy_runners` does not
+        list. The executor soon starts or requeues them."""
+        raise NotImplementedError
+
+    @property
     def is_storing_outcome(self) -> bool:
         """Whether the engine lacks the outcome of a run that `busy_runners` no longer lists."""
         return False

@@ -535,6 +535,10 @@ class ThreadExecutor(Executor):
         busy = [slot for slot in self.slots if slot.is_busy or slot.current is not None]
         return {slot: self._jobs_in(slot) for slot in busy}
 
+    @property
+    def may_hold_claim(self) -> bool:
+        return any(slot.has_claim_lock and not slot.is_busy for slot in self.slots)
+
     def give_up(self, runner: Slot) -> None:
         super().give_up(runner)
         self._report_abandoned(self._jobs_in(runner), self._stack_in(runner))

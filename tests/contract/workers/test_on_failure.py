@@ -180,6 +180,37 @@ def test_a_close_waits_until_the_failure_of_an_async_handler_is_stored(monkeypat
 
 
 @pytest.mark.threads
+@pytest.mark.parametrize("is_async", [False, True])
+def test_a_close_runs_a_call_that_is_being_claimed_as_the_close_begins(monkeypatch, is_async):
+    must_wait, is_claimed, waits, failed = Closing._must_wait, threading.Event(), [], []
+
+    def late(jobs):
+        if jobs and jobs[0].queue == CALLS:
+            is_claimed.set()
+            until(lambda: waits, "the close has looked for calls")
+        return jobs
+
+    async def claim_late(*arguments):
+        return late(await claim_async(*arguments))
+
+    async def report(job):
+        failed.append(job)
+
+    monkeypatch.setattr(Closing, "_must_wait", lambda c: waits.append(must_wait(c)) or waits[-1])
+    with QueueManager() as manager:
+        engine = type(manager._engine)
+        claim, claim_async = engine.claim, engine.claim_async
+        monkeypatch.setattr(engine, "claim", lambda *a, **options: late(claim(*a, **options)))
+        monkeypatch.setattr(engine, "claim_async", claim_late)
+        on_failure = report if is_async else failed.append
+        with Worker("q", fail, manager=manager, on_failure=on_failure) as worker:
+            job = manager.push("q")
+            assert is_claimed.wait(TIMEOUT)
+            until(lambda: not worker._executor.busy_runners(), "the handler has returned")
+        assert [each.id for each in failed] == [job.id]
+
+
+@pytest.mark.threads
 def test_a_close_returns_false_if_it_gives_up_a_call():
     started, may_return = threading.Event(), threading.Event()
 
