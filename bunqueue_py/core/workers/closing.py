@@ -309,7 +309,7 @@ class Closing:
         for worker in self._late:
             worker._log_given_up()  # The close of the other workers may take much longer.
         # A call moves from a claim to a handler or back to its queue, so look in that order.
-        is_claiming = any(worker._executor.may_hold_claim for worker in self._failure_workers)
+        claiming = [worker for worker in self._failure_workers if worker._executor.may_hold_claim]
         handlers = list(self._handlers(self._workers))
         overdue = [each for each in handlers if each.jobs and not self._has_time(each)]
         if overdue or elapsed.monotonic() >= self._next_search:
@@ -322,24 +322,25 @@ class Closing:
         # A handler whose time has run out since `overdue` was listed needs another pass.
         has_unlisted = sum(bool(each.jobs) for each in handlers) > len(overdue)
         has_handlers = has_unlisted or any(map(self._has_time, handlers))
-        return has_handlers or self._has_failure_calls(is_claiming)
+        return has_handlers or self._has_failure_calls(claiming)
 
-    def _has_failure_calls(self, is_claiming: bool) -> bool:
+    def _has_failure_calls(self, claiming: Sequence[Worker]) -> bool:
         """Whether a call of `on_failure` may be about to be added, is ready, or is being claimed.
         A call is active shortly before its worker lists it among its handlers."""
         is_storing = any(worker._executor.is_storing_outcome for worker in self._workers)
         with suppress(BunqueueError):  # The calls stay in their queue.
-            for queue in self._queues_of_calls():
-                if is_storing or is_claiming or self._oldest_ids(queue, READY):
+            for worker in self._workers_of_calls():
+                queue = worker._queue
+                if is_storing or worker in claiming or self._oldest_ids(queue, READY):
                     return True
                 if self._offered_calls.intersection(self._oldest_ids(queue, [JobState.ACTIVE])):
                     return True
         return False
 
-    def _queues_of_calls(self) -> list[str]:
-        """Returns the queues whose calls of `on_failure` can still start during this close."""
+    def _workers_of_calls(self) -> list[Worker]:
+        """Returns the workers that can still start calls of `on_failure` during this close."""
         return [
-            worker._queue
+            worker
             for worker in self._failure_workers
             if worker._executor.lingers
             and not worker._ended.is_set()
@@ -359,7 +360,7 @@ class Closing:
                     is_ready = job.state in (JobState.WAITING, JobState.PRIORITIZED)
                     if is_ready and not needs_isolation(job._extras):
                         ready.setdefault(job.queue, {})[job.id] = None
-            for queue in self._queues_of_calls():
+            for queue in {worker._queue for worker in self._workers_of_calls()}:
                 ready[queue] = dict.fromkeys(self._oldest_ids(queue, READY))
                 self._offered_calls.update(ready[queue])
         for worker in self._workers:

@@ -170,8 +170,8 @@ class AsyncExecutor(Executor):
             setup, self._loop, self._changed, lambda: self._engine, self._ack, self._flush_and_claim
         )
         self._is_claiming = False
-        #: whether `_claim_until_stopped` has yet to end
-        self._takes_jobs = True
+        #: whether `_claim_until_stopped` runs
+        self._takes_jobs = False
         #: stands for the next call of a batch handler, while its claim may be waiting for more jobs
         self._filling_call: HandlerCall | None = None
         #: the acks that their jobs' asyncio tasks are sending themselves, by token
@@ -393,6 +393,7 @@ class AsyncExecutor(Executor):
             # `send_soon` may use a background thread, which starts at its first use. Start it now
             # with an empty call: if the worker is closed during Python's exit, no thread can start.
             self._acks.send_soon(lambda: None)
+            self._takes_jobs = True
             await self._claim_until_stopped()
             self._takes_jobs = False
             if self._isolated and self._is_open:

@@ -210,6 +210,47 @@ def test_a_close_runs_a_call_that_is_being_claimed_as_the_close_begins(monkeypat
         assert [each.id for each in failed] == [job.id]
 
 
+def ends_in_time(fn):
+    """Calls `fn` on another thread, so that a close without a deadline cannot hang the test."""
+    thread = threading.Thread(target=fn, daemon=True)
+    thread.start()
+    thread.join(TIMEOUT)
+    return not thread.is_alive()
+
+
+@pytest.mark.threads
+def test_a_close_waits_for_no_claim_of_a_worker_whose_task_never_ran():
+    async def ignore(job):
+        pass
+
+    async def main(worker):
+        return asyncio.create_task(worker.serve())  # `asyncio.run` then cancels all tasks.
+
+    with QueueManager() as manager:
+        worker = Worker("q", ignore, manager=manager, on_failure=ignore, close_timeout=2 * TIMEOUT)
+        assert ends_in_time(lambda: asyncio.run(main(worker)))
+
+
+@pytest.mark.threads
+def test_a_call_that_blocks_its_loop_does_not_use_up_the_timeout_of_another_worker():
+    started, may_return = threading.Event(), threading.Event()
+
+    async def block(job):
+        started.set()
+        may_return.wait(2 * TIMEOUT)
+
+    with QueueManager() as manager:
+        workers = [
+            Worker("q", fail, manager=manager, on_failure=block, close_timeout=0.05).start(),
+            Worker("idle", fail, manager=manager, on_failure=print, close_timeout=None).start(),
+        ]
+        manager.push("q")
+        assert started.wait(TIMEOUT)
+        has_ended = ends_in_time(Closing(workers, None).run)
+        may_return.set()
+        assert has_ended
+
+
 @pytest.mark.threads
 def test_a_close_returns_false_if_it_gives_up_a_call():
     started, may_return = threading.Event(), threading.Event()
