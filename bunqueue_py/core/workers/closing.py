@@ -331,7 +331,9 @@ class Closing:
         with suppress(BunqueueError):  # The calls stay in their queue.
             for worker in self._workers_of_calls():
                 queue = worker._queue
-                if is_storing or worker in claiming or self._oldest_ids(queue, READY):
+                # A handler that was given up may block the loop on which its worker claims.
+                is_claiming = worker in claiming and worker not in self._late
+                if is_storing or is_claiming or self._oldest_ids(queue, READY):
                     return True
                 if self._offered_calls.intersection(self._oldest_ids(queue, [JobState.ACTIVE])):
                     return True

@@ -247,8 +247,27 @@ def test_a_call_that_blocks_its_loop_does_not_use_up_the_timeout_of_another_work
         manager.push("q")
         assert started.wait(TIMEOUT)
         has_ended = ends_in_time(Closing(workers, None).run)
-        may_return.set()
-        assert has_ended
+    may_return.set()
+    assert has_ended
+
+
+@pytest.mark.threads
+def test_the_exit_does_not_wait_for_a_cancelled_call_that_blocks_its_loop():
+    started, may_return = threading.Event(), threading.Event()
+
+    async def block(job):
+        started.set()
+        may_return.wait(2 * TIMEOUT)
+
+    with QueueManager() as manager:
+        worker = Worker("q", fail, manager=manager, on_failure=block, close_timeout=None).start()
+        manager.push("q")
+        assert started.wait(TIMEOUT)
+        (call,) = Queue(CALLS, manager).get_jobs("active")
+        assert call.cancel()
+        has_ended = ends_in_time(Closing([worker], None, at_exit=True).run)
+    may_return.set()
+    assert has_ended
 
 
 @pytest.mark.threads
