@@ -141,22 +141,23 @@ def wait_for_listeners(inboxes: Iterable[Inbox], seconds: float) -> None:
     """Waits until the listeners have handled the events that their inboxes hold now, but no longer
     than `seconds`. Gives up if none of them ends a call for `CLOSE_TIMEOUT`, since a listener may
     be blocked in a call that ends only when the manager has closed."""
-    last_progress = elapsed.monotonic()
-    deadline = last_progress + seconds
+    deadline = elapsed.monotonic() + seconds
     mailboxes = [inbox for inbox in inboxes if isinstance(inbox, EventMailbox)]
     # In each round, a mailbox delivers the events that it held when the round began. Wait for two
     # rounds to end, because the current round may not include the newest events.
     last_round = {box: box.rounds + 2 for box in mailboxes}
     backlogs = {box: box.backlog for box in mailboxes}
     max_backlog = {box: backlogs[box] + MAX_GROWTH for box in mailboxes}
+    last_progress = elapsed.monotonic()
     while busy := [box for box in mailboxes if box.is_busy and box.rounds < last_round[box]]:
-        is_late = elapsed.monotonic() >= min(deadline, last_progress + CLOSE_TIMEOUT)
-        if is_late or any(box.backlog >= max_backlog[box] for box in busy):
-            break
-        threading.Event().wait(_POLL_S)
+        now = elapsed.monotonic()  # Read first, so that a stall of this thread hides no progress.
         earlier, backlogs = backlogs, {box: box.backlog for box in mailboxes}
         if any(backlogs[box] < earlier[box] for box in busy):
             last_progress = elapsed.monotonic()
+        is_late = now >= min(deadline, last_progress + CLOSE_TIMEOUT)
+        if is_late or any(backlogs[box] >= max_backlog[box] for box in busy):
+            break
+        threading.Event().wait(_POLL_S)
 
 
 # -- at exit ---------------------------------------------------------------------------------------

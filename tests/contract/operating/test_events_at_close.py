@@ -95,9 +95,17 @@ def test_a_listener_that_outlasts_the_wait_is_told_what_to_close_first(listen, m
     until(lambda: "Close the listeners before the manager" in caplog.text, "the advice")
 
 
-def test_the_wait_lasts_for_as_long_as_a_listener_makes_progress(monkeypatch):
+@pytest.mark.parametrize("stalls_for", [0, 12])
+def test_the_wait_lasts_for_as_long_as_a_listener_makes_progress(monkeypatch, stalls_for):
     seconds, history = [0], []
-    monkeypatch.setattr(last_events, "elapsed", SimpleNamespace(monotonic=lambda: seconds[0]))
+
+    def read_clock():
+        now = seconds[0]
+        if manager._closed is not None:
+            until(lambda: len(history) >= stalls_for, "the closing thread continues")
+        return now
+
+    monkeypatch.setattr(last_events, "elapsed", SimpleNamespace(monotonic=read_clock))
 
     def record(event):
         until(lambda: manager._closed is not None, "the manager begins to close")
