@@ -161,6 +161,8 @@ def test_an_awaited_job_can_wait_for_another_and_be_retried(manager, invoices):
 @pytest.mark.parametrize("obstacle", ["queue", "worker", "group", "queue rate", "group rate"])
 def test_an_awaited_job_obeys_pauses_and_limits(manager, invoices, obstacle):
     def order():
+        # A claim from before the close would requeue the job, and use up the hour's only start.
+        until(lambda: not worker._executor.may_hold_claim, "the worker's last claim has ended")
         invoices.add("first", group="shop").result(TIMEOUT)
         pauses = {
             "queue": invoices.pause,
