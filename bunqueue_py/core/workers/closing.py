@@ -308,7 +308,8 @@ class Closing:
     def _serve_handlers(self) -> bool:
         for worker in self._late:
             worker._log_given_up()  # The close of the other workers may take much longer.
-        # A call moves from a claim to a handler or back to its queue, so look in that order.
+        # Check the claims first. If one ends during this pass, its call of `on_failure` then shows
+        # up below: among the handlers, or back in its queue.
         claiming = [worker for worker in self._failure_workers if worker._executor.may_hold_claim]
         handlers = list(self._handlers(self._workers))
         overdue = [each for each in handlers if each.jobs and not self._has_time(each)]
@@ -331,9 +332,7 @@ class Closing:
         with suppress(BunqueueError):  # The calls stay in their queue.
             for worker in self._workers_of_calls():
                 queue = worker._queue
-                # A handler that was given up may block the loop on which its worker claims.
-                is_claiming = worker in claiming and worker not in self._late
-                if is_storing or is_claiming or self._oldest_ids(queue, READY):
+                if is_storing or worker in claiming or self._oldest_ids(queue, READY):
                     return True
                 if self._offered_calls.intersection(self._oldest_ids(queue, [JobState.ACTIVE])):
                     return True

@@ -170,7 +170,8 @@ class AsyncExecutor(Executor):
             setup, self._loop, self._changed, lambda: self._engine, self._ack, self._flush_and_claim
         )
         self._is_claiming = False
-        #: whether `_claim_until_stopped` runs
+        #: True during `_claim_until_stopped`. Unlike `_is_claiming`, this also covers the time
+        #: between the end of a claim and the start of its jobs.
         self._takes_jobs = False
         #: stands for the next call of a batch handler, while its claim may be waiting for more jobs
         self._filling_call: HandlerCall | None = None
@@ -254,7 +255,8 @@ class AsyncExecutor(Executor):
 
     @property
     def may_hold_claim(self) -> bool:
-        return bool(self._takes_jobs or self._acks.sending) and self._can_continue
+        has_room = self.status.busy < self._options.concurrency
+        return has_room and bool(self._takes_jobs or self._acks.sending) and self._can_continue
 
     @property
     def is_storing_outcome(self) -> bool:

@@ -674,8 +674,8 @@ class Executor:
 
     @property
     def may_hold_claim(self) -> bool:
-        """Whether a claim from before `stop_claims` may hold jobs that `busy_runners` does not
-        list. The executor soon starts or requeues them."""
+        """Whether a claim that began before `stop_claims` may still be under way. Its jobs would be
+        active, but not yet in `busy_runners`."""
         raise NotImplementedError
 
     @property

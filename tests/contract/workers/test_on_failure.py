@@ -210,6 +210,21 @@ def test_a_close_runs_a_call_that_is_being_claimed_as_the_close_begins(monkeypat
         assert [each.id for each in failed] == [job.id]
 
 
+@pytest.fixture
+def blocker():
+    """An async function that blocks its event loop for the rest of the test. A `Gate` would give up
+    before `ends_in_time` does."""
+    may_return = threading.Event()
+
+    async def block(job):
+        block.started.set()
+        may_return.wait(2 * TIMEOUT)
+
+    block.started = threading.Event()
+    yield block
+    may_return.set()
+
+
 def ends_in_time(fn):
     """Calls `fn` on another thread, so that a close without a deadline cannot hang the test."""
     thread = threading.Thread(target=fn, daemon=True)
@@ -232,42 +247,26 @@ def test_a_close_waits_for_no_claim_of_a_worker_whose_task_never_ran():
 
 
 @pytest.mark.threads
-def test_a_call_that_blocks_its_loop_does_not_use_up_the_timeout_of_another_worker():
-    started, may_return = threading.Event(), threading.Event()
-
-    async def block(job):
-        started.set()
-        may_return.wait(2 * TIMEOUT)
-
+def test_a_blocked_loop_does_not_use_up_the_timeout_of_another_worker(blocker):
     with QueueManager() as manager:
-        workers = [
-            Worker("q", fail, manager=manager, on_failure=block, close_timeout=0.05).start(),
-            Worker("idle", fail, manager=manager, on_failure=print, close_timeout=None).start(),
-        ]
-        manager.push("q")
-        assert started.wait(TIMEOUT)
-        has_ended = ends_in_time(Closing(workers, None).run)
-    may_return.set()
-    assert has_ended
+        worker = Worker("q", fail, manager=manager, on_failure=blocker, close_timeout=0.05).start()
+        Worker("idle", fail, manager=manager, on_failure=print, close_timeout=None).start()
+        executor = worker._failures.worker._executor
+        until(lambda: executor.may_hold_claim, "the worker waits for calls")
+        asyncio.run_coroutine_threadsafe(blocker(None), executor.status.loop)
+        assert blocker.started.wait(TIMEOUT)
+        assert ends_in_time(manager.close)
 
 
 @pytest.mark.threads
-def test_the_exit_does_not_wait_for_a_cancelled_call_that_blocks_its_loop():
-    started, may_return = threading.Event(), threading.Event()
-
-    async def block(job):
-        started.set()
-        may_return.wait(2 * TIMEOUT)
-
+def test_the_exit_does_not_wait_for_a_cancelled_call_that_blocks_its_loop(blocker):
     with QueueManager() as manager:
-        worker = Worker("q", fail, manager=manager, on_failure=block, close_timeout=None).start()
+        worker = Worker("q", fail, manager=manager, on_failure=blocker, close_timeout=None).start()
         manager.push("q")
-        assert started.wait(TIMEOUT)
+        assert blocker.started.wait(TIMEOUT)
         (call,) = Queue(CALLS, manager).get_jobs("active")
         assert call.cancel()
-        has_ended = ends_in_time(Closing([worker], None, at_exit=True).run)
-    may_return.set()
-    assert has_ended
+        assert ends_in_time(Closing([worker], None, at_exit=True).run)
 
 
 @pytest.mark.threads
