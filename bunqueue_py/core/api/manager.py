@@ -150,7 +150,9 @@ def wait_for_listeners(inboxes: Iterable[Inbox], seconds: float) -> None:
     max_backlog = {box: backlogs[box] + MAX_GROWTH for box in mailboxes}
     last_progress = elapsed.monotonic()
     while busy := [box for box in mailboxes if box.is_busy and box.rounds < last_round[box]]:
-        now = elapsed.monotonic()  # Read first, so that a stall of this thread hides no progress.
+        # Read the clock before the backlogs. Otherwise, if this thread stalled between the two,
+        # listeners that kept working would look blocked.
+        now = elapsed.monotonic()
         earlier, backlogs = backlogs, {box: box.backlog for box in mailboxes}
         if any(backlogs[box] < earlier[box] for box in busy):
             last_progress = elapsed.monotonic()

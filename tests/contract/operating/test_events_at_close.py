@@ -95,15 +95,16 @@ def test_a_listener_that_outlasts_the_wait_is_told_what_to_close_first(listen, m
     until(lambda: "Close the listeners before the manager" in caplog.text, "the advice")
 
 
-@pytest.mark.parametrize("stalls_for", [0, 12])
-def test_the_wait_lasts_for_as_long_as_a_listener_makes_progress(monkeypatch, stalls_for):
-    seconds, history = [0], []
+@pytest.mark.parametrize("stalled_read", [None, 1, 2, 3])
+def test_the_wait_lasts_for_as_long_as_a_listener_makes_progress(monkeypatch, stalled_read):
+    seconds, history, reads = [0], [], []
 
     def read_clock():
-        now = seconds[0]
-        if manager._closed is not None:
-            until(lambda: len(history) >= stalls_for, "the closing thread continues")
-        return now
+        reads.append(seconds[0])
+        if len(reads) == stalled_read:  # Twelve events take longer than `CLOSE_TIMEOUT`.
+            goal = min(len(history) + 12, 30)
+            until(lambda: len(history) >= goal, "the closing thread continues")
+        return reads[-1]
 
     monkeypatch.setattr(last_events, "elapsed", SimpleNamespace(monotonic=read_clock))
 
