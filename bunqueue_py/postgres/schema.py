@@ -34,7 +34,7 @@ class Level(NamedTuple):
         return f"version {self.version}, revision {self.revision}"
 
 
-CURRENT = Level(version=7, revision=0)
+CURRENT = Level(version=8, revision=0)
 """The level of the last file in `sql/migrations`."""
 
 

@@ -58,7 +58,7 @@ _log = get_logger("bunqueue_py.storage")
 APPLICATION_ID = 0x62717079
 """Marks an SQLite file as a bunqueue_py database. The bytes spell "bqpy"."""
 
-VERSION = 6
+VERSION = 7
 READABLE = range(2, VERSION + 1)
 """The versions whose rows can be decoded without a migration."""
 

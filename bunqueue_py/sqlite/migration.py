@@ -166,6 +166,7 @@ STEPS: dict[int, MigrationStep] = {
     4: _lock_out_older_releases,
     5: _keep_dead_letters,
     6: _add_cancelled_jobs_and_tails,
+    7: _lock_out_older_releases,
 }
 """For each version, the function that migrates a file from the version before. All steps run in one
 transaction, so a step neither begins nor ends one."""

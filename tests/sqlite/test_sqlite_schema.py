@@ -106,7 +106,7 @@ def test_a_change_of_the_tables_needs_a_new_version() -> None:
             )
             for table in database.TABLES
         }
-    assert database.VERSION == 6
+    assert database.VERSION == 7
     assert columns == {
         "meta": "key,value",
         "jobs": "id,queue,seq,state,priority,run_at,entered,meta,data,result",

@@ -1,0 +1,1 @@
+-- Version 8 locks out the processes of 0.20.
