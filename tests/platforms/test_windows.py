@@ -41,14 +41,15 @@ def count_jobs(path: Path | str) -> int:
 
 # `raise_signal` does what the C runtime does in each process of the console at Ctrl-Break.
 CTRL_BREAK = """
-import multiprocessing, signal, sys
+import multiprocessing, signal, sys, time
 from bunqueue_py import Queue, QueueManager, Worker
 
 def handle(job):
     if multiprocessing.parent_process():
         signal.raise_signal(signal.SIGBREAK)
     job.update_progress(50)
-    job.cancelled.wait(60)
+    while job.cancelled.reason is None:
+        time.sleep(0.01)
     return job.cancelled.reason
 
 if __name__ == "__main__":

@@ -5,6 +5,7 @@ import asyncio
 import sys
 import tempfile
 import threading
+import time
 import warnings
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
@@ -117,7 +118,8 @@ def until_closing():
 
     task_finished.connect(slow_receiver, weak=False)
     print("waiting for the end")
-    current_job().cancelled.wait()
+    while current_job().cancelled.reason is None:
+        time.sleep(0.01)
     return str(current_job().cancelled.reason)
 
 

@@ -23,7 +23,7 @@ from bunqueue_py import (
     Worker,
 )
 from tests.support.processes import SIGKILL
-from tests.support.waiting import TIMEOUT
+from tests.support.waiting import TIMEOUT, await_stop
 
 
 class Peculiar(Exception):
@@ -183,7 +183,7 @@ def batch(jobs: list[Job]) -> list[Any]:
         job.log(f"one of {len(jobs)}")
         job.update_progress(50, str(job.data))
         if job.data == "wait":
-            job.cancelled.wait(30)
+            await_stop(job)
     ends = {"bad": ValueError("bad"), "object": object(), "wait": None}
     return [
         str(job.cancelled.reason)
@@ -363,12 +363,25 @@ async def raise_from_later(job: Job) -> None:
     raise_from(job)
 
 
+SEES_THE_FLAG = {
+    "is_set": lambda flag: flag.is_set(),
+    "waits": lambda flag: flag.wait(TIMEOUT),
+    "truth value": bool,
+    "sees it and raises": bool,
+}
+
+
 def react_to_shutdown(job: Job) -> str:
     """Waits for the shutdown, and reacts to it as the job's name says."""
     job.update_progress(100)
-    job.cancelled.wait(TIMEOUT)
-    if job.name == "finishes early":
-        return "early"
+    await_stop(job)
+    if job.name == "reads the reason":
+        return "done"
+    if job.name in SEES_THE_FLAG:
+        assert SEES_THE_FLAG[job.name](job.cancelled)
+        if job.name == "sees it and raises":
+            raise UnrecoverableError("the import must not be repeated")
+        return "half done"
     try:
         job.cancelled.raise_if_set()
     except Exception as error:
@@ -384,7 +397,7 @@ async def react_to_shutdown_later(job: Job) -> str:
 
 
 def react_in_batch(jobs: list[Job]) -> list[Any]:
-    """Only the flag of the second job raises."""
+    """Reads only the flag of the second job."""
     result = react_to_shutdown(jobs[1])
     if jobs[1].name == "names the unfinished":
         return ["done", result, JobInterrupted("closing")]

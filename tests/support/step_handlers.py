@@ -10,7 +10,7 @@ from datetime import date
 from pathlib import Path
 
 from bunqueue_py import DelayJob, FlowNode, RateLimited, UnrecoverableError, current_job, steps
-from tests.support.waiting import until
+from tests.support.waiting import await_stop, until
 
 
 def effect(name, result=None):
@@ -67,7 +67,7 @@ def fails_once(job):
 
 
 def until_closing(job):
-    steps.run("first", lambda: effect("first") or job.cancelled.wait(60))
+    steps.run("first", lambda: effect("first") or await_stop(job))
     steps.run("second", effect, "second")
 
 

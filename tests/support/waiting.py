@@ -26,6 +26,13 @@ def until(condition: Callable[[], Any], what: str, seconds: float = TIMEOUT) -> 
         threading.Event().wait(0.0005)
 
 
+def await_stop(job: Job) -> str | None:
+    """Waits in a handler until it is told to stop, and returns the reason. Unlike with
+    `job.cancelled.wait`, the handler can then still complete its job during a close."""
+    until(lambda: job.cancelled.reason, "the handler is told to stop")
+    return job.cancelled.reason
+
+
 def is_in_handler(queue: Queue, job: Job) -> bool:
     """Whether a worker has the job. Its state cannot tell: on PostgreSQL, a job is `active` before
     the claim's reply reaches the worker."""

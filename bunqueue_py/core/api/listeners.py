@@ -29,7 +29,7 @@ from bunqueue_py.core.model.events import (
     advice_for,
     event_of,
 )
-from bunqueue_py.core.model.run import fail_fast
+from bunqueue_py.core.model.run import IS_OBSERVING, fail_fast
 from bunqueue_py.core.util.locks import WORKER, AnyLock, make_lock
 from bunqueue_py.core.util.threads import LogThrottle
 from bunqueue_py.errors import ValidationError
@@ -162,6 +162,7 @@ class Listeners:
                 # `on`, and that entry must stay.
                 if once and not self._remove_where(key, partial(is_, entry)):
                     continue
+                before = IS_OBSERVING.set(True)
                 try:
                     fn(*values())
                 except BaseException as error:  # user code may raise anything, also SystemExit
@@ -169,6 +170,8 @@ class Listeners:
                         self.mailbox.pass_on(error)
                     place = f"a listener of {event!r} of {self._name}"
                     self._throttle.error(place, error, advice_for(error))
+                finally:
+                    IS_OBSERVING.reset(before)
 
 
 def _is_same(one: Callable[..., Any], other: Callable[..., Any]) -> bool:

@@ -35,12 +35,19 @@ def reason_for_handler(reason: str) -> str:
     return LOCK_LOST if reason == STALLED else reason
 
 
+IS_OBSERVING = ContextVar("bunqueue_py observing", default=False)
+"""True inside a hook or a listener, whose reads of `job.cancelled` are not the handler's."""
+
+
 class Cancellation:
     """The type of `job.cancelled`: an event that is set when the handler should stop.
 
     `reason` is `None` before that, and then `cancelled` (by `worker.cancel`), `timeout`,
-    `lock_lost` (another worker may run the job) or `closing` (the worker closes: return soon, or
-    raise).
+    `lock_lost` (another worker may run the job) or `closing` (the worker closes).
+
+    A handler that finds the event set for a close, through `is_set`, `wait` or its truth value, and
+    then returns, counts as having stopped early. Its job is requeued without using an attempt. To
+    finish the job during a close, read only `reason`.
 
     >>> from bunqueue_py.testing import handler_context
     >>> job = handler_context({"id": 1})
@@ -49,7 +56,7 @@ class Cancellation:
     """
 
     # `set` is called under the shard's lock, so `_lock` is a leaf: no other lock is taken under it.
-    __slots__ = ("_wakeups", "_call", "_clock", "_interruptions", "_lock", "_reason")
+    __slots__ = ("_wakeups", "_call", "_clock", "_has_raised", "_lock", "_reason", "_sightings")
 
     def __init__(self, clock: Clock, reason: str | None = None) -> None:
         self._clock = clock
@@ -57,15 +64,17 @@ class Cancellation:
         self._wakeups: list[threading.Lock] = []
         self._reason = reason
         self._call: Callable[[str], object] | None = None
-        #: the context of each call of `raise_if_set` that has raised for a shutdown. The handler
-        #: may swallow the exception, so workers and steps look here before they store a result
-        self._interruptions: list[Context] = []
+        #: the contexts in which the handler has found the event set for a close. Workers and steps
+        #: look here before they store a result
+        self._sightings: dict[tuple[int, ...], Context] = {}
+        #: whether `raise_if_set` has raised in the handler for a close
+        self._has_raised = False
 
     def __repr__(self) -> str:
         return f"<Cancellation: {self._reason or 'not set'}>"
 
     def __bool__(self) -> bool:
-        return self._reason is not None
+        return self.is_set()
 
     @property
     def reason(self) -> str | None:
@@ -74,7 +83,14 @@ class Cancellation:
 
     def is_set(self) -> bool:
         """Whether the handler should stop."""
-        return self._reason is not None
+        reason = self._reason
+        if reason is None:
+            return False
+        if reason == CLOSING and not IS_OBSERVING.get():
+            # Keep equal contexts only once, since a handler may go on asking in a loop.
+            context = copy_context()
+            self._sightings[tuple(map(id, context.values()))] = context
+        return True
 
     def wait(self, timeout: Duration | None = None) -> bool:
         """Blocks until the event is set or the timeout has passed; returns whether it is set."""
@@ -94,17 +110,15 @@ class Cancellation:
         finally:
             with self._lock:
                 self._wakeups.remove(wakeup)
-        return self._reason is not None
+        return self.is_set()
 
     def raise_if_set(self) -> None:
-        """Raises `JobInterrupted` if the handler should stop. During a shutdown, the job is then
-        requeued even if the handler catches the exception. To finish early, test `is_set`."""
-        reason = self._reason
-        if reason is None:
-            return
-        if reason == CLOSING:
-            self._interruptions.append(copy_context())
-        raise JobInterrupted(reason)
+        """Raises `JobInterrupted` if the handler should stop. During a close, the job is then
+        requeued, even if the handler catches the exception or raises another."""
+        if self.is_set():
+            if self._sightings and not IS_OBSERVING.get():
+                self._has_raised = True
+            raise JobInterrupted(str(self._reason))
 
     def set(self, reason: str) -> None:
         """Sets the event. The first reason stays, except that any other reason replaces
@@ -262,9 +276,20 @@ class Run:
         return self.handler_since_ns is not None
 
     @property
+    def has_seen_close(self) -> bool:
+        """Whether the handler has found `job.cancelled` set for a close."""
+        return self.cancellation is not None and bool(self.cancellation._sightings)
+
+    @property
     def was_interrupted(self) -> bool:
-        """Whether `job.cancelled.raise_if_set()` has raised for a shutdown."""
-        return self.cancellation is not None and bool(self.cancellation._interruptions)
+        """Whether `job.cancelled.raise_if_set()` has raised in the handler for a close."""
+        return self.cancellation is not None and self.cancellation._has_raised
+
+    def forget_close(self) -> None:
+        """Lets the run's outcome count, although its handler has noticed a close."""
+        if self.cancellation is not None:
+            self.cancellation._sightings.clear()
+            self.cancellation._has_raised = False
 
 
 def new_run() -> Run:

@@ -9,7 +9,7 @@ from concurrent.futures import BrokenExecutor
 from contextlib import AsyncExitStack, ExitStack, contextmanager
 from inspect import iscoroutine, iscoroutinefunction
 from types import TracebackType
-from typing import Any, Literal, NamedTuple
+from typing import Any, Literal, NamedTuple, cast
 
 from bunqueue_py.core.clock import elapsed
 from bunqueue_py.core.job import Job
@@ -34,7 +34,7 @@ from bunqueue_py.core.model.handler_options import (
     name_of_function,
 )
 from bunqueue_py.core.model.rows import CURRENT_JOB, JobSnapshot, current_snapshot
-from bunqueue_py.core.model.run import CLOSING
+from bunqueue_py.core.model.run import CLOSING, IS_OBSERVING
 from bunqueue_py.core.model.steps import HANDLER_TASK, Suspension
 from bunqueue_py.core.util.logs import get_logger
 from bunqueue_py.errors import (
@@ -417,21 +417,23 @@ def _missing(job: Job) -> RunError:
 
 
 def with_interruptions(jobs: Sequence[Job], outcomes: list[RunOutcome]) -> list[RunOutcome]:
-    """Returns the outcomes of one handler call, replaced by `JobInterrupted` if a shutdown has
-    interrupted the call. The handler may have swallowed that exception and left its work half done.
-    The outcomes `DelayJob` and `RateLimited` are kept.
+    """Returns the outcomes of one handler call, replaced by `JobInterrupted` if the handler has
+    found `job.cancelled` set for a close. It may then have left its work half done. An error of the
+    handler is replaced only after `raise_if_set`, and `DelayJob` and `RateLimited` never are.
 
     In a batch, the interruption of one job replaces the outcomes of all jobs. But a handler that
     returns `JobInterrupted` for some jobs has said that it has finished the rest. Then only the
     jobs that were themselves interrupted have their outcomes replaced.
     """
-    if not any(job._run.was_interrupted for job in jobs):
+    if not any(job._run.has_seen_close for job in jobs):
         return outcomes
+    was_interrupted = any(job._run.was_interrupted for job in jobs)
+    kept_errors = (DelayJob, RateLimited) if was_interrupted else (BaseException,)
     names_unfinished = any(_has_error(outcome, JobInterrupted) for outcome in outcomes)
     corrected: list[RunOutcome] = []
     for job, outcome in zip(jobs, outcomes, strict=True):
-        is_finished = names_unfinished and not job._run.was_interrupted
-        if is_finished or _has_error(outcome, DelayJob, RateLimited):
+        is_finished = names_unfinished and not job._run.has_seen_close
+        if is_finished or _has_error(outcome, *kept_errors):
             corrected.append(outcome)
         else:
             corrected.append(RunError(JobInterrupted(CLOSING)))
@@ -439,7 +441,9 @@ def with_interruptions(jobs: Sequence[Job], outcomes: list[RunOutcome]) -> list[
 
 
 def _has_error(outcome: RunOutcome, *classes: type[BaseException]) -> bool:
-    return isinstance(outcome, RunError) and issubclass(type(outcome.error), classes)
+    """Whether the outcome is an error of the handler itself, of one of these classes."""
+    is_error = isinstance(outcome, RunError) and not outcome.work_done
+    return is_error and issubclass(type(cast(RunError, outcome).error), classes)
 
 
 def _coroutine_error(result: Any) -> TypeError | None:
@@ -582,6 +586,7 @@ class _HookRun:
         hook that ends, and the handler's exception `thrown`, which the caller raises anyway. Any
         other error gets a note with the hook's name."""
         trace: TracebackType | None = None if thrown is None else thrown.__traceback__
+        IS_OBSERVING.set(True)
         try:
             yield
         except (StopIteration, StopAsyncIteration):
@@ -596,6 +601,8 @@ class _HookRun:
                     vars(error)["__notes__"] = [*notes, note]  # `add_note` needs Python 3.11
                 raise
         finally:
+            # `reset` would raise if a coroutine is garbage-collected in another context.
+            IS_OBSERVING.set(False)
             if thrown is not None:
                 # Keep the hook's frames out of the stored stack. An assignment would fail if the
                 # exception is a frozen dataclass.

@@ -9,7 +9,7 @@ from contextlib import suppress
 import pytest
 
 from bunqueue_py import DelayJob, JobInterrupted, QueueManager, StorageError, Tasks, current_job
-from tests.support.waiting import TIMEOUT, until
+from tests.support.waiting import TIMEOUT, await_stop, until
 
 tasks = Tasks()
 test_has_ended = threading.Event()
@@ -25,8 +25,10 @@ def plain(how):
         raise DelayJob(0)
     if how == "dies":
         os._exit(1)
-    job.cancelled.wait(TIMEOUT)
-    if how == "outlasts":
+    await_stop(job)
+    if how == "stops early":
+        assert job.cancelled.is_set()
+    elif how == "outlasts":
         test_has_ended.wait(TIMEOUT)
     elif how == "loses its pool":
         raise BrokenExecutor
@@ -68,8 +70,9 @@ def error_of(job):
 
 @on_each_executor
 def test_a_graceful_stop_fails_the_jobs_that_it_interrupts(task, executor):
-    jobs = list(map(task.delay, ["finishes", "is interrupted", "swallows", "loses its pool"]))
-    with tasks.workers(task.queue, executor=executor, concurrency=4):
+    reactions = ["finishes", "is interrupted", "swallows", "loses its pool", "stops early"]
+    jobs = list(map(task.delay, reactions))
+    with tasks.workers(task.queue, executor=executor, concurrency=5):
         until(lambda: all(job.logs().total for job in jobs), "the calls")
     assert jobs[0].refresh().state == "completed"
     for job in jobs[1:]:

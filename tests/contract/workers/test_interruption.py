@@ -1,4 +1,4 @@
-"""A job is requeued once `raise_if_set()` has raised for a shutdown, whatever its handler does."""
+"""A job is requeued if its handler stops for a close, as `job.cancelled` asks it to."""
 
 from __future__ import annotations
 
@@ -26,12 +26,18 @@ STATES = {
     "swallows": "waiting",
     "raises": "waiting",
     "delays": "delayed",
-    "finishes early": "completed",
+    "is_set": "waiting",
+    "waits": "waiting",
+    "truth value": "waiting",
+    "sees it and raises": "failed",
+    "reads the reason": "completed",
 }
 BATCH_STATES = {
     "swallows": ["waiting"] * 3,
     "raises": ["waiting"] * 3,
-    "finishes early": ["completed"] * 3,
+    "is_set": ["waiting"] * 3,
+    "sees it and raises": ["failed"] * 3,
+    "reads the reason": ["completed"] * 3,
     "names the unfinished": ["completed", "waiting", "waiting"],
 }
 IN_PROCESSES = [
@@ -51,7 +57,7 @@ def test_the_testing_kit_requeues_an_interrupted_job(reaction: str) -> None:
         worker.close()
         return handlers.react_to_shutdown(job)
 
-    with Harness() as h:
+    with Harness(raise_errors=False) as h:
         worker = h.worker("q", handler)
         job = h.queue("q").add(reaction, attempts=1)
         h.run_until_idle()
@@ -63,12 +69,12 @@ def test_the_testing_kit_requeues_an_interrupted_job(reaction: str) -> None:
 def test_a_worker_requeues_an_interrupted_job(manager: QueueManager, kind: str) -> None:
     queue = Queue("q", manager)
     handler = handlers.react_to_shutdown_later if kind == "async" else handlers.react_to_shutdown
-    with Worker(queue, handler, concurrency=4, prefetch=1, **executor_of(kind)) as worker:
+    with Worker(queue, handler, concurrency=8, prefetch=1, **executor_of(kind)) as worker:
         jobs = [queue.add(reaction, attempts=1) for reaction in STATES]
         until(lambda: all(job.refresh().progress for job in jobs), "all handlers have begun")
         assert worker.close(TIMEOUT)
     assert {job.name: job.refresh().state for job in jobs} == STATES
-    assert [job.attempts_made for job in jobs[:3]] == [0, 0, 0]
+    assert [job.attempts_made for job in jobs[:6]] == [0] * 6
 
 
 @pytest.mark.threads
@@ -87,10 +93,60 @@ def test_a_worker_requeues_an_interrupted_batch(
     assert [job.refresh().state for job in jobs] == BATCH_STATES[reaction]
 
 
-@pytest.mark.parametrize("reaction", ["swallows", "swallows on a thread", "raises", "passes on"])
+@pytest.mark.parametrize("is_async", [False, True])
+def test_what_a_hook_or_listener_reads_does_not_count(is_async: bool) -> None:
+    seen = []
+
+    def hook(job: Job):
+        worker.close()
+        seen.append(job.cancelled.is_set())
+        yield
+        with suppress(JobInterrupted):
+            job.cancelled.raise_if_set()
+
+    def handler(job: Job) -> None:
+        job.update_progress(50)
+        h.advance(seconds=1)
+
+    async def async_handler(job: Job) -> None:
+        handler(job)
+
+    with Harness() as h:
+        worker = h.worker("q", async_handler if is_async else handler, around=[hook])
+        worker.on("progress", lambda job: seen.append(job.cancelled.is_set()))
+        job = h.queue("q").add("n")
+        h.run_until_idle()
+        assert (job.refresh().state, seen) == ("completed", [True, True])
+
+
+@pytest.mark.parametrize("looks_again", [False, True])
+def test_a_flag_counts_only_once_it_is_set(looks_again: bool) -> None:
+    def hook(job: Job):
+        yield
+
+    def handler(job: Job) -> None:
+        assert not job.cancelled.is_set()
+        worker.close()
+        for _ in range(100 * looks_again):
+            assert job.cancelled.is_set()
+        assert len(job.cancelled._sightings) == looks_again
+
+    with Harness() as h:
+        worker = h.worker("q", handler, around=[hook])
+        job = h.queue("q").add("n")
+        h.run_until_idle()
+        assert job.refresh().state == ("waiting" if looks_again else "completed")
+        assert worker.unfinished == [job.id] * looks_again
+
+
+@pytest.mark.parametrize(
+    "reaction", ["returns", "swallows", "swallows on a thread", "raises", "passes on"]
+)
 def test_an_interrupted_step_is_not_stored(reaction: str) -> None:
     def work(job: Job) -> None:
         worker.close()
+        if reaction == "returns" and job.cancelled.is_set():
+            return
         try:
             if reaction == "swallows on a thread":
                 with ThreadPoolExecutor(1) as pool:

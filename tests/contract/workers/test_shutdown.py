@@ -17,7 +17,7 @@ from bunqueue_py import (
     Worker,
     as_completed,
 )
-from tests.support.waiting import TIMEOUT, Gate, until
+from tests.support.waiting import TIMEOUT, Gate, await_stop, until
 
 pytestmark = pytest.mark.threads
 
@@ -59,7 +59,7 @@ def during_close(manager, action, close=None):
 
     def order(job):
         began.set()
-        assert job.cancelled.wait(TIMEOUT)
+        assert await_stop(job)
         results.append(action())
 
     worker = Worker(Queue("orders", manager), order, close_timeout=TIMEOUT).start()
@@ -204,7 +204,7 @@ def test_a_worker_serves_a_wait_after_it_has_given_up_its_own_handler(manager, i
 def test_a_signal_stops_all_workers_of_the_manager(manager, invoices):
     def order(job):
         signal.pthread_kill(threading.main_thread().ident, signal.SIGTERM)
-        assert job.cancelled.wait(TIMEOUT)
+        assert await_stop(job)
         invoices.add("other")
         return invoices.add("pdf").result(TIMEOUT)
 
@@ -323,7 +323,7 @@ def test_unfinished_names_a_job_whose_handler_has_stopped_for_the_close(queue):
 
     def handle(job):
         began.set()
-        job.cancelled.wait(TIMEOUT)
+        await_stop(job)
         job.cancelled.raise_if_set()
 
     job = queue.add("long")

@@ -22,7 +22,7 @@ from bunqueue_py import (
     Worker,
 )
 from tests.support.processes import pause_between_signals, signal_self
-from tests.support.waiting import TIMEOUT, is_in_handler, until
+from tests.support.waiting import TIMEOUT, await_stop, is_in_handler, until
 
 pytestmark = pytest.mark.threads
 
@@ -101,8 +101,7 @@ def test_handlers_can_see_that_their_worker_is_closing(queue: Queue) -> None:
 
     def handler(job: Job) -> str:
         begun.release()
-        assert job.cancelled.wait(TIMEOUT)
-        return str(job.cancelled.reason)
+        return str(await_stop(job))
 
     worker = Worker(queue, handler, concurrency=2).start()
     jobs = queue.add_bulk([("n", 1), ("n", 2)])

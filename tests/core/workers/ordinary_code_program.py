@@ -131,7 +131,8 @@ def crash():
 def outlast_the_signal():
     job = current_job()
     job.update_progress(50)
-    job.cancelled.wait(WAIT_S)
+    while job.cancelled.reason is None:
+        time.sleep(0.01)
     time.sleep(0.3)
     return job.cancelled.reason
 

@@ -20,7 +20,7 @@ from bunqueue_py import (
 )
 from bunqueue_py.core.workers.coroutines import AsyncExecutor
 from tests.support.clocks import StandingClock
-from tests.support.waiting import TIMEOUT, until
+from tests.support.waiting import TIMEOUT, await_stop, until
 
 
 @pytest.fixture
@@ -343,7 +343,7 @@ def test_a_cancelled_coroutine_waits_for_its_own_ack(path, monkeypatch):
 def test_a_signal_handler_that_interrupts_a_close_only_starts_its_own(path, closes):
     def handle(job):
         began.set()
-        assert job.cancelled.wait(TIMEOUT)
+        assert await_stop(job)
         signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
         until(lambda: results, "the signal handler has returned")
 

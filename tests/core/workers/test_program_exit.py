@@ -258,7 +258,8 @@ def work(job):
     Path("begun").touch()
     if job.name == "hang":
         threading.Event().wait()
-    job.cancelled.wait(60)
+    while job.cancelled.reason is None:
+        time.sleep(0.01)
     time.sleep(0.5)
     if job.name == "order":
         return QueueManager("jobs.db", share="join").push("invoices").result()
