@@ -21,7 +21,7 @@ pytestmark = pytest.mark.slow
 url, run = tools.url, tools.run
 
 #: One release for each level of the schema that commands can read.
-RELEASES = ("0.3", "0.4", "0.5", "0.6", "0.8", "0.9", "0.12", "0.19")
+RELEASES = ("0.3", "0.4", "0.5", "0.6", "0.8", "0.9", "0.12", "0.19", "0.20")
 OLDER_DUMPS = [dump for dump in find_stored("postgres.sql.gz") if dump.parent.name in RELEASES]
 
 

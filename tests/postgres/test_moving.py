@@ -100,8 +100,13 @@ def move_and_compare(path, storage, now):
     assert moved.jobs == len(told["jobs"]) > 0
 
 
-@pytest.mark.parametrize(("folder", "name"), FILES, ids=lambda value: getattr(value, "name", value))
-def test_a_file_written_by_a_release_can_be_moved(folder, name, tmp_path, storage):
+@pytest.mark.parametrize(
+    ("folder", "name"),
+    [file for file in FILES if file.values[1].endswith(".sqlite")],
+    ids=lambda value: getattr(value, "name", value),
+)
+def test_a_file_written_by_a_release_can_be_moved(folder, name, tmp_path, storage, monkeypatch):
+    FakeReceiver(monkeypatch)  # Some files have undelivered events.
     path = copied(folder, name, tmp_path)
     if name == "models.sqlite":  # Only the program that wrote this file knows its classes.
         program = program_of(folder)

@@ -23,4 +23,4 @@ def test_a_dump_from_a_release_keeps_its_contents_and_its_jobs_run(dump, address
     finally:
         sql(f"drop database {schema} with (force)")
     stored = json.loads(read_compressed(dump.with_name("postgres.json.gz")))
-    assert_same(found, as_told_today(stored))
+    assert_same(found, as_told_today(stored, dump.parent.name))

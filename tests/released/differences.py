@@ -9,16 +9,18 @@ from datetime import datetime, timedelta
 from bunqueue_py.core.model.links import REMOVED_CHILD_ERROR
 
 
-def as_told_today(stored, *, is_migrated=False):
-    """`is_migrated`: the file was migrated before the story began."""
+def as_told_today(stored, release, *, is_migrated=False):
+    """Returns the story that `release` has stored, with the changes of all later releases.
+    `is_migrated`: the file was migrated before the story began."""
     story = deepcopy(stored)
-    keep_dead_letters(story)
-    give_own_reasons(story)
-    give_cancelled_jobs_a_state(story)
-    show_cancelled_jobs_in_runs(story)
-    leave_out_final_failures(story)
-    keep_places_of_killed_jobs(story)
-    follow_retried_dependencies(story)
+    if tuple(map(int, release.split("."))) < (0, 20):
+        keep_dead_letters(story)
+        give_own_reasons(story)
+        give_cancelled_jobs_a_state(story)
+        show_cancelled_jobs_in_runs(story)
+        leave_out_final_failures(story)
+        keep_places_of_killed_jobs(story)
+        follow_retried_dependencies(story)
     if "the view differed in" in story and not is_migrated:
         # A read-only view migrates nothing, so it shows what the release has stored.
         differed = story["the view differed in"]

@@ -32,7 +32,7 @@ from tests.support.waiting import TIMEOUT, until
 
 pytestmark = [pytest.mark.slow, pytest.mark.posix]
 
-RELEASE = "0.19"
+RELEASE = "0.20"
 PROGRAM = """
 import sys
 from bunqueue_py import QueueManager, SqliteStorage, StorageLockedError
@@ -160,7 +160,7 @@ def test_a_new_process_is_refused_while_an_old_one_owns_the_file(old_package, tm
     path = tmp_path / "jobs.db"
     with old_process(old_package, path) as (old, first_line):
         assert first_line == "open"
-        with pytest.raises(StorageLockedError, match=r"protocol 9, .* this one .*\(protocol"):
+        with pytest.raises(StorageLockedError, match=r"protocol 14, .* this one .*\(protocol"):
             QueueManager(SqliteStorage(path, lock_timeout=0.2), share=True)
         assert "waiting for the owner" in caplog.text
         add(old, "the old owner still works")
@@ -170,7 +170,7 @@ def test_an_old_process_is_refused_while_a_new_one_owns_the_file(old_package, tm
     path = tmp_path / "jobs.db"
     with QueueManager(path, share=True) as manager, old_process(old_package, path) as (_, line):
         assert line.startswith("refused:")
-        assert "(protocol 9, schema 4): the versions are incompatible" in line
+        assert "(protocol 14, schema 6): the versions are incompatible" in line
         assert manager.health().ok
 
 
@@ -209,9 +209,14 @@ def test_the_old_release_refuses_a_migrated_file_and_leaves_it_untouched(old_pac
 
 
 @pytest.mark.parametrize("by_command", [False, True])
+@pytest.mark.parametrize(
+    ("release", "version", "old_reason"),
+    [("0.19", 4, "dependency_failed"), ("0.20", 6, "dependency_removed")],
+)
 def test_the_journal_of_a_killed_release_is_migrated_and_is_in_the_backup(
-    old_package, path, run, by_command, caplog
+    package_of, release, version, old_reason, path, run, by_command, caplog
 ):
+    old_package = package_of(release)
     with old_process(old_package, path, KILLED_PROGRAM) as (old, _):
         old.wait(TIMEOUT)
     if by_command:
@@ -220,8 +225,8 @@ def test_the_journal_of_a_killed_release_is_migrated_and_is_in_the_backup(
         reasons = {job.data: job.failed_reason for job in manager.iter_jobs("q")}
     assert reasons == {"dependent": "dependency_removed", "waiting": None}
     assert "ERROR" not in caplog.text
-    with old_process(old_package, f"{path}.v4.bak", LISTING_PROGRAM) as (_, jobs):
-        assert jobs == "dependent:dependency_failed waiting:None"
+    with old_process(old_package, f"{path}.v{version}.bak", LISTING_PROGRAM) as (_, jobs):
+        assert jobs == f"dependent:{old_reason} waiting:None"
 
 
 @pytest.mark.parametrize("share", [True, False])
@@ -244,19 +249,21 @@ def test_a_file_is_left_to_a_suspended_old_worker_whose_owner_has_died(
         with pytest.raises(StorageLockedError):
             opening.result(TIMEOUT)
         assert ask(worker, "finished") == "finished"
-    assert not os.path.exists(f"{path}.v4.bak")
+    assert not os.path.exists(f"{path}.v6.bak")
 
 
-def test_the_long_queues_of_a_migrated_file_have_tails(old_package, path):
-    with old_process(old_package, path, BACKLOG_PROGRAM) as (process, line):
+# Of 1,248 jobs without a custom id or a ttl, the migration leaves 1,000 in the head. 0.20 has
+# counted the other jobs towards the head too. In the queue `q`, one job has a dependent.
+@pytest.mark.parametrize(("release", "in_tail"), [("0.19", 248), ("0.20", 288)])
+def test_the_long_queues_of_a_migrated_file_have_tails(package_of, release, in_tail, path):
+    with old_process(package_of(release), path, BACKLOG_PROGRAM) as (process, line):
         assert line.strip() == "closed"
         process.wait()
     with QueueManager(path) as manager:
         tails = memory_engine(manager).state.tails
-        # Of 1,248 jobs without a custom id or a ttl, 1,000 are the head. One has a dependent.
         assert {name: tail.totals.jobs for name, tail in tails.items()} == {
-            "q": 247,
-            "grouped": 248,
+            "q": in_tail - 1,
+            "grouped": in_tail,
         }
         check_storage(manager, str(path))
         for queue, count in (("q", 1301), ("grouped", 1300)):
@@ -327,7 +334,7 @@ def test_old_processes_are_refused_once_a_new_one_has_migrated_the_schema(old_pa
         assert (manager.get_job(job_id).data, manager.signal(job_id, "go")) == ("old", True)
         until(lambda: ask(old).startswith("refused:"), "the old process notices")
         with old_process(old_package, url, POSTGRES_PROGRAM) as (_, line):
-            assert f"has version {CURRENT.version}, and this release knows 2" in line
+            assert f"has version {CURRENT.version}, and this release knows 7" in line
         assert (manager.counts().waiting, manager.verify().problems) == (1, ())
 
 
@@ -364,13 +371,14 @@ def test_the_refusal_says_how_long_the_lock_of_a_killed_process_lasts(old_packag
         QueueManager(PostgresStorage(url, timeout=1))
 
 
+@pytest.mark.parametrize(("release", "version"), [("0.19", 2), ("0.20", 7)])
 def test_readers_do_not_migrate_a_schema_and_keep_their_rights(
-    old_package, url, run, sql, schema, role
+    package_of, release, version, url, run, sql, schema, role
 ):
     readers_url = f"{url}&options=-c%20role%3D{role}"
     storage = PostgresStorage(readers_url)
     storage._reads_only = True
-    with old_process(old_package, url, POSTGRES_PROGRAM) as (old, job_id):
+    with old_process(package_of(release), url, POSTGRES_PROGRAM) as (old, job_id):
         sql(f"grant usage on schema {schema} to {role}")
         sql(f"grant select on all tables in schema {schema} to {role}")
         for command in (["status"], ["jobs"], ["job", job_id]):
@@ -378,7 +386,7 @@ def test_readers_do_not_migrate_a_schema_and_keep_their_rights(
         with QueueManager(storage) as reader:
             assert (reader.job_steps(job_id), ask(old)) == ([], "works")
             assert reader.verify().problems == ()
-            assert sql(f"select version from {schema}.bunqueue_schema").fetchone() == (2,)
+            assert sql(f"select version from {schema}.bunqueue_schema").fetchone() == (version,)
             with QueueManager(url) as manager:
                 manager.signal(job_id, "go")
             assert [step.name for step in reader.job_steps(job_id)] == ["go"]

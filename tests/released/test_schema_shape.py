@@ -13,7 +13,7 @@ from tests.support.waiting import TIMEOUT
 pytestmark = [pytest.mark.slow, pytest.mark.posix]
 
 #: One release for each level of the schema.
-RELEASES = ("0.2", "0.3", "0.4", "0.5", "0.6", "0.8", "0.9", "0.12", "0.19")
+RELEASES = ("0.2", "0.3", "0.4", "0.5", "0.6", "0.8", "0.9", "0.12", "0.19", "0.20")
 
 url, role = tools.url, tools.role
 

@@ -121,9 +121,9 @@ def package_of(tmp_path_factory):
     return cache(lambda release: export_release(release, tmp_path_factory.mktemp("release")))
 
 
-@pytest.fixture(params=[ROOT / "docs", ROOT / "tests/released/0.19/pages"], ids=["docs", "0.19"])
+@pytest.fixture(params=[ROOT / "docs", ROOT / "tests/released/0.20/pages"], ids=["docs", "0.20"])
 def manual(request):
-    """The folder of today's pages, then that of 0.19, whose programs must keep working."""
+    """The folder of today's pages, then that of 0.20, whose programs must keep working."""
     return request.param
 
 
