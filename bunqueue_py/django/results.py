@@ -1,14 +1,14 @@
-"""A job in Django's terms: its `Task`, its arguments and its `TaskResult`."""
+# Django ships no types.
+# mypy: allow-subclassing-any, disable-error-code="import-untyped,import-not-found"
+"""A job in Django's terms: its `Task` and its `TaskResult`."""
 
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import fields, replace
 from datetime import datetime
-from functools import cache, lru_cache
-from inspect import Parameter
-from itertools import chain, repeat
+from functools import cache
 from typing import Any, NoReturn
 
 from django.conf import settings
@@ -19,62 +19,11 @@ from bunqueue_py._arguments import from_numpy
 from bunqueue_py.core.job import Job
 from bunqueue_py.core.model.failure import application_traceback, as_text, type_of_error
 from bunqueue_py.core.util.display import with_error_type
-from bunqueue_py.core.util.objects import signature_of
+from bunqueue_py.django.arguments import args_in, is_call
 from bunqueue_py.django.packages import MAIN, InvalidTask, package_of
 from bunqueue_py.errors import JobStateError
 from bunqueue_py.transactions.held_adds import HeldJob
 from bunqueue_py.types import Attempt, JobState
-
-# -- arguments -------------------------------------------------------------------------------------
-# The arguments of a Django task in its job's data.
-#
-# Positional arguments are stored under the names of their parameters, so that the dashboard can
-# hide them: `{"positional": [{"user": 7}, {"token": "..."}], "kwargs": {}}`. They form a list,
-# because a serializer may reorder the keys of a dict. A plain list under "args" is read too.
-
-
-KEYS = frozenset({"args", "positional", "kwargs", "run_after"})
-
-
-def with_names(task: Any, data: dict[str, Any]) -> dict[str, Any]:
-    """Returns the data to store for a call of the task, whose arguments are in `data`."""
-    if not data["args"]:
-        return data
-    names, rest = _parameters_of(task.func)
-    labels = chain(names[1:] if task.takes_context else names, repeat(rest))
-    positional = [{name: value} for name, value in zip(labels, data["args"], strict=False)]
-    return {"positional": positional, "kwargs": data["kwargs"]}
-
-
-def args_in(data: dict[str, Any]) -> Any:
-    """Returns the positional arguments in a job's data."""
-    if "positional" not in data:
-        return data.get("args", [])
-    return [value for named in data["positional"] for value in named.values()]
-
-
-def is_call(data: object) -> bool:
-    if not isinstance(data, dict) or not data.keys() <= KEYS:
-        return False
-    positional = data.get("positional", [])
-    return isinstance(positional, list) and all(isinstance(each, dict) for each in positional)
-
-
-@lru_cache(maxsize=1024)
-def _parameters_of(fn: Callable[..., Any]) -> tuple[list[str], str]:
-    """Returns the names of the positional parameters, and the name for any further argument."""
-    parameters = signature_of(fn).parameters.values()
-    names = [each.name for each in parameters if each.kind < Parameter.VAR_POSITIONAL]
-    rest = (each.name for each in parameters if each.kind is Parameter.VAR_POSITIONAL)
-    return names, next(rest, "args")
-
-
-# -- results ---------------------------------------------------------------------------------------
-
-
-# Django ships no types.
-# mypy: allow-subclassing-any, disable-error-code="import-untyped,import-not-found"
-
 
 # `django.tasks` and its backport each have their own classes, so these types cannot be named.
 Task = Any

@@ -2,14 +2,17 @@
 For the backport, the imports are rewritten to `django_tasks`."""
 
 import asyncio
+import inspect
 import sys
 import tempfile
 import threading
 import time
 import warnings
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from datetime import timedelta
+from pathlib import Path
+from types import SimpleNamespace
 from unittest import skipIf
 
 import pytest
@@ -37,7 +40,7 @@ from bunqueue_py import (
     current_job,
 )
 from bunqueue_py.django import Backend
-from bunqueue_py.django.results import args_in
+from bunqueue_py.django.arguments import args_in, for_present_parameters
 from bunqueue_py.testing import Harness, current_harness, real_storage
 from tests.support.dashboard import client, crawl
 from tests.support.waiting import until
@@ -648,6 +651,101 @@ class WithTimeout(TestCase):
             until(lambda: logged.output, "the stack is logged")
             seen.append("go")
         assert "in hangs" in logged.output[0]
+
+
+@task
+async def waits_for_ever():
+    try:
+        seen.append("started")
+        await asyncio.Event().wait()
+    finally:
+        seen.append("stopped")
+
+
+class CancelledCoroutines(TestCase):
+    def test_a_timeout_or_a_cancellation_frees_the_only_slot(self):
+        for job_options in ({"timeout": 0.2}, {}):
+            seen.clear()
+            with (
+                QueueManager() as manager,
+                configured(manager=manager, job=job_options),
+                self.assertLogs("bunqueue_py") if job_options else nullcontext(),
+                backend.workers(max_hung=0),
+            ):
+                result = waits_for_ever.enqueue()
+                until(lambda: seen, "the task runs")
+                if not job_options:
+                    manager.cancel(result.id)
+                manager.wait_for(echo.enqueue("next").id, 60)
+            assert seen == ["started", "stopped", "next"]
+
+
+def renamed_and_inserted(site="site", user=None, fresh=None): ...
+def inserted(user, site="site", is_new=None): ...
+def reordered(is_new, user): ...
+def renamed(person, fresh): ...
+def keyword_only(user, *, is_new): ...
+def positional_only(user, site="site", is_new=None, /): ...
+def with_rest(user, site="site", *more): ...
+def removed(is_new): ...
+
+
+@task(takes_context=True)
+def changed(context, user, site="site", is_new=None):
+    return [user, site, is_new]
+
+
+class ChangedParameters(TestCase):
+    def bound(self, fn, *stored, **kwargs):
+        """Returns the values with which a job that has these (name, value) pairs calls `fn`."""
+        data = {"positional": [{name: value} for name, value in stored]}
+        present = SimpleNamespace(func=fn, takes_context=False)
+        args, kwargs = for_present_parameters(present, data, args_in(data), kwargs)
+        return inspect.signature(fn).bind(*args, **kwargs).arguments
+
+    def test_each_value_reaches_the_parameter_of_its_name_or_else_of_its_position(self):
+        stored = ("user", 7), ("is_new", True)
+        for fn in (inserted, reordered, keyword_only):
+            assert self.bound(fn, *stored) == {"user": 7, "is_new": True}
+        assert self.bound(inserted, *stored, site="a") == {"user": 7, "site": "a", "is_new": True}
+        assert self.bound(renamed, *stored) == {"person": 7, "fresh": True}
+        assert self.bound(positional_only, *stored) == {"user": 7, "site": "site", "is_new": True}
+        rest = self.bound(with_rest, ("user", 7), ("more", 1), ("more", 2))
+        assert rest == {"user": 7, "site": "site", "more": (1, 2)}
+
+    def test_a_value_without_a_parameter_raises(self):
+        for fn in (removed, renamed_and_inserted):
+            with pytest.raises(TypeError, match="unexpected keyword"):
+                self.bound(fn, ("user", 7), ("is_new", True))
+
+    def test_a_waiting_job_runs_with_an_inserted_parameter(self):
+        with Harness() as h, configured(manager=h.manager), backend.workers():
+            data = {"positional": [{"user": 7}, {"is_new": True}], "kwargs": {}}
+            job = h.manager.push("default", data, name=changed.module_path)
+            h.run_until_idle()
+            assert job.refresh().return_value == [7, "site", True]
+
+
+class TwoBackends(TestCase):
+    def problems(self, *entries):
+        backends = {
+            alias: {"BACKEND": "bunqueue_py.django.Backend", "QUEUES": queues, "OPTIONS": options}
+            for alias, (queues, options) in zip(("default", "other"), entries, strict=True)
+        }
+        with override_settings(TASKS=backends):
+            return [each.msg for each in checks.run_checks() if each.id == "bunqueue.E002"]
+
+    def test_a_queue_that_both_would_run_is_reported_once(self):
+        for one, other in [
+            ({"path": "jobs.db"}, {"path": Path("jobs.db").absolute()}),
+            ({"path": "postgresql://db/shop"},) * 2,
+            ({"manager": self.enterContext(QueueManager())},) * 2,
+        ]:
+            for queues in (["b", "c"], []):
+                (problem,) = self.problems((["a", "b"], one), (queues, other))
+                assert "'b'" in problem
+            assert self.problems((["a"], one), (["b"], other)) == []
+        assert self.problems(([], {"path": "one.db"}), ([], {"path": "two.db"})) == []
 
 
 class OnTheRealQueue(TestCase):

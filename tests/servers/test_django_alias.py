@@ -322,7 +322,8 @@ def test_a_command_refuses_another_kind_of_database_and_missing_settings(project
         (SQLITE, 1, "its ENGINE is 'django.db.backends.sqlite3'"),
         ("options['path'] = PostgresStorage.from_django('jobs')", 1, "has no such alias"),
         ("default['NAME'] = 'missing'", 0, "no issues"),
-        ("TASKS['other'] = TASKS['default']", 0, "no issues"),
+        ("TASKS['other'] = {**TASKS['default'], 'QUEUES': ['other']}", 0, "no issues"),
+        ("TASKS['other'] = TASKS['default']", 1, "would take each other's jobs"),
     ],
 )
 def test_the_system_check_judges_the_alias_without_connecting(project, change, code, message):
