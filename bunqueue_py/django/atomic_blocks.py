@@ -7,26 +7,26 @@
 - Django runs no more callbacks after one has raised, and none at all in a `TestCase`.
 - A coroutine cannot see the connection of the thread that has opened the block around it.
 
-Each open block is an `AtomicBlock`, which keeps the adds that were made in it. If the block is
-rolled back, it drops them. Otherwise it passes them to the block around it, or releases them.
+Each open block is an `AtomicBlock`. The blocks of one transaction share a `HeldLog`, which follows
+the connection's savepoints, whether a nested block or the application sets them.
 """
 
 from __future__ import annotations
 
 import os
 from collections.abc import Callable
-from functools import partial, wraps
+from functools import wraps
 from typing import TYPE_CHECKING, Any
 
+from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.transaction import Atomic, get_connection
 
-from bunqueue_py.core.api.adds import ImplicitBlock, implicit_blocks
-from bunqueue_py.core.util.locks import unranked_lock
+from bunqueue_py.core.api.adds import HeldJobs, ImplicitBlock, implicit_blocks
+from bunqueue_py.transactions.held_log import HeldLog
 
 if TYPE_CHECKING:
     from bunqueue_py.core.api.base_manager import BaseManager
     from bunqueue_py.core.engine.interface import Transaction
-    from bunqueue_py.transactions.held_adds import HeldAdd
 
 _STACK = "_bunqueue_blocks"
 """The attribute of a Django connection that lists its blocks. A `TestCase`'s block is `None`."""
@@ -34,81 +34,65 @@ _ABORTED = 3
 """libpq's status of a transaction in which a statement has failed."""
 
 
-class Waiting:
-    """An add, and the number of databases that have yet to commit before it is released."""
-
-    def __init__(self, add: HeldAdd, databases: int) -> None:
-        self.add = add
-        self.databases = databases
-
-
 class AtomicBlock(ImplicitBlock):
-    """An `atomic` block of the application.
+    """An `atomic` block of the application. `outer` is the application's block around this one, on
+    the same connection.
 
-    - `outer`: the application's block around this one, on the same connection.
-    - `commits`: whether the end of this block commits. If it has no `outer` and does not commit,
-      the transaction is a test's, or the application manages it by hand.
+    `commits` says whether the end of this block commits. If an outermost block does not, the
+    transaction is a test's, or the application manages it by hand.
     """
 
     def __init__(self, connection: Any, outer: AtomicBlock | None) -> None:
         super().__init__()
         self.connection = connection
-        self.outer = outer
-        self.outermost: AtomicBlock = self if outer is None else outer.outermost
+        self.is_outermost = outer is None
         self.commits = len(connection.atomic_blocks) == 1 and connection.commit_on_exit
+        self.log: HeldLog = HeldLog() if outer is None else outer.log
         #: for each manager, how it joins this transaction; `None` if it is in another database
-        self.joined: dict[BaseManager, Transaction | None] = {}
-        #: the first error of the adds that this block has released
-        self.error: Exception | None = None
+        self.joined: dict[BaseManager, Transaction | None] = {} if outer is None else outer.joined
         self._process = os.getpid()
-        self._waiting: list[Waiting] = []
-        self._is_kept = False
-        # A coroutine that was started in the block may add a job on another thread as it ends.
-        self._lock = unranked_lock()
 
     def applies(self) -> bool:
         # A forked child inherits the block, but never ends it.
         return super().applies() and self._process == os.getpid()
 
+    def _one_for_each_database(self) -> list[AtomicBlock]:
+        """Returns a block of each of the caller's transactions, outermost first."""
+        blocks: dict[HeldLog, AtomicBlock] = {}
+        for block in reversed(implicit_blocks()):
+            if isinstance(block, AtomicBlock):
+                blocks.setdefault(block.log, block)
+        return list(blocks.values()) or [self]
+
+    # The imports in these methods load the engines' rules, which a project that adds no jobs does
+    # not need.
+
     def transaction_for(self, manager: BaseManager) -> Transaction:
-        # This import loads the engines' rules, which a project that adds no jobs does not need.
         from bunqueue_py.django.atomic_adds import transaction_in
 
-        innermost: dict[str, AtomicBlock] = {}
-        for block in implicit_blocks():
-            if isinstance(block, AtomicBlock):
-                innermost.setdefault(block.connection.alias, block)
-        return transaction_in(list(innermost.values()) or [self], manager)
+        return transaction_in(self._one_for_each_database(), manager)
 
-    def keep(self, waiting: list[Waiting]) -> None:
-        """Keeps the adds until this block ends."""
-        with self._lock:
-            if self.is_open:
-                self._waiting += waiting
-                return
-        if self._is_kept and (error := self._pass_on(waiting)):
-            raise error
+    def held_jobs(self, manager: BaseManager) -> HeldJobs | None:
+        logs = [block.log for block in self._one_for_each_database()]
+        if not logs[0]:
+            return None
+        from bunqueue_py.transactions.held_view import HeldView
+
+        return HeldView(manager, logs)
+
+    def write_before_commit(self) -> Callable[[], None]:
+        """Writes the jobs that belong in this block's own database. Returns a function that wakes
+        their workers."""
+        if not self.log or self.connection.vendor != "postgresql":
+            return lambda: None
+        from bunqueue_py.django.atomic_adds import write_in_own_database
+
+        return write_in_own_database(self)
 
     def end(self, *, is_kept: bool) -> None:
-        """Passes the adds on, or drops them. Only the first call has an effect."""
-        with self._lock:
-            if not self.is_open:
-                return
-            self._is_kept = is_kept
-            self.close()
-            waiting, self._waiting = self._waiting, []
-        if is_kept and waiting:
-            self.error = self._pass_on(waiting)
-
-    def _pass_on(self, waiting: list[Waiting]) -> Exception | None:
-        from bunqueue_py.transactions.held_adds import release
-
-        if self.outer is not None:
-            self.outer.keep(waiting)
-            return None
-        for each in waiting:
-            each.databases -= 1
-        return release([each.add for each in waiting if not each.databases])
+        self.close()
+        if self.is_outermost:
+            self.log.end(is_committed=is_kept)
 
 
 def follow_atomic_blocks() -> None:
@@ -117,6 +101,27 @@ def follow_atomic_blocks() -> None:
         setattr(Atomic, _STACK, ())
         Atomic.__enter__ = _entering(Atomic.__enter__)
         Atomic.__exit__ = _exiting(Atomic.__exit__)
+        for name, note in [
+            ("savepoint", HeldLog.set_savepoint),
+            ("savepoint_commit", HeldLog.release_savepoint),
+            ("savepoint_rollback", HeldLog.roll_back_to),
+        ]:
+            setattr(BaseDatabaseWrapper, name, _noting(getattr(BaseDatabaseWrapper, name), note))
+
+
+def _noting(method: Callable[..., Any], note: Callable[[HeldLog, str], None]) -> Callable[..., Any]:
+    """Wraps a method that returns or takes the name of a savepoint."""
+
+    @wraps(method)
+    def wrapper(connection: Any, *args: Any, **kwargs: Any) -> Any:
+        result = method(connection, *args, **kwargs)
+        name = next(iter([*args, *kwargs.values()]), result)
+        for block in vars(connection).get(_STACK, ()):
+            if name is not None and block is not None and block.is_outermost:
+                note(block.log, name)
+        return result
+
+    return wrapper
 
 
 def _entering(enter: Callable[[Any], None]) -> Callable[[Any], None]:
@@ -146,6 +151,22 @@ def _can_commit(connection: Any) -> bool:
 
 
 def _exiting(leave: Callable[..., None]) -> Callable[..., None]:
+    def prepare_commit(atomic: Any, block: AtomicBlock) -> None:
+        try:
+            wake_workers = block.write_before_commit()
+        except BaseException as error:
+            leave(atomic, type(error), error, error.__traceback__)
+            raise
+
+        def after_commit() -> None:
+            wake_workers()
+            block.end(is_kept=True)
+
+        # Run first, since Django skips the callbacks after one that raises.
+        connection = block.connection
+        connection.on_commit(after_commit)
+        connection.run_on_commit.insert(0, connection.run_on_commit.pop())
+
     @wraps(leave)
     def __exit__(atomic: Any, kind: object, *rest: object) -> None:
         connection = get_connection(atomic.using)
@@ -155,16 +176,14 @@ def _exiting(leave: Callable[..., None]) -> Callable[..., None]:
             leave(atomic, kind, *rest)
             return
         succeeds = kind is None and _can_commit(connection)
-        if succeeds and block.commits:
-            # Run first, since Django skips the callbacks after one that raises.
-            connection.on_commit(partial(block.end, is_kept=True))
-            connection.run_on_commit.insert(0, connection.run_on_commit.pop())
         try:
+            if succeeds and block.commits:
+                prepare_commit(atomic, block)
             leave(atomic, kind, *rest)
             block.end(is_kept=succeeds)
         finally:
             block.end(is_kept=False)
-        if block.error is not None:
-            raise block.error
+        if block.is_outermost and block.log.error is not None:
+            raise block.log.error
 
     return __exit__

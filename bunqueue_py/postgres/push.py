@@ -52,7 +52,7 @@ from bunqueue_py.core.model.options import BatchTooLargeError, JobSpec, Keep, Pe
 from bunqueue_py.core.model.rows import dedup_row, row_of
 from bunqueue_py.errors import BunqueueError, FlowError, StorageError, ValidationError
 from bunqueue_py.postgres.connection import parameter, psycopg
-from bunqueue_py.postgres.database import error_from
+from bunqueue_py.postgres.database import Note, error_from
 from bunqueue_py.postgres.rows import AddedJob, jobs_from
 from bunqueue_py.postgres.schema import IDENTITY
 from bunqueue_py.transactions.connections import ConnectionBridge, is_idle_psycopg
@@ -324,6 +324,9 @@ class TransactionAdder(Adder):
         super().__init__(engine)
         self._connection = connection
         self._queues: set[str] = set()
+        #: `None` if the server sends a NOTIFY at the commit. Otherwise the notes of all calls, with
+        #: which the caller wakes the workers after the commit
+        self.notes: list[Note] | None = None
         identity = probe(connection, _identity_of)
         if identity != engine.server.identity:  # the server may have restarted or failed over
             engine.check_open()
@@ -343,10 +346,14 @@ class TransactionAdder(Adder):
         now = str(engine.context.now()) if getattr(engine.clock, "is_virtual", False) else ""
         as_json = "convert_from(%s, 'UTF8')::jsonb"
         call = f'select "{schema}".add_jobs_joined({as_json}, %s, {as_json}, %s, %s)'
-        values = parameter(new.units), new.payloads(), parameter(flow), schema, now
-        answer = json.loads(ask(self._connection, call, *values))
-        if isinstance(answer, dict):
-            raise error_from(answer)
+        channel = schema if self.notes is None else None
+        values = parameter(new.units), new.payloads(), parameter(flow), channel, now
+        reply = json.loads(ask(self._connection, call, *values))
+        if isinstance(reply, dict):
+            raise error_from(reply)
+        answer, notes = reply
+        if self.notes is not None:
+            self.notes += notes
         return answer
 
     def _need_queue(self, name: str) -> None:

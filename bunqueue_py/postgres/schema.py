@@ -371,8 +371,8 @@ class Upgrade:
             function_names(),
         )
         db.run(";".join(f"alter function {name} set {self._path} {_SETTINGS}" for name in called))
-        # `change_unless_locked` and the application set their own lock timeouts for these two.
-        for name in ("add_jobs", "add_jobs_joined"):
+        # `change_unless_locked` and the application set their own lock timeouts for these.
+        for name in ("add_jobs", "add_jobs_joined", "lock_for_adds"):
             db.run(f"alter function {name} reset lock_timeout")
         db.run("update bunqueue_schema set revision = $1", CURRENT.revision)
 

@@ -1,27 +1,26 @@
-"""Adds that wait in memory until the application commits a transaction that the queue cannot join.
+"""Adds that wait in memory until the application's transaction commits.
 
 The call checks and encodes its jobs, gives them ids, and returns them as `HeldJob`s. It leaves a
-`HeldAdd` with the transaction, which passes that object to `release` after its commit.
+`HeldAdd` with the transaction, which writes it at the commit; see `held_writes.py`.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
-from itertools import groupby
-from typing import TYPE_CHECKING, Any, cast
+from typing import TYPE_CHECKING, Any
 
-from bunqueue_py.core.api.adds import add_unless_repeated
+from bunqueue_py.core.api.adds import FlowReader, add_unless_repeated
 from bunqueue_py.core.engine.drafts import places_of
 from bunqueue_py.core.engine.interface import Transaction
 from bunqueue_py.core.job import Job, UncommittedJob
 from bunqueue_py.core.model.checks import list_one_past_limit
-from bunqueue_py.core.model.flow_node import FlowPlan
+from bunqueue_py.core.model.flow_node import FlowPlan, plan_flow
 from bunqueue_py.core.model.job_record import Encoded
 from bunqueue_py.core.model.options import MAX_BATCH, RESERVED_ID, JobSpec, copied_options
-from bunqueue_py.core.model.rows import DATA, ID, UNREAD, JobRow
-from bunqueue_py.core.util.logs import get_logger
-from bunqueue_py.errors import BulkAddError, JobStateError, ManagerClosedError
+from bunqueue_py.core.model.rows import DATA, UNREAD, JobRow
+from bunqueue_py.errors import BulkAddError, JobStateError
 from bunqueue_py.transactions.outbox import (
     drafted_batch,
     drafted_flow,
@@ -31,19 +30,18 @@ from bunqueue_py.transactions.outbox import (
 
 if TYPE_CHECKING:
     from bunqueue_py.core.api.base_manager import BaseManager
-    from bunqueue_py.manager import QueueManager
-
-_log = get_logger("bunqueue_py.jobs")
-
-_MAX_LOGGED = 100
-"""How many lost jobs of one call the log names."""
 
 
 class HeldJob(UncommittedJob):
     """The `Job` that a call returns if its add takes effect at a later commit."""
 
-    __slots__ = ("_add",)
+    __slots__ = ("_add", "_given", "_is_withdrawn", "_stored")
     _add: HeldAdd
+    #: the options of the call
+    _given: dict[str, Any]
+    _is_withdrawn: bool
+    #: What the engine has returned for this job. Until the commit, the write may still be undone.
+    _stored: Job | None
 
     @property
     def is_id_known(self) -> bool:
@@ -58,24 +56,26 @@ class HeldJob(UncommittedJob):
             self._add.callbacks.append(callback)
 
 
-class HeldAdd:
+class HeldAdd(ABC):
     """The jobs of one call, from the call until they are in their queues."""
 
     def __init__(self, manager: BaseManager) -> None:
         self.manager = manager
         #: the jobs as the caller has got them
         self.jobs: list[HeldJob] = []
-        #: what puts the jobs into their queues, and reports each of them to `note_added`
-        self.write: Callable[[], None] = lambda: None
         #: what to call once all adds of the transaction are written, unless this one has failed
         self.callbacks: list[Callable[[], object]] = []
         #: the jobs in the queue, by the ids with which they were held
         self.added: dict[str, Job] = {}
+        #: how many databases have yet to commit
+        self.open_transactions = 0
+        #: whether one of those databases has rolled the call back
+        self.is_dropped = False
 
-    def hold(self, row: JobRow, *, is_id_final: bool = False) -> HeldJob:
+    def hold(self, row: JobRow, options: dict[str, Any], *, is_id_final: bool = False) -> HeldJob:
         """Returns the caller's `Job` for a row of this call."""
         job = uncommitted_job(HeldJob, self.manager, row, self._id_in_queue, in_flow=is_id_final)
-        job._add = self
+        job._add, job._given, job._is_withdrawn, job._stored = self, options, False, None
         self.jobs.append(job)
         return job
 
@@ -84,93 +84,124 @@ class HeldAdd:
             raise JobStateError(
                 f"job {held_id} was added inside atomic() and is not in the queue: this call is "
                 "possible only after the outermost block has committed. If that block has ended, "
-                "the job was rolled back, or the log says why it could not be added. To wait for "
-                "the job in the same block, pass depends_on=[job] instead of result_of(job) or "
-                "job.id",
+                "the job was withdrawn or rolled back, or the log says why it could not be added. "
+                "To wait for the job in the same block, pass depends_on=[job] instead of "
+                "result_of(job) or job.id",
                 job_id=held_id,
             )
         return self.added[held_id]._id
 
-    def note_added(self, held: Iterable[HeldJob], added: Iterable[Job]) -> None:
-        """Makes each of the caller's jobs a snapshot of its job in the queue."""
-        for job, stored in zip(held, added, strict=True):
-            if stored is None:  # A flow that was sent again lacks a job that is deleted by now.
-                stored = Job.of(self.manager, job._row, job._state)
-            self.added[job._row[ID]] = stored
-            job._find_in_queue()
-            job._row, job._state, job._value = stored._row, stored._state, UNREAD
-            job._duplicate = stored.duplicate
+    def unwritten(self) -> list[HeldJob]:
+        """Returns the jobs that are neither withdrawn nor written."""
+        return [job for job in self.jobs if job._stored is None and not job._is_withdrawn]
 
-    def log_lost_jobs(self, error: Exception) -> None:
-        lost = [job for job in self.jobs if job._manager is not self.manager]
-        names = [f"{job._id} {job.name!r} of {job.queue!r}" for job in lost[:_MAX_LOGGED]]
-        _log.error(
-            "the transaction has committed, but adding %d of its jobs has failed: %s",
-            len(lost),
-            ", ".join(names),
-            exc_info=error,
-        )
+    @abstractmethod
+    def write(self, target: Transaction, reader: FlowReader) -> None:
+        """Passes the unwritten jobs to `target`, and notes its answers in them."""
 
+    def one_by_one(self) -> Iterator[Callable[[Transaction], None]]:
+        """Yields a function for each job that can still be written alone after `write` has raised
+        `BulkAddError`."""
+        return iter(())
 
-def release(adds: Sequence[HeldAdd]) -> Exception | None:
-    """Adds the jobs of a committed transaction. An error stops nothing, and the first is returned.
-
-    All jobs are written before any callback runs. Callbacks run the application's code, which may
-    take long, or may wait for a later job of the transaction.
-    """
-    errors: list[Exception] = []
-    callbacks: list[Callable[[], object]] = []
-    for manager, adds_of_manager in groupby(adds, lambda add: add.manager):
-        writer = _Writer(manager)
-        for add in adds_of_manager:
-            try:
-                writer.write(add)
-            except Exception as error:
-                add.log_lost_jobs(error)
-                errors.append(error)
-            else:
-                callbacks += add.callbacks
-            callbacks.append(partial(manager._added_at_commit, list(add.added.values())))
-        errors += _errors_of([writer.close])
-    return next(iter([*errors, *_errors_of(callbacks)]), None)
+    def announce(self) -> None:
+        """Makes each written job a snapshot of its job in the queue. Follows the commit."""
+        for job in self.jobs:
+            if (stored := job._stored) is not None:
+                self.added[job._id] = stored
+                job._find_in_queue()
+                job._row, job._state, job._value = stored._row, stored._state, UNREAD
+                job._duplicate = stored.duplicate
 
 
-class _Writer:
-    """Writes the adds of one manager. If the application has closed that manager before the commit,
-    as at the end of `with QueueManager(path):`, this opens its storage once more."""
+class HeldPush(HeldAdd):
+    """A call that adds one job."""
 
-    def __init__(self, manager: BaseManager) -> None:
-        self._manager = manager
-        self._reopened: QueueManager | None = None
+    def write(self, target: Transaction, reader: FlowReader) -> None:
+        _push(self.jobs[0], target)
 
-    def write(self, add: HeldAdd) -> None:
+
+class HeldBatch(HeldAdd):
+    """A call that adds several jobs to one queue."""
+
+    #: the positions of the jobs, each after those that it depends on
+    order: Sequence[int]
+
+    def _in_order(self) -> list[HeldJob]:
+        jobs = (self.jobs[i] for i in self.order)
+        return [job for job in jobs if job._stored is None and not job._is_withdrawn]
+
+    def write(self, target: Transaction, reader: FlowReader) -> None:
+        jobs = self.unwritten()
         try:
-            add.write()
-            return
-        except ManagerClosedError:
-            self._reopened = self._reopened or cast("QueueManager", self._manager)._reopen()
-            if self._reopened is None or add.added:
-                raise
-        add.manager = self._reopened
-        try:
-            add.write()
-        finally:
-            add.manager = self._manager
+            push_together(jobs, target)
+        except BulkAddError as error:
+            accepted: list[Any] = error.accepted
+            ids = {job._id for job in self._in_order()[: len(accepted)]}
+            for job, stored in zip((job for job in jobs if job._id in ids), accepted, strict=True):
+                job._stored = stored
+            raise
 
-    def close(self) -> None:
-        if self._reopened is not None:
-            self._reopened.close()
+    def one_by_one(self) -> Iterator[Callable[[Transaction], None]]:
+        return (partial(_push, job) for job in self._in_order())
 
 
-def _errors_of(calls: Iterable[Callable[[], object]]) -> list[Exception]:
-    """Makes all calls, and returns what they have raised."""
-    errors = []
-    for call in calls:
-        try:
-            call()
-        except Exception as error:
-            errors.append(error)
-    return errors
+class HeldFlows(HeldAdd):
+    """A call that adds flows or a chain."""
+
+    #: has a node for each job, at the same position
+    plan: FlowPlan
+    is_chain: bool
+
+    def write(self, target: Transaction, reader: FlowReader) -> None:
+        plan = self.plan
+        job_of = dict(zip(map(id, plan.nodes), self.jobs, strict=True))
+        if len(self.unwritten()) < len(plan):
+            roots = [plan.nodes[i] for i in plan.roots if not self.jobs[i]._is_withdrawn]
+            plan = plan_flow(roots, plan.what)
+        for node in plan.nodes:
+            node.options = _final_options(job_of[id(node)], {})
+        add = partial(target.add_flows, chain=self.is_chain)
+        written = add_unless_repeated(reader, plan, self.is_chain, add)
+        for node, stored in zip(plan.nodes, written, strict=True):
+            job = job_of[id(node)]
+            # A flow that was sent again lacks a job that is deleted by now.
+            job._stored = stored or Job.of(self.manager, job._row, job._state)
+
+
+def _data(job: HeldJob) -> Encoded:
+    return Encoded(job._row[DATA] or b"")
+
+
+def _final_options(job: HeldJob, in_batch: dict[int, JobSpec]) -> dict[str, Any]:
+    """Returns the options for the engine. Jobs in `depends_on` are replaced only now, since a held
+    job that has turned out to be a duplicate has changed its id. `in_batch` has the specs of the
+    jobs that are written together with this one, by `id(job)`."""
+    final = {**job._given, RESERVED_ID: job._id}
+    if "depends_on" in final:
+        final["depends_on"] = [
+            in_batch.get(id(each)) or _final_id(each) for each in final["depends_on"]
+        ]
+    return final
+
+
+def _final_id(dependency: object) -> object:
+    job = getattr(dependency, "_stored", None) or dependency
+    return getattr(job, "_id", job)
+
+
+def _push(job: HeldJob, target: Transaction) -> None:
+    job._stored = target.push(job.queue, _data(job), job.name, _final_options(job, {}))
+
+
+def push_together(jobs: Sequence[HeldJob], target: Transaction) -> None:
+    """Writes jobs of one queue in one call."""
+    specs = {id(job): JobSpec(job.name, _data(job)) for job in jobs}
+    for job in jobs:
+        specs[id(job)].options = _final_options(job, specs)
+    written = target.push_batch(jobs[0].queue, list(specs.values()))
+    for job, stored in zip(jobs, written, strict=True):
+        job._stored = stored
 
 
 class HoldingTransaction:
@@ -184,124 +215,39 @@ class HoldingTransaction:
         self._context = manager.backend.draft_context()
 
     def push(self, queue: str, data: Any, name: str, options: dict[str, Any]) -> Job:
-        add = HeldAdd(self._manager)
+        add = HeldPush(self._manager)
         row, _ = drafted_job(self._context, queue, data, name, options.copy())
-        job = add.hold(row)
-        add.write = partial(_write_job, job, copied_options(options))
+        job = add.hold(row, copied_options(options))
         self._keep(add)
         return job
 
     def push_batch(self, queue: str, specs: Iterable[JobSpec | tuple[str, Any]]) -> list[Job]:
-        add = HeldAdd(self._manager)
+        add = HeldBatch(self._manager)
         entries = list_one_past_limit(MAX_BATCH, specs, "jobs")
-        drafts, order = drafted_batch(self._context, queue, entries)
-        for row, _ in drafts:
-            add.hold(row)
-        add.write = partial(_write_batch, add, queue, _options_of_batch(entries, add.jobs), order)
+        drafts, add.order = drafted_batch(self._context, queue, entries)
+        for (row, _), entry in zip(drafts, entries, strict=True):
+            add.hold(row, copied_options(entry.options) if isinstance(entry, JobSpec) else {})
+        _replace_specs_by_jobs(add.jobs, entries)
         self._keep(add)
         return list(add.jobs)
 
     def add_flows(self, plan: FlowPlan, *, chain: bool) -> list[Job]:
-        add = HeldAdd(self._manager)
+        add = HeldFlows(self._manager)
+        rows = [row for row, _ in drafted_flow(self._context, plan, chain=chain)]
+        add.plan = plan.with_data(Encoded(row[DATA] or b"") for row in rows)
+        add.is_chain = chain
         may_exist = bool(plan.keyed_ends(chain))
-        for row, _ in drafted_flow(self._context, plan, chain=chain):
-            add.hold(row, is_id_final=not may_exist)
-        add.write = partial(_write_flow, add, plan.with_data(map(_data, add.jobs)), chain)
+        for row, node in zip(rows, add.plan.nodes, strict=True):
+            add.hold(row, node.options, is_id_final=not may_exist)
         self._keep(add)
         return list(add.jobs)
 
 
-def _options_of_batch(entries: list[Any], jobs: list[HeldJob]) -> list[dict[str, Any]]:
-    """Returns a copy of each entry's options, in which jobs replace the specs in `depends_on`."""
-    copies = [copied_options(each.options) if isinstance(each, JobSpec) else {} for each in entries]
-    linked = [options for options in copies if options.get("depends_on")]
+def _replace_specs_by_jobs(jobs: list[HeldJob], entries: list[Any]) -> None:
+    """Makes `depends_on` name the jobs of a batch instead of the caller's specs."""
+    linked = [job._given for job in jobs if job._given.get("depends_on")]
     places = places_of(entries) if linked else {}
     for options in linked:
         options["depends_on"] = [
             jobs[places[id(each)]] if id(each) in places else each for each in options["depends_on"]
         ]
-    return copies
-
-
-def _data(job: HeldJob) -> Encoded:
-    return Encoded(job._row[DATA] or b"")
-
-
-def _final_options(
-    job: HeldJob, options: dict[str, Any], in_batch: dict[int, JobSpec]
-) -> dict[str, Any]:
-    """Returns the options for the engine. Jobs in `depends_on` are replaced only now, since a held
-    job that has turned out to be a duplicate has changed its id. `in_batch` has the specs of the
-    jobs that the same call adds, by `id(job)`."""
-    final = {**options, RESERVED_ID: job._id}
-    if "depends_on" in options:
-        final["depends_on"] = [
-            in_batch.get(id(each)) or getattr(each, "_id", each) for each in options["depends_on"]
-        ]
-    return final
-
-
-def _write_job(job: HeldJob, options: dict[str, Any]) -> None:
-    add = job._add
-    final = _final_options(job, options, {})
-    add.note_added([job], [add.manager.backend.push(job.queue, _data(job), job.name, final)])
-
-
-def _write_batch(
-    add: HeldAdd, queue: str, options: list[dict[str, Any]], order: Sequence[int]
-) -> None:
-    specs = {id(job): JobSpec(job.name, _data(job)) for job in add.jobs}
-    for job, own in zip(add.jobs, options, strict=True):
-        specs[id(job)].options = _final_options(job, own, specs)
-    try:
-        add.note_added(add.jobs, add.manager.backend.push_batch(queue, list(specs.values())))
-    except BulkAddError as error:
-        accepted: list[Any] = error.accepted
-        add.note_added([add.jobs[i] for i in sorted(order[: len(accepted)])], accepted)
-        # The caller has committed and cannot add the rest anymore, so try each of those jobs.
-        rest = [partial(_write_job, add.jobs[i], options[i]) for i in order[len(accepted) :]]
-        if errors := _errors_of(rest):
-            raise errors[0] from None
-
-
-def _write_flow(add: HeldAdd, plan: FlowPlan, chain: bool) -> None:
-    for node, job in zip(plan.nodes, add.jobs, strict=True):
-        node.options = _final_options(job, node.options, {})
-    engine = add.manager.backend
-    write = partial(engine.add_flows, chain=chain)
-    add.note_added(add.jobs, add_unless_repeated(engine, plan, chain, write))
-
-
-class JoinedTransaction:
-    """Writes jobs through a `Transaction` of the engine, but returns them as `HeldJob`s. Otherwise
-    a caller could wait for a duplicate's result, which its own transaction keeps from starting."""
-
-    def __init__(
-        self, manager: BaseManager, joined: Transaction, keep: Callable[[HeldAdd], None]
-    ) -> None:
-        self._manager = manager
-        self._joined = joined
-        self._keep = keep
-
-    def push(self, queue: str, data: Any, name: str, options: dict[str, Any]) -> Job:
-        return self._held([self._joined.push(queue, data, name, options)])[0]
-
-    def push_batch(self, queue: str, specs: Iterable[JobSpec | tuple[str, Any]]) -> list[Job]:
-        try:
-            return self._held(self._joined.push_batch(queue, specs))
-        except BulkAddError as error:
-            accepted: list[Any] = error.accepted
-            error.accepted = list(self._held(accepted))
-            raise
-
-    def add_flows(self, plan: FlowPlan, *, chain: bool) -> list[Job]:
-        return self._held(self._joined.add_flows(plan, chain=chain))
-
-    def _held(self, written: list[Job]) -> list[Job]:
-        add = HeldAdd(self._manager)
-        for stored in written:
-            job = add.hold(stored._row, is_id_final=True)
-            job._state, job._duplicate = stored._state, stored.duplicate
-        add.write = partial(add.note_added, add.jobs, written)
-        self._keep(add)
-        return list(add.jobs)

@@ -7,10 +7,13 @@ import asyncio
 import contextvars
 import json
 import os
+import random
 import sys
-from contextlib import ExitStack, contextmanager, suppress
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, closing, contextmanager, nullcontext, suppress
 from importlib import import_module
-from itertools import count
+from itertools import count, takewhile
 from pathlib import Path
 from unittest import mock, skipIf, skipUnless
 
@@ -18,18 +21,18 @@ import django
 import pytest
 from asgiref.sync import async_to_sync
 from django.conf import settings
-from django.db import DatabaseError, connection, transaction
+from django.db import DatabaseError, IntegrityError, connection, connections, transaction
 from django.http import HttpResponse
 from django.test import TestCase, TransactionTestCase, override_settings
 from django.urls import path
 
 from bunqueue_py import (
-    BulkAddError,
     Deduplication,
     FlowError,
     FlowNode,
     FlowProducer,
     GroupFullError,
+    JobNotFoundError,
     JobSpec,
     JobStateError,
     ManagerClosedError,
@@ -51,6 +54,9 @@ IS_OWN = JOINS or STORAGE == "harness for own"
 ON_HARNESS = STORAGE.startswith("harness")
 ON_POSTGRES = SETUP["address"] is not None
 TIMEOUT = 60
+WAITING = """select count(*) from pg_locks where not granted and pid in (
+    select pid from pg_locks join pg_database on oid = database
+    where datname = current_database())"""
 
 settings.configure(
     SECRET_KEY="for this test",
@@ -127,6 +133,17 @@ def rolled_back(using=None):
     with suppress(LookupError), transaction.atomic(using):
         yield
         raise LookupError
+
+
+def sql(statement):
+    with connection.cursor() as cursor:
+        cursor.execute(statement)
+        return cursor.description and cursor.fetchall()
+
+
+def no_retries():
+    """Makes a deadlock fail its block."""
+    return mock.patch("bunqueue_py.postgres.before_commit.TRIES", 1) if JOINS else nullcontext()
 
 
 def fail():
@@ -216,6 +233,138 @@ class InEveryTest(WithManager):
             kept.append(double.delay(4))
             assert self.total() == 0
         assert self.manager.pull_batch("default", 10) == kept
+
+    def test_a_manual_savepoint_drops_what_was_held_since(self):
+        with transaction.atomic():
+            kept = [double.delay(1)]
+            outer = transaction.savepoint()
+            for _ in range(2):  # A savepoint outlasts its rollback.
+                inner = transaction.savepoint()
+                dropped = double.delay(2)
+                transaction.savepoint_commit(inner)
+                transaction.savepoint_rollback(sid=outer)
+                assert self.manager.get_job(dropped.id) is None
+            kept.append(double.delay(3))
+        assert self.manager.pull_batch("default", 10) == kept
+
+    def remind(self, hours):
+        if old := self.queue.get_job(custom_id="reminder"):
+            old.cancel()
+        return self.queue.add("remind", hours, custom_id="reminder", delay=hours * 3600)
+
+    def reminders(self):
+        return [job.data for job in self.queue.iter_jobs("delayed")]
+
+    def test_a_block_finds_its_own_jobs(self):
+        with transaction.atomic():
+            plain, named = self.queue.add("one", 1), self.queue.add("two", 2, custom_id="two")
+            result = of_django.enqueue(3)
+            assert self.queue.get_job(plain.id).data == self.manager.get_job(plain).data == 1
+            assert self.queue.get_job(custom_id="two").data == self.manager.get_job(named).data == 2
+            assert asyncio.run(asyncio.to_thread(self.queue.get_job, custom_id="two")).data == 2
+            assert of_django.get_result(result.id).args == [3]
+            assert Queue("other", self.manager).get_job(custom_id="two") is None
+            assert contextvars.Context().run(self.manager.get_job, plain.id) is None
+            with QueueManager() as other:
+                assert other.get_job(plain.id) is None
+            for refused in (plain.promote, plain.refresh, plain.result, lambda: named.id):
+                with pytest.raises(JobStateError):
+                    refused()
+
+    def test_a_held_job_can_be_withdrawn_in_every_way(self):
+        ways = [
+            lambda job: job.cancel(),
+            lambda job: job.discard(),
+            lambda job: job.remove(),
+            lambda job: self.manager.cancel(job.id),
+            lambda job: self.queue.discard(job),
+            lambda job: self.queue.remove(job.id),
+            lambda job: asyncio.run(asyncio.to_thread(job.cancel)),
+        ]
+        with transaction.atomic():
+            kept, *batch = self.queue.add_bulk([("one", n) for n in range(len(ways) + 1)])
+            for withdraw, of_batch in zip(ways, batch, strict=True):
+                for job in (of_batch, double.delay(1)):
+                    assert (withdraw(job), withdraw(job)) == (True, False)
+                    assert self.manager.get_job(job.id) is None
+            with pytest.raises(JobNotFoundError):
+                Queue("other", self.manager).remove(kept.id)
+        assert list(self.queue.iter_jobs()) == [kept]
+
+    def test_a_reminder_that_is_moved_several_times_has_the_last_time(self):
+        for hours in (1, 4):  # The second round begins with a stored reminder.
+            with transaction.atomic():
+                for more in range(3):
+                    self.remind(hours + more)
+            assert self.reminders() == [hours + 2]
+
+    def test_a_duplicate_does_not_take_the_place_of_the_job_that_is_cancelled(self):
+        for hours in (2, 3):  # The original is held in the first round, and stored in the second.
+            with transaction.atomic():
+                for _ in range(2):
+                    self.queue.add("remind", 1, custom_id="reminder", delay=3600)
+                self.remind(hours)
+            assert self.reminders() == [hours]
+
+    def test_withdrawing_a_job_with_a_key_keeps_only_its_replacement(self):
+        def add(data, mode):
+            return self.queue.add(
+                "remind", data, deduplication=Deduplication("k", mode=mode), delay=60
+            )
+
+        with transaction.atomic():
+            first, _ = add(1, "skip"), add(2, "skip")
+            first.cancel()
+            _, last = add(3, "replace"), add(4, "replace")
+            last.cancel()
+        assert self.total() == 0
+        with transaction.atomic():
+            first, _ = add(5, "skip"), add(6, "replace")
+            first.cancel()
+        assert self.reminders() == [6]
+
+    def test_a_replacing_key_moves_a_reminder_only_if_the_block_commits(self):
+        key = Deduplication("reminder", mode="replace")
+        for block, hours in [(nullcontext, 1), (transaction.atomic, 3), (rolled_back, 5)]:
+            with block():
+                for each in (hours, hours + 1):
+                    self.queue.add("remind", each, deduplication=key, delay=each * 3600)
+        assert self.reminders() == [4]
+
+    def test_a_rollback_restores_the_job_that_was_withdrawn(self):
+        for alias in ("default", "other"):
+            with transaction.atomic():
+                self.remind(1)
+                with rolled_back(alias):
+                    self.remind(2)
+                assert self.queue.get_job(custom_id="reminder").data == 1
+            assert self.reminders() == [1]
+
+    def test_a_stored_job_is_changed_at_once(self):
+        stored = self.queue.add("one")
+        with rolled_back():
+            self.queue.add("two")
+            assert stored.discard()
+            assert self.manager.get_state(stored) == "cancelled"
+        assert stored.refresh().state == "cancelled"
+
+    def test_a_flow_is_withdrawn_by_its_last_job(self):
+        flows, shared = FlowProducer(self.manager), FlowNode("default", "shared")
+        with transaction.atomic():
+            first, second = flows.add_bulk(
+                [
+                    FlowNode("default", name, children=[FlowNode("default", f"of {name}"), shared])
+                    for name in ("first", "second")
+                ]
+            )
+            waiting = self.queue.add("waiting", depends_on=[first.job])
+            for needed in (first.job, second.children[0].job):
+                with pytest.raises(JobStateError, match="waits for it"):
+                    needed.cancel()
+            assert waiting.cancel()
+            assert first.job.cancel()
+        names = sorted(job.name for job in self.queue.iter_jobs())
+        assert names == ["of second", "second", "shared"]
 
     def test_a_block_without_a_savepoint_counts(self):
         with transaction.atomic(savepoint=False):
@@ -342,7 +491,7 @@ class WithCommits(InEveryTest, TransactionTestCase):
                 cursor.execute("select 1 / 0")
         assert self.total() == 0
 
-    @skipIf(JOINS, "the call itself is refused")
+    @skipIf(JOINS, "a failed add rolls the block back")
     def test_a_failed_add_is_logged_and_raised_and_stops_nothing(self):
         full = {"group": "full", "group_limit": 1}
         self.queue.add("first", **full)
@@ -377,25 +526,18 @@ class WithCommits(InEveryTest, TransactionTestCase):
         assert [each.job.id for each in again.walk()] == [each.job.id for each in first.walk()]
         assert (again.job.duplicate, self.total()) == (True, 2)
 
-    @skipIf(JOINS, "the call itself is refused")
+    def test_a_flow_that_one_block_repeats_is_added_once(self):
+        node = FlowNode("default", "ship", children=[FlowNode("default", "pay")], custom_id="one")
+        with transaction.atomic():
+            first, again = (FlowProducer(self.manager).add(node) for _ in range(2))
+        assert [each.job.id for each in again.walk()] == [each.job.id for each in first.walk()]
+        assert self.total() == 2
+
     def test_a_flow_with_a_taken_custom_id_makes_the_block_raise(self):
         self.queue.add("first", custom_id="one")
-        with self.assertLogs("bunqueue_py"), pytest.raises(FlowError), transaction.atomic():
+        logs = nullcontext() if JOINS else self.assertLogs("bunqueue_py")
+        with logs, pytest.raises(FlowError), transaction.atomic():
             FlowProducer(self.manager).add(FlowNode("default", "second", custom_id="one"))
-
-    @skipUnless(JOINS, "only a joined job is judged at the call")
-    def test_in_the_own_database_the_job_is_a_row_of_the_transaction(self):
-        schema = self.manager.backend.storage.schema
-        full = {"group": "full", "group_limit": 1}
-        with transaction.atomic(), connection.cursor() as cursor:
-            first = self.queue.add("one", custom_id="one")
-            second = self.queue.add("one", custom_id="one")
-            assert (second.id, second.duplicate) == (first.id, True)
-            cursor.execute(f"select count(*) from {schema}.job")
-            assert cursor.fetchone() == (1,)
-            with pytest.raises(BulkAddError) as refused:
-                self.queue.add_bulk([JobSpec("two", **full), JobSpec("three", **full)])
-        assert refused.value.accepted[0].refresh().name == "two"
 
     def test_an_id_that_can_be_read_is_that_of_the_job_that_does_the_work(self):
         key = Deduplication("one")
@@ -406,11 +548,8 @@ class WithCommits(InEveryTest, TransactionTestCase):
             waiting = self.queue.add("three", depends_on=[job])
             for each in (job, result):
                 assert repr(each)
-                if JOINS:
-                    assert each.id == existing.id
-                else:
-                    with pytest.raises(JobStateError):
-                        _ = each.id
+                with pytest.raises(JobStateError):
+                    _ = each.id
         assert job.id == result.id == existing.id
         assert (job.duplicate, result.args, type(result)) == (True, ["first"], type(existing))
         assert waiting.refresh().depends_on == (existing.id,)
@@ -498,6 +637,224 @@ class WithCommits(InEveryTest, TransactionTestCase):
         assert self.total() == 0
         transaction.commit()
         assert self.total() == JOINS
+
+
+@skipUnless(JOINS, "the jobs are in Django's own database")
+class InOwnDatabase(WithManager, TransactionTestCase):
+    def setUp(self):
+        super().setUp()
+        self.schema = self.manager.backend.storage.schema
+        sql("create table shop (id int primary key); insert into shop values (1)")
+        sql("create table product (shop int references shop deferrable initially deferred)")
+        self.addCleanup(sql, "drop table product, shop")
+
+    def other_connection(self):
+        import psycopg
+
+        return self.stack.enter_context(closing(psycopg.connect(SETUP["address"])))
+
+    def request(self, work):
+        """Runs `work` in a block on another thread, and returns its future."""
+
+        def run():
+            with closing(connections["default"]), transaction.atomic():
+                work()
+
+        return self.stack.enter_context(ThreadPoolExecutor(1)).submit(run)
+
+    def until_waiting(self, count):
+        deadline = time.monotonic() + TIMEOUT
+        while sql(WAITING)[0][0] < count:
+            assert time.monotonic() < deadline
+            time.sleep(0.01)
+
+    def test_the_jobs_are_rows_of_the_transaction_just_before_its_commit(self):
+        count, commit, seen = f"select count(*) from {self.schema}.job", connection.commit, []
+
+        def look_and_commit():
+            seen.append((sql(count), self.total()))
+            commit()
+
+        with (
+            mock.patch.object(connections["default"], "commit", look_and_commit),
+            transaction.atomic(),
+        ):
+            self.queue.add("one")
+            with transaction.atomic("other"):
+                self.queue.add("two", custom_id="two")
+            assert sql(count) == [(0,)]
+        assert (seen, self.total()) == ([([(2,)], 0)], 2)
+
+    def test_a_failed_write_rolls_the_block_back(self):
+        full = {"group": "full", "group_limit": 1}
+        for add in (
+            lambda: [self.queue.add("one", **full) for _ in range(2)],
+            lambda: self.queue.add_bulk([JobSpec("one", **full)] * 2),
+        ):
+            with pytest.raises(GroupFullError), transaction.atomic():
+                sql("insert into product values (1)")
+                transaction.on_commit(fail)
+                first = double.delay(1)
+                add()
+            assert (sql("select * from product"), self.total()) == ([], 0)
+            with pytest.raises(JobStateError):
+                first.refresh()
+
+    def test_a_deferred_constraint_raises_as_it_does_without_jobs(self):
+        with pytest.raises(IntegrityError), transaction.atomic():
+            sql("insert into product values (2)")
+            self.queue.add("one", custom_id="one")
+        assert self.total() == 0
+
+    def test_an_open_block_holds_up_no_request_with_its_keys(self):
+        def add():
+            self.queue.add("one", custom_id="one", group="g", group_limit=5)
+            self.queue.add("two", deduplication=Deduplication("two", mode="replace"))
+
+        with transaction.atomic():
+            add()
+            self.request(add).result(TIMEOUT)
+        assert self.total() == 2
+
+    def test_a_foreign_key_is_checked_before_a_key_is_locked(self):
+        def add_product():
+            sql("insert into product values (1)")
+            self.queue.add("index", custom_id="shop")
+
+        with no_retries(), transaction.atomic():
+            sql("select from shop for update")
+            self.queue.add("index", custom_id="shop")
+            other = self.request(add_product)
+            self.until_waiting(1)
+        other.result(TIMEOUT)
+
+    def test_keys_and_groups_in_opposite_orders_cause_no_deadlock(self):
+        def in_order(names, options):
+            return lambda: [self.queue.add("one", **options(name)) for name in names]
+
+        many = [f"filler {n}" for n in range(40)]
+        for kind, (more, options) in enumerate(
+            [
+                ([], lambda name: {"custom_id": name}),
+                (many, lambda name: {"deduplication": Deduplication(name)}),
+                ([], lambda name: {"group": name, "group_limit": 9}),
+            ]
+        ):
+            # Both requests stop in the middle until this transaction has ended.
+            middle = self.other_connection()
+            with self.subTest(kind), no_retries():
+                with self.manager.joining(middle):
+                    self.queue.add("one", **options("m"))
+                requests = [
+                    self.request(in_order(names, options)) for names in ([*"amz", *more], "zma")
+                ]
+                self.until_waiting(2)
+                middle.rollback()
+                for request in requests:
+                    request.result(TIMEOUT)
+
+    def test_a_deadlock_with_a_transaction_that_keeps_no_order_is_retried(self):
+        def add(other, name):
+            with self.manager.joining(other):
+                self.queue.add("joined", custom_id=name)
+
+        def add_and_commit():
+            add(joiner, "a")
+            joiner.commit()
+
+        middle, joiner = self.other_connection(), self.other_connection()
+        joiner.execute("set deadlock_timeout = '1min'")  # The server then ends the block instead.
+        add(middle, "m")
+        add(joiner, "z")
+        request = self.request(lambda: [self.queue.add("held", custom_id=name) for name in "amz"])
+        self.until_waiting(1)
+        joined = self.stack.enter_context(ThreadPoolExecutor(1)).submit(add_and_commit)
+        self.until_waiting(2)
+        middle.rollback()
+        request.result(TIMEOUT), joined.result(TIMEOUT)
+        names = {job.custom_id: job.name for job in self.queue.iter_jobs()}
+        assert names == {"a": "joined", "m": "held", "z": "joined"}
+
+    def test_workers_are_woken_after_the_commit_and_not_by_it(self):
+        listener = self.other_connection()
+        listener.autocommit = True
+        listener.execute(f"listen {self.schema}")
+        with mock.patch.object(self.manager.backend.signals, "send") as send, transaction.atomic():
+            Queue("woken", self.manager).add("one")
+            transaction.on_commit(lambda: sql(f"notify {self.schema}, 'end'"))
+        notices = takewhile(lambda each: each.payload != "end", listener.notifies())
+        assert not [each for each in notices if "woken" in each.payload]
+        assert ("ready", "woken") in send.call_args.args[0]
+
+    def test_a_worker_finds_the_job_if_that_notice_is_lost(self):
+        with tasks.workers(), mock.patch.object(self.manager.backend.signals, "send"):
+            assert double.delay(1).result(TIMEOUT) == 2
+            with transaction.atomic():
+                job = double.delay(2)
+            assert job.result(TIMEOUT) == 4
+
+    def test_a_manager_that_is_closed_before_the_commit_writes_in_the_transaction(self):
+        with pytest.raises(IntegrityError), transaction.atomic():
+            with QueueManager(SETUP["address"]) as manager:
+                manager.push("default", "dropped")
+            sql("insert into product values (2)")
+        with transaction.atomic(), QueueManager(SETUP["address"]) as manager:
+            manager.push("default", "kept", durable=True)
+        assert [job.data for job in self.queue.iter_jobs()] == ["kept"]
+
+
+class ConcurrentRequests(WithManager, TransactionTestCase):
+    """Threads run random blocks, and each notes the jobs that its commits must leave."""
+
+    def run_block(self, dice, name, locked_row):
+        """Returns what the block and those inside it hold: the data of plain jobs, and keys."""
+        held = []
+        for _ in range(dice.randrange(1, 6)):
+            action, key = dice.random(), f"key {dice.randrange(4)}"
+            data = f"{name} {next(numbers)}"
+            if action < 0.2:
+                self.queue.add("plain", data)
+                held.append(data)
+            elif action < 0.3:
+                self.queue.add("plain", data).cancel()
+            elif action < 0.45:
+                self.queue.add("keyed", f"id {key}", custom_id=key)
+                held.append(f"id {key}")
+            elif action < 0.65:
+                deduplication = Deduplication(key, mode=dice.choice(["skip", "replace"]))
+                self.queue.add("keyed", key, deduplication=deduplication, delay=3600)
+                held.append(key)
+            elif action < 0.8:
+                sql(f"update counter set n = n + 1 where id = {locked_row}")
+            elif action < 0.9:
+                point = transaction.savepoint()
+                self.queue.add("keyed", "rolled back", custom_id=data)
+                transaction.savepoint_rollback(point)
+            else:
+                held += self.run_atomic(dice, name, locked_row)
+        return held
+
+    def run_atomic(self, dice, name, locked_row):
+        commits = dice.random() < 0.7
+        with transaction.atomic():
+            held = self.run_block(dice, name, locked_row)
+            transaction.set_rollback(not commits)
+        return held if commits else []
+
+    def serve(self, seed):
+        dice = random.Random(seed)
+        with closing(connections["default"]):
+            # Each request locks one row, so the application's own statements cannot deadlock.
+            blocks = [self.run_atomic(dice, seed, dice.randrange(2)) for _ in range(25)]
+        return [data for held in blocks for data in held]
+
+    @skipIf(ON_HARNESS, "a harness has no threads")
+    def test_no_block_fails_and_the_jobs_are_those_of_the_committed_blocks(self):
+        sql("create table counter as select 0 id, 0 n union select 1, 0")
+        self.addCleanup(sql, "drop table counter")
+        with no_retries(), ThreadPoolExecutor(4) as pool:
+            expected = {data for held in pool.map(self.serve, range(4)) for data in held}
+        assert sorted(job.data for job in self.queue.iter_jobs()) == sorted(expected)
 
 
 @skipUnless(STORAGE == "memory", "these cases open their own managers")

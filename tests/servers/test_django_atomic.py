@@ -12,7 +12,11 @@ from tests.servers.programs import needs, python
 
 pytestmark = [pytest.mark.slow, needs("django", "django_tasks")]
 
-SQLITE = {"ENGINE": "django.db.backends.sqlite3", "NAME": "shop.db"}
+SQLITE = {
+    "ENGINE": "django.db.backends.sqlite3",
+    "NAME": "shop.db",
+    "OPTIONS": {"transaction_mode": "IMMEDIATE", "timeout": 60},
+}
 
 
 def run_cases(folder, storage, database, address=None):

@@ -4,12 +4,12 @@ transaction."""
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
 from contextvars import ContextVar
 from copy import copy
 from itertools import islice
-from typing import TYPE_CHECKING, Any, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Protocol, TypeVar, cast
 
 from bunqueue_py.core.job import Job
 from bunqueue_py.core.model.checks import FINISHED, checked_iterable
@@ -31,7 +31,7 @@ from bunqueue_py.errors import FlowError, GroupFullError, ValidationError
 
 if TYPE_CHECKING:
     from bunqueue_py.core.api.base_manager import BaseManager
-    from bunqueue_py.core.engine.interface import Engine, Transaction
+    from bunqueue_py.core.engine.interface import Transaction
 
 
 # -- joining ---------------------------------------------------------------------------------------
@@ -117,8 +117,19 @@ def adding_with_all_managers(make: Callable[[BaseManager], Any]) -> AbstractCont
     return in_block(_ForAllManagers(make))
 
 
+class HeldJobs(Protocol):
+    """The jobs that the caller's open transactions hold until they commit."""
+
+    def by_id(self, job: Job | str, /) -> Job | None: ...
+    def by_custom_id(self, queue: str, custom_id: str, /) -> Job | None: ...
+
+    def withdraw(self, job: Job | str, queue: str | None, change: Callable[[], bool], /) -> bool:
+        """Withdraws a held job, and returns False if it was withdrawn before. For any other job,
+        returns the result of `change`, which cancels or removes it."""
+
+
 class ImplicitBlock:
-    """A block that decides where new jobs go unless a `joining` block does. It affects only adds.
+    """A block that decides where new jobs go unless a `joining` block does.
     An instance of this base class stands for `ignoring_atomic`."""
 
     def __init__(self) -> None:
@@ -148,6 +159,10 @@ class ImplicitBlock:
         """Returns what takes the manager's new jobs."""
         raise NotImplementedError
 
+    def held_jobs(self, manager: BaseManager) -> HeldJobs | None:
+        """Returns the manager's jobs that this block and those around it hold, if there are any."""
+        return None
+
 
 def _current_job_id() -> str | None:
     job = current_snapshot()
@@ -163,6 +178,14 @@ def deciding_block() -> ImplicitBlock | None:
     """Returns the innermost implicit block, unless the caller is inside `ignoring_atomic`."""
     blocks = implicit_blocks()
     return blocks[0] if blocks and ImplicitBlock not in map(type, blocks) else None
+
+
+def held_jobs(manager: BaseManager) -> HeldJobs | None:
+    """Returns the manager's jobs that the caller's blocks hold, if there are any."""
+    for block in implicit_blocks():
+        if type(block) is not ImplicitBlock:
+            return block.held_jobs(manager)
+    return None
 
 
 @contextmanager
@@ -381,8 +404,15 @@ async def captured_specs(
 # flow of the same name, the call returns that flow instead of the refusal.
 
 
+class FlowReader(Protocol):
+    """Reads the jobs of a flow that exists already. Every engine is one."""
+
+    def get_by_custom_id(self, queue: str, custom_id: str, /) -> Job | None: ...
+    def get_many(self, job_ids: Sequence[str], /) -> list[Job]: ...
+
+
 def add_unless_repeated(
-    engine: Engine, plan: FlowPlan, chain: bool, add: Callable[[FlowPlan], list[Job]]
+    engine: FlowReader, plan: FlowPlan, chain: bool, add: Callable[[FlowPlan], list[Job]]
 ) -> list[Job]:
     """Calls `add` for the flows that do not exist yet, and returns a job for each node. The entry
     is `None` if the existing flow has no job for that node, as after the job's deletion."""
@@ -412,14 +442,14 @@ def add_unless_repeated(
     return [cast(Job, found.get(i)) for i in range(len(plan))]
 
 
-def _holder(engine: Engine, node: FlowNode) -> Job | None:
+def _holder(engine: FlowReader, node: FlowNode) -> Job | None:
     job = engine.get_by_custom_id(node.queue, node.options["custom_id"])
     if job is None or job.state in FINISHED or job.name != node.name:
         return None
     return job if job._extras is not None and job._extras.ends_flow else None
 
 
-def _find_jobs(engine: Engine, plan: FlowPlan, i: int, job: Job, found: dict[int, Job]) -> None:
+def _find_jobs(engine: FlowReader, plan: FlowPlan, i: int, job: Job, found: dict[int, Job]) -> None:
     """Enters the job for the node at `i`, and its descendants for the nodes at their positions."""
     found[i] = Job.of(job._manager, job._row, job._state, None, True)
     places = plan.children.get(i, ())
@@ -430,7 +460,7 @@ def _find_jobs(engine: Engine, plan: FlowPlan, i: int, job: Job, found: dict[int
             _find_jobs(engine, plan, place, children[child_id], found)
 
 
-def _find_earlier_links(engine: Engine, plan: FlowPlan, found: dict[int, Job]) -> None:
+def _find_earlier_links(engine: FlowReader, plan: FlowPlan, found: dict[int, Job]) -> None:
     """Follows a chain back from its end. Each job's last dependency is the job before it."""
     later = found[plan.roots[-1]]
     for i in reversed(plan.roots[:-1]):

@@ -527,15 +527,36 @@ create or replace function _refuse_flow(unit jsonb, error jsonb) returns void la
   select _raise(error || jsonb_build_object('message', concat(unit->>'path', ': ', error->>'message')))
 $$;
 
--- Python cannot wake the workers after the application's own commit, so this function sends a NOTIFY.
+-- Returns [answer, notes]. Python cannot wake the workers after a commit that it does not see, so it
+-- then passes a `channel` for a NOTIFY.
 create or replace function _add_and_notify(units jsonb, payloads bytea, flow jsonb, channel text)
 returns jsonb language plpgsql as $$
 declare
   answer jsonb := add_jobs(units, payloads, flow, true);
+  notes jsonb := _settle(joined => true);
 begin
   perform pg_notify(channel, jsonb_build_array('', note)::text)
-  from jsonb_array_elements(_settle(joined => true)) note where note->>0 in ('ready', 'events', 'outcome');
-  return answer;
+  from jsonb_array_elements(notes) note where channel is not null and note->>0 in ('ready', 'events', 'outcome');
+  return jsonb_build_array(answer, notes);
+end $$;
+
+-- Takes the locks for all adds of an application's transaction at once, in an order that is the same
+-- for all transactions. `keys` has [queue, custom id or key], and `groups` has a unit for each group
+-- with a limit. A server can hold only a few thousand locks, so many keys lock their whole queues, as
+-- a batch does in `add_jobs`.
+create or replace function lock_for_adds(keys jsonb, groups jsonb) returns void language plpgsql as $$
+declare
+  queue_locks bigint[] := array(select distinct _lock_id('keys', k->>0) from jsonb_array_elements(keys) k order by 1);
+begin
+  if jsonb_array_length(keys) > 32 then
+    perform pg_advisory_xact_lock(id) from unnest(queue_locks) id;
+  else
+    perform pg_advisory_xact_lock_shared(id) from unnest(queue_locks) id;
+    perform pg_advisory_xact_lock(id)
+    from (select distinct _lock_id('key', k::text) id from jsonb_array_elements(keys) k order by 1) locks;
+  end if;
+  perform pg_advisory_xact_lock(id)
+  from (select distinct _group_lock_id(u) id from jsonb_array_elements(groups) u order by 1) locks;
 end $$;
 
 -- Runs `add_jobs` in a transaction of the application. A refusal is returned instead of raised,
