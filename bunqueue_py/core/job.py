@@ -53,6 +53,7 @@ from bunqueue_py.errors import (
     JobStateError,
     ManagerClosedError,
     ResultExpiredError,
+    ResultNotStoredError,
     SerializationError,
     ValidationError,
 )
@@ -310,7 +311,7 @@ class Job(JobSnapshot, Generic[Data, Result]):
     @property
     def return_value(self) -> Result | None:
         """The result of a completed job; `None` in every other state. Raises `ResultExpiredError`
-        if the job was deleted and its result is gone."""
+        if the job was deleted and its result is gone, and `ResultNotStoredError`."""
         if self._state is not JobState.COMPLETED:
             return None
         return cast(Result, self._manager.get_result(self._id))
@@ -645,12 +646,15 @@ class Job(JobSnapshot, Generic[Data, Result]):
         """Returns the job's fields as a dictionary, with times as ISO 8601 text.
 
         For a completed job, this reads the result from the storage. `return_value` is `None` if the
-        result has expired or cannot be decoded, or if the manager is closed.
+        result has expired or cannot be decoded, or if the manager is closed. The key is missing if
+        the result could not be stored.
         """
         try:
-            return_value = self.return_value
+            result = {"return_value": self.return_value}
+        except ResultNotStoredError:
+            result = {}
         except (ResultExpiredError, SerializationError, ManagerClosedError):
-            return_value = None
+            result = {"return_value": None}
         return {
             "id": self.id,
             "queue": self.queue,
@@ -667,7 +671,7 @@ class Job(JobSnapshot, Generic[Data, Result]):
             "max_attempts": self.max_attempts,
             "progress": self.progress,
             "progress_message": self.progress_message,
-            "return_value": return_value,
+            **result,
             "failed_reason": self.failed_reason,
             "error": self.error,
             "stacktrace": self.stacktrace,

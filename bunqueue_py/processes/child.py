@@ -605,7 +605,7 @@ class HandlerProcess:
         """Returns the outcome with `is_retryable` set, if the run has failed and the retry rules
         include functions. These functions are called in this process because they need the original
         exception, which the parent may be unable to rebuild."""
-        if not isinstance(outcome, RunError) or outcome.work_done:
+        if not isinstance(outcome, RunError) or outcome.fault != "raised":
             return outcome
         rules = self._retry_rules.get(job.name, self._retry_rules[None])
         has_ended = self.cancellation(job.id, job.token).reason in (CANCELLED, LOCK_LOST, TIMEOUT)

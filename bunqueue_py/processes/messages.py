@@ -356,7 +356,7 @@ def pack_outcomes(
     for outcome in outcomes:
         if isinstance(outcome, RunError):
             packed, blob = pack_error(outcome.error, serializer)
-            values.append([outcome.work_done, len(blob), packed, outcome.is_retryable])
+            values.append([outcome.fault, len(blob), packed, outcome.is_retryable])
         else:
             blob = outcome or NO_BLOB
             values.append([outcome is not None, len(blob)])
@@ -374,7 +374,7 @@ def unpack_outcomes(values: Sequence[Any], blob: bytes, serializer: Serializer) 
             packed, is_retryable = error
             unpacked = unpack_error(packed, part, serializer)
             retry_answer_of(unpacked, is_retryable)
-            outcomes.append(RunError(unpacked, work_done=flag))
+            outcomes.append(RunError(unpacked, flag))
         else:
             outcomes.append(part if flag else None)
     return outcomes

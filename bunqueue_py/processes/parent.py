@@ -34,7 +34,7 @@ from bunqueue_py.core.workers.batches import ThreadBatchExecutor
 from bunqueue_py.core.workers.executor import ExecutorSetup, Slot
 from bunqueue_py.core.workers.hung import Stack, stack_lines
 from bunqueue_py.core.workers.observers import ATTACHED
-from bunqueue_py.core.workers.outcomes import RunError, RunOutcome, pack_rules
+from bunqueue_py.core.workers.outcomes import Fault, RunError, RunOutcome, pack_rules
 from bunqueue_py.core.workers.threads import ThreadExecutor
 from bunqueue_py.default_manager import declared_files
 from bunqueue_py.errors import BunqueueError, LockError
@@ -149,7 +149,7 @@ class ChildProcess:
         #: whether the process must be replaced before its next run
         self.needs_recycling = False
         #: whether the last run has failed only because the handler's result cannot be stored
-        self.work_done = False
+        self.fault: Fault = "raised"
         #: the stack traces that the process has sent. The thread that reads the pipe puts them here
         #: for `read_stack`
         self.stacks: SimpleQueue[Stack] = SimpleQueue()
@@ -718,7 +718,7 @@ class ProcessExecutor(ThreadExecutor):
                 slot.current = None
                 self._child_died(slot, child, [job], death)
             except BaseException as error:  # raised by the handler
-                self._handler_failed(job, error, work_done=child.work_done)
+                self._handler_failed(job, error, fault=child.fault)
             else:
                 self._report_completed(slot, job, data)
         finally:
@@ -760,11 +760,11 @@ class ProcessExecutor(ThreadExecutor):
             self._report(error)
         if len(outcomes) == 1 and isinstance(outcomes[0], RunError):
             # Raise the error instead of returning it, so that tracing records it.
-            child.work_done = outcomes[0].work_done
+            child.fault = outcomes[0].fault
             # Pop the error from the list. Otherwise the error and this frame would form a reference
             # cycle through the traceback, which would keep the job in memory.
             raise cast(RunError, outcomes.pop()).error
-        child.work_done = False
+        child.fault = "raised"
         return outcomes
 
     def _await_outcomes(self, child: ChildProcess, jobs: Mapping[str, Job]) -> Message:
@@ -954,7 +954,7 @@ class ProcessBatchExecutor(ProcessExecutor, ThreadBatchExecutor):
             self._child_died(slot, child, remaining, death)
             return
         except BaseException as error:  # raised by the handler
-            outcomes = [RunError(error, child.work_done)] * len(jobs)
+            outcomes = [RunError(error, child.fault)] * len(jobs)
         finally:
             self._kill_at.pop(slot, None)
             slot.current = None

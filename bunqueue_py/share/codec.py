@@ -20,7 +20,6 @@ from bunqueue_py._arguments import shown
 from bunqueue_py._version import VERSION
 from bunqueue_py.core.clock import Clock, SystemLead
 from bunqueue_py.core.engine import loop, operations, runs
-from bunqueue_py.core.engine.context import decode
 from bunqueue_py.core.engine.operations import DeadLetterStats, LimitsView
 from bunqueue_py.core.engine.runs import RunningHandler
 from bunqueue_py.core.job import Job, JobManager
@@ -52,6 +51,7 @@ from bunqueue_py.core.model.flow_node import FlowNode
 from bunqueue_py.core.model.functions import ByPath, import_path
 from bunqueue_py.core.model.job_record import PENDING, Encoded, extras_for_tags
 from bunqueue_py.core.model.options import JobSpec, Options, StoredTags
+from bunqueue_py.core.model.results import decode
 from bunqueue_py.core.model.rows import (
     CREATED,
     CUSTOM_ID,

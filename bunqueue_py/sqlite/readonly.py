@@ -22,7 +22,6 @@ from bunqueue_py.core.api.base_manager import BaseManager
 from bunqueue_py.core.clock import Clock, SystemClock
 from bunqueue_py.core.config import ManagerConfig
 from bunqueue_py.core.engine import explain, health
-from bunqueue_py.core.engine.context import decode
 from bunqueue_py.core.engine.job_calls import JobCalls
 from bunqueue_py.core.engine.operations import (
     REPLAY,
@@ -74,6 +73,7 @@ from bunqueue_py.core.model.links import (
     walk_up,
 )
 from bunqueue_py.core.model.options import Options
+from bunqueue_py.core.model.results import decode
 from bunqueue_py.core.model.rows import (
     DATA,
     EXTRAS,

@@ -35,6 +35,7 @@ from bunqueue_py.errors import (
     JobFailedError,
     JobNotFoundError,
     ResultExpiredError,
+    ResultNotStoredError,
     SerializationError,
     StorageCorruptError,
     StorageError,
@@ -43,7 +44,7 @@ from bunqueue_py.errors import (
 )
 from bunqueue_py.tasks.checkpoint import Checkpoint
 from bunqueue_py.tasks.map_digests import AcceptedCode, Digests
-from bunqueue_py.tasks.mapping import MapJobs, Resuming, has_worker
+from bunqueue_py.tasks.mapping import MapJobs, Resuming, has_worker, row_error
 from bunqueue_py.types import JobState
 
 if TYPE_CHECKING:
@@ -398,7 +399,9 @@ class ResumableCalls:
             if self.jobs.added[number].duplicate:
                 # Another map has removed the job, or a kill has used the job's last attempt.
                 self.jobs.add_again(number, self._unfinished[number].spec)
-            elif isinstance(error, JobFailedError):
+            elif isinstance(error, (JobFailedError, ResultNotStoredError)):
+                if not isinstance(error, JobFailedError):
+                    error = row_error(self.jobs.added[number], error)
                 self._failures[number] = error.with_traceback(None)
                 del self._unfinished[number]
                 self.jobs.forget(number)

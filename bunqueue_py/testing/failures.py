@@ -75,6 +75,10 @@ class Failures:
             elif issubclass(type(leaf), AssertionError) and not is_injected:
                 self._failed_assert = _first(self._failed_assert, leaf)
 
+    def result_not_stored(self, error: BaseException) -> None:
+        """Saves the error like a failed assertion, since no failure of the job reports it."""
+        self._failed_assert = _first(self._failed_assert, error)
+
     def _passes_on_injected(self, job: Job, error: BaseException) -> bool:
         """Whether the error only reports that another job has failed by an injected error."""
         if isinstance(error, StepFailedError):

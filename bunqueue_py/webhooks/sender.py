@@ -15,6 +15,7 @@ from typing import Any, Protocol
 from bunqueue_py.core.clock import elapsed
 from bunqueue_py.core.engine.context import Context
 from bunqueue_py.core.engine.loop import Alarm, MaintenanceLoop, MaintenanceTask, PassResult
+from bunqueue_py.core.model.results import decode
 from bunqueue_py.core.storage import RESERVED
 from bunqueue_py.core.util.display import as_json_value
 from bunqueue_py.core.util.json_tags import for_display
@@ -104,7 +105,7 @@ def result_as_json(result: bytes, loads: Callable[[bytes], Any]) -> Any:
     if has_array_or_series(result):
         raise ValueError("the displayed form of an array leaves out most of its values")
     with for_display():
-        value = loads(result)
+        value = decode(loads, result, "the result")
     # This raises for NaN and infinity. A receiver expects a number there, and not a text.
     json.dumps(value, allow_nan=False, skipkeys=True, default=lambda _: None)
     plain = as_json_value(value, describe=str)

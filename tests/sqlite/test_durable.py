@@ -298,7 +298,7 @@ def test_a_batch_of_acks_is_fully_applied_before_a_commit_error_is_raised(
     jobs = manager.pull_batch("q", 3)
     failing(manager, disk)
     with pytest.raises(StorageError) as raised:
-        manager.ack_batch([Ack(jobs[0]), Ack(jobs[1], object()), Ack(jobs[2], 2)])
+        manager.ack_batch([Ack(jobs[0]), Ack(jobs[1], map(str, ())), Ack(jobs[2], 2)])
     assert raised.value.accepted
     assert [str(manager.get_state(job)) for job in jobs] == ["completed", "failed", "completed"]
 

@@ -263,8 +263,11 @@ def test_a_payload_too_long_for_sqlite_is_refused_and_affects_no_other_job(
             with pytest.raises(SerializationError, match="the limit max_data_bytes is"):
                 add(too_long)
         first, second, third = manager.pull_batch("q", 3)
-        assert manager.ack(first, too_long).reason == "unserializable"
-        assert manager.ack_batch([Ack(second, too_long)])[0].reason == "unserializable"
+        manager.ack(first, too_long)
+        manager.ack_batch([Ack(second, too_long)])
+        for job in (first, second):
+            with pytest.raises(SerializationError, match="the limit max_data_bytes is"):
+                job.result()
         manager.ack(third)
         manager.flush()
 

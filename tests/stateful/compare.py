@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import Any
 
-from bunqueue_py import Job, JobCounts, QueueManager, ResultExpiredError
+from bunqueue_py import Job, JobCounts, QueueManager, ResultExpiredError, ResultNotStoredError
 from bunqueue_py.core.api.queue import queue_without_creating
 from tests.stateful.model import Model, ModelJob, ModelQueue
 from tests.stateful.model.times import datetime_to_ms
@@ -183,7 +183,7 @@ def compare_result(manager: QueueManager, model: Model, job_id: str) -> None:
         expected = ResultExpiredError if job is None else job.result
     try:
         found = manager.get_result(job_id)
-    except ResultExpiredError as error:
+    except (ResultExpiredError, ResultNotStoredError) as error:
         found = type(error)
     assert found == expected, f"result of {job_id}: {found}, not {expected}"
 

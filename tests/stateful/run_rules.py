@@ -18,6 +18,7 @@ from bunqueue_py import (
     KeepJobs,
     LockError,
     Outcome,
+    ResultNotStoredError,
 )
 from tests.stateful.base import MOST, STATISTICS, Base, needs, seldom
 from tests.stateful.choices import (
@@ -187,11 +188,18 @@ class RunRules(Base):
         )
 
     def _ack_broken(self, job_id: str, token: str | None) -> None:
-        self.both(
-            "ack of no result",
-            lambda: self.manager.ack(job_id, object(), token=token),
-            lambda: self.model.ack_broken(job_id, token),
-        )
+        if self.model.die < 0.5:
+            self.both(
+                "ack of undone work",
+                lambda: self.manager.ack(job_id, map(str, ()), token=token),
+                lambda: self.model.ack_broken(job_id, token),
+            )
+        else:
+            self.both(
+                "ack of an unstorable result",
+                lambda: self.manager.ack(job_id, object(), token=token),
+                lambda: self.model.ack(job_id, token, ResultNotStoredError),
+            )
 
     def _ack_batch(self, items: list[tuple[str, str | None, Any]]) -> None:
         def one(job_id: str, token: str | None, result: Any) -> Outcome:

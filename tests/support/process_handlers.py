@@ -438,3 +438,15 @@ def empty_the_batch(jobs: list[Job]) -> list[Any]:
 
 async def empty_the_batch_async(jobs: list[Job]) -> list[Any]:
     return empty_the_batch(jobs)
+
+
+def unstorable_batch(jobs):
+    return {job: object() if job.name == "unstorable" else job.name for job in jobs}
+
+
+def unstorable(job):
+    return unstorable_batch([job])[job]
+
+
+async def unstorable_later(job):
+    return unstorable(job)

@@ -597,13 +597,3 @@ def encode_data(context: Context, data: Any, what: str, bound: int | None = None
 def not_bytes_error(serializer: Serializer, encoded: Any) -> SerializationError:
     name = serializer.name
     return SerializationError(f"serializer {name!r} returned {shown(encoded)} instead of bytes")
-
-
-def decode(loads: Callable[[bytes], Any], data: bytes, what: str) -> Any:
-    """Decodes the value. Any error of the serializer becomes a `SerializationError`."""
-    try:
-        return loads(data)
-    except (SerializationError, MemoryError):
-        raise
-    except Exception as error:  # the application's serializer may raise anything
-        raise SerializationError(f"{what} cannot be decoded: {error!r}") from error

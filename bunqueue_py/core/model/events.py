@@ -10,6 +10,7 @@ from datetime import datetime
 from typing import Any, Literal, Protocol, cast, get_args
 
 from bunqueue_py._arguments import ms_to_datetime, optional_datetime
+from bunqueue_py.core.model.results import decode
 from bunqueue_py.core.util.locks import LEAF, check_no_lock_held, make_lock
 from bunqueue_py.core.util.threads import ExitForkedChild, LogThrottle, join_thread, spawn
 from bunqueue_py.errors import ManagerClosedError
@@ -136,7 +137,8 @@ class JobEvent:
 
     @property
     def result(self) -> Any:
-        """In a `completed` event: the result. Each listener has its own copy."""
+        """In a `completed` event: the result. Each listener has its own copy. Raises
+        `ResultNotStoredError` if the handler's result could not be stored."""
         details = self._raw[5]
         data = None if details is None else details.get("result")
         if data is None:
@@ -144,7 +146,7 @@ class JobEvent:
         try:
             return self._result
         except AttributeError:
-            self._result: Any = self._loads(data)
+            self._result: Any = decode(self._loads, data, f"the result of job {self.job_id}")
             return self._result
 
     state: str | None = _detail("state")

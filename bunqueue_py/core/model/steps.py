@@ -15,6 +15,7 @@ from datetime import datetime
 from typing import Any, Literal, NamedTuple, cast, get_args
 
 from bunqueue_py._arguments import ms_to_datetime
+from bunqueue_py.core.model import results
 from bunqueue_py.core.model.failure import plain_attribute
 from bunqueue_py.errors import SerializationError, ValidationError
 
@@ -228,12 +229,7 @@ def value_of(row: StepRow, decode: Callable[[bytes], Any]) -> Any:
         return read_failure(row)[0]
     if row.kind == "start":
         return row.value.decode()
-    try:
-        return decode(row.value)
-    except (SerializationError, MemoryError):
-        raise
-    except Exception as error:  # the application's own serializer may raise anything
-        raise SerializationError(f"step {row.name!r} cannot be decoded: {error!r}") from error
+    return results.decode(decode, row.value, f"step {row.name!r}")
 
 
 # -- for workers -----------------------------------------------------------------------------------

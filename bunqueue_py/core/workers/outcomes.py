@@ -12,6 +12,7 @@ from types import TracebackType
 from typing import Any, Literal, NamedTuple, cast
 
 from bunqueue_py.core.clock import elapsed
+from bunqueue_py.core.engine.unstored_results import is_undone_work
 from bunqueue_py.core.job import Job
 from bunqueue_py.core.model.checks import is_function
 from bunqueue_py.core.model.failure import (
@@ -264,7 +265,7 @@ class Circumstances(NamedTuple):
     rules: RetryRules
     #: whether the functions in `rules` may be called
     may_ask: bool = True
-    #: whether the handler has returned a result that cannot be stored. The job is then not retried,
+    #: whether the handler has returned a result that cannot be used. The job is then not retried,
     #: because a retry would repeat its side effects
     work_done: bool = False
     #: whether the handler's process has died. The error then only describes that death
@@ -343,12 +344,22 @@ def expects_retry(job: Job, error: BaseException | None = None) -> bool:
 # Turns what a handler has returned into the outcome of its run. All executors use this.
 
 
+Fault = Literal[
+    # The handler has raised the error, or has returned it for one job of a batch.
+    "raised",
+    # The handler has returned work that is undone, or results that do not match its batch. The job
+    # fails without a retry, which would repeat the handler's side effects.
+    "misused",
+    # The handler has done its work, but its result cannot be stored; see `unstored_results.py`.
+    "unstorable",
+]
+
+
 class RunError(NamedTuple):
-    """The outcome of a run that has failed. `work_done`: the handler has returned, but its result
-    cannot be stored. The job is then not retried, since that would repeat its side effects."""
+    """The outcome of a run that has ended with an error."""
 
     error: BaseException
-    work_done: bool = False
+    fault: Fault = "raised"
     #: whether the retry rules allow a retry. Set only by a worker process, and only if the rules
     #: include functions that inspect the error. Otherwise the parent applies the rules itself
     is_retryable: bool | None = None
@@ -365,7 +376,8 @@ def outcome_of(result: Any, encode: Callable[[Any], bytes]) -> RunOutcome:
     try:
         return encode(result)
     except BaseException as error:  # a serializer may raise anything
-        return RunError(_coroutine_error(result) or error, work_done=True)
+        fault: Fault = "misused" if is_undone_work(result) else "unstorable"
+        return RunError(_coroutine_error(result) or error, fault)
 
 
 def outcomes_of_batch(
@@ -381,7 +393,7 @@ def outcomes_of_batch(
             f"a batch handler must return None, a dict from job to result, or a list with one "
             f"result for each of its {len(jobs)} jobs (an exception fails that job), {problem}"
         )
-        return [RunError(error, work_done=True)] * len(jobs)
+        return [RunError(error, "misused")] * len(jobs)
     if isinstance(results, Mapping):
         return [
             _outcome_in_batch(results[job], encode) if job in results else _missing(job)
@@ -413,7 +425,7 @@ def _mismatch(results: Any, jobs: Sequence[Job], given: Sequence[Job]) -> str | 
 
 def _missing(job: Job) -> RunError:
     error = ValidationError(f"the dict that the batch handler has returned lacks job {job.id}")
-    return RunError(error, work_done=True)
+    return RunError(error, "misused")
 
 
 def with_interruptions(jobs: Sequence[Job], outcomes: list[RunOutcome]) -> list[RunOutcome]:
@@ -442,7 +454,7 @@ def with_interruptions(jobs: Sequence[Job], outcomes: list[RunOutcome]) -> list[
 
 def _has_error(outcome: RunOutcome, *classes: type[BaseException]) -> bool:
     """Whether the outcome is an error of the handler itself, of one of these classes."""
-    is_error = isinstance(outcome, RunError) and not outcome.work_done
+    is_error = isinstance(outcome, RunError) and outcome.fault == "raised"
     return is_error and issubclass(type(cast(RunError, outcome).error), classes)
 
 

@@ -21,6 +21,7 @@ from bunqueue_py import (
     PickleSerializer,
     Queue,
     QueueManager,
+    ResultNotStoredError,
     SerializationError,
 )
 from bunqueue_py.testing import VirtualClock
@@ -174,15 +175,13 @@ def test_max_data_bytes_counts_bytes_not_characters() -> None:
             manager.push("mail", "\N{SNOWMAN}\N{SNOWMAN}\N{SNOWMAN}")
 
 
-def test_a_result_of_exactly_max_data_bytes_is_accepted_and_one_byte_more_fails_the_job() -> None:
+def test_a_result_of_exactly_max_data_bytes_is_accepted_and_one_byte_more_is_not() -> None:
     with opened(max_data_bytes=100) as manager:
         kept, lost = pulled(manager), pulled(manager)
         assert manager.ack(kept, "x" * 98).applied
-        outcome = manager.ack(lost, "x" * 99)
-        assert (outcome.applied, outcome.reason) == (False, "unserializable")
-        failed = manager.get_job(lost.id)
-        assert (failed.state, failed.failed_reason) == ("failed", "unrecoverable")
-        assert "max_data_bytes" in failed.error
+        assert manager.ack(lost, "x" * 99)
+        with pytest.raises(ResultNotStoredError, match="max_data_bytes"):
+            lost.result()
         assert manager.get_result(kept.id) == "x" * 98
         check(manager)
 
@@ -267,23 +266,23 @@ def test_data_that_cannot_be_encoded_are_refused_with_the_path_and_change_nothin
 
 
 @pytest.mark.parametrize("what", [what for what in UNFIT if what not in FIT_AS_RESULT])
-def test_an_unencodable_result_fails_the_job_permanently_and_the_error_has_its_path(
+def test_an_unencodable_result_completes_the_job_and_the_error_has_its_path(
     manager: QueueManager, what: str
 ) -> None:
     """The handler has done its work, which a retry would repeat."""
     result, path = UNFIT[what]
     one, two, three = (pulled(manager, attempts=5) for _ in range(3))
-    outcome = manager.ack(one, result)
-    assert (outcome.applied, outcome.reason) == (False, "unserializable")
-    outcomes = manager.ack_batch([Ack(two, result), Ack(three, "fine")])
-    assert [(o.applied, o.reason) for o in outcomes] == [(False, "unserializable"), (True, None)]
+    outcomes = [
+        manager.ack(one, result),
+        *manager.ack_batch([Ack(two, result), Ack(three, "fine")]),
+    ]
+    is_lazy = what == "a generator"
+    assert [o.reason for o in outcomes] == ["unserializable" if is_lazy else None] * 2 + [None]
     for job in (one, two):
-        seen = manager.get_job(job.id)
-        assert (seen.state, seen.failed_reason) == ("failed", "unrecoverable")
-        assert path in seen.error
-        assert "SerializationError" in seen.error
-        with pytest.raises(JobFailedError):
+        with pytest.raises(JobFailedError if is_lazy else ResultNotStoredError) as raised:
             job.result()
+        assert path in str(raised.value)
+        assert "SerializationError" in str(raised.value)
     assert manager.get_result(three.id) == "fine"
     assert manager.pull("mail") is None
     check(manager)
@@ -292,7 +291,8 @@ def test_an_unencodable_result_fails_the_job_permanently_and_the_error_has_its_p
 def test_the_error_of_a_result_that_cannot_be_encoded_names_its_type(manager: QueueManager) -> None:
     job = pulled(manager)
     manager.ack(job, {"handle": Custom()})
-    assert "Custom" in manager.get_job(job.id).error
+    with pytest.raises(ResultNotStoredError, match="Custom"):
+        job.result()
 
 
 def test_an_invalid_result_without_a_valid_token_does_not_fail_the_job(
@@ -492,19 +492,17 @@ def test_every_exception_while_data_are_encoded_is_raised_by_the_push_and_change
     [fault for fault in FAULTS if isinstance(fault, Exception)],
     ids=lambda fault: type(fault).__name__,
 )
-def test_every_exception_while_a_result_is_encoded_fails_only_that_job(fault: Exception) -> None:
+def test_every_exception_while_a_result_is_encoded_loses_only_that_result(fault: Exception) -> None:
     serializer = Raising()
     with opened(serializer=serializer) as manager:
         one, two, three = (pulled(manager) for _ in range(3))
         serializer.on_dumps = fault
-        assert manager.ack(one, "x").reason == "unserializable"
-        assert manager.ack_batch([Ack(two, "x"), Ack(three)])[0].reason == "unserializable"
-        assert [manager.get_state(job.id) for job in (one, two, three)] == [
-            "failed",
-            "failed",
-            "completed",
-        ]
-        assert type(fault).__name__ in manager.get_job(one.id).error
+        assert manager.ack(one, "x")
+        assert all(manager.ack_batch([Ack(two, "x"), Ack(three)]))
+        assert three.result() is None
+        for job in (one, two):
+            with pytest.raises(ResultNotStoredError, match=type(fault).__name__):
+                job.result()
         check(manager)
 
 

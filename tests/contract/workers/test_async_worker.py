@@ -236,15 +236,6 @@ def test_a_context_variable_that_a_handler_sets_does_not_reach_the_next_job(queu
     assert seen == ["nothing"] * 3
 
 
-def test_a_result_that_cannot_be_encoded_fails_the_job_permanently(queue: Queue) -> None:
-    async def work(job: Job) -> object:
-        return {"a": object()}
-
-    with Worker(queue, work), pytest.raises(JobFailedError, match=r"\$\.a") as caught:
-        queue.add("n", attempts=5).result(timeout=TIMEOUT)
-    assert caught.value.reason == "unrecoverable"
-
-
 def test_a_coroutine_past_its_timeout_is_cancelled_with_the_reason(queue: Queue) -> None:
     reasons: list[str | None] = []
     began: list[Job] = []

@@ -362,14 +362,14 @@ def test_a_late_ack_before_the_next_run_completes_the_job(
     assert (manager.get_result(old), manager.pull("q")) == ("done", None)
 
 
-def test_a_late_ack_with_a_result_that_cannot_be_stored_fails_the_job(
+def test_a_late_ack_with_a_result_that_cannot_be_stored_completes_the_job(
     manager: QueueManager, queue: Queue, clock: VirtualClock
 ) -> None:
     """The handler has done its work, which another run would repeat."""
     old = unlocked(manager, queue)
     go(manager, clock, seconds=35)
-    assert manager.ack(old, object()).reason == "unserializable"
-    assert (manager.get_state(old), manager.pull("q")) == ("failed", None)
+    assert manager.ack(old, object())
+    assert (manager.get_state(old), manager.pull("q")) == ("completed", None)
 
 
 def test_late_acks_do_not_change_the_number_of_active_jobs(

@@ -20,6 +20,7 @@ import pytest
 from bunqueue_py import (
     Backoff,
     BatchOptions,
+    BunqueueError,
     FailureReason,
     Job,
     JobFailedError,
@@ -27,6 +28,7 @@ from bunqueue_py import (
     PickleSerializer,
     Queue,
     QueueManager,
+    ResultNotStoredError,
     UnrecoverableError,
     ValidationError,
     Worker,
@@ -478,7 +480,7 @@ def unencodable() -> dict[str, Any]:
 
 
 @pytest.mark.parametrize("kind", unencodable())
-def test_a_result_that_cannot_be_encoded_fails_the_job_once(queue: Queue, kind: str) -> None:
+def test_a_job_whose_result_cannot_be_encoded_runs_once(queue: Queue, kind: str) -> None:
     """The work is done and must not be repeated."""
     runs: list[int] = []
 
@@ -490,14 +492,14 @@ def test_a_result_that_cannot_be_encoded_fails_the_job_once(queue: Queue, kind: 
 
     bad, good = queue.add("bad", attempts=5), queue.add("good")
     with Worker(queue, handler):
-        with pytest.raises(JobFailedError, match=r"SerializationError.*\$") as caught:
+        with pytest.raises(BunqueueError, match=r"SerializationError.*\$"):
             bad.result(timeout=TIMEOUT)
         assert good.result(timeout=TIMEOUT) == "fine"
-    assert caught.value.reason == FailureReason.UNRECOVERABLE
+    assert bad.refresh().state == ("failed" if kind == "generator" else "completed")
     assert runs == [1]
 
 
-def test_a_result_that_is_too_large_fails_the_job_once() -> None:
+def test_a_job_whose_result_is_too_large_runs_once() -> None:
     runs: list[int] = []
 
     def handler(job: Job) -> str:
@@ -508,7 +510,7 @@ def test_a_result_that_is_too_large_fails_the_job_once() -> None:
         job = manager.push("q", attempts=5)
         with (
             Worker("q", handler, manager=manager),
-            pytest.raises(JobFailedError, match="max_data_bytes"),
+            pytest.raises(ResultNotStoredError, match="max_data_bytes"),
         ):
             job.result(timeout=TIMEOUT)
     assert runs == [1]
@@ -555,9 +557,8 @@ def test_errors_after_a_handler_returned_end_no_thread_of_the_worker(
             for job in good:
                 assert job.result(timeout=TIMEOUT) == "1"
             for job in bad:
-                with pytest.raises(JobFailedError, match="Bomb"):
+                with pytest.raises(ResultNotStoredError, match="Bomb"):
                     job.result(timeout=TIMEOUT)
-                assert job.refresh().attempts_made == 1
             assert worker.is_running
         check(manager)
 

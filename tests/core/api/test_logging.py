@@ -167,7 +167,7 @@ def expired(h: Harness, queue: Queue) -> None:
         (lock_lost, "attempt 1 of 3: the lock expired: no heartbeat for 5 s (after pull()"),
         (stalled, "attempt 1 of 3: no heartbeat for "),
         (failed_by_hand, "attempt 1 of 3: no such address; runs again in"),
-        (no_result, "failed permanently, attempt 1 of 3: SerializationError: Cannot store"),
+        (no_result, "storing the result of 'n' in queue 'q' raised, so job "),
         (child_failed, "failed permanently: dependency"),
         (expired, "failed permanently: not started within its ttl of 5 s"),
     ],

@@ -73,7 +73,9 @@ def test_oversize_data_and_results_are_refused_before_they_are_encoded(manager, 
     try:
         with pytest.raises(SerializationError, match="max_data_bytes is 200,000"):
             manager.push("q", LARGE[kind])
-        assert manager.ack(job, LARGE[kind]).reason == "unserializable"
+        assert manager.ack(job, LARGE[kind])
+        with pytest.raises(SerializationError, match="max_data_bytes is 200,000"):
+            job.result()
         peak = tracemalloc.get_traced_memory()[1]
     finally:
         tracemalloc.stop()

@@ -13,10 +13,10 @@ from zoneinfo import ZoneInfo
 import pytest
 
 from bunqueue_py import (
-    JobFailedError,
     JsonSerializer,
     ManagerConfig,
     QueueManager,
+    ResultNotStoredError,
     SerializationError,
     Tasks,
 )
@@ -140,7 +140,7 @@ def test_the_rows_of_random_tables_come_back_equal(round_trip):
     ],
 )
 def test_other_values_are_refused_with_a_remedy(round_trip, value, remedy):
-    with pytest.raises(JobFailedError, match=remedy):
+    with pytest.raises(ResultNotStoredError, match=remedy):
         round_trip(value)
 
 

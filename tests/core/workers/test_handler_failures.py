@@ -18,6 +18,7 @@ from bunqueue_py import (
     JobFailedError,
     Queue,
     QueueManager,
+    ResultNotStoredError,
     ValidationError,
     Worker,
 )
@@ -45,7 +46,6 @@ ENDINGS = {
     "closing": ("max_attempts_exceeded", "interrupted: closing"),
     "group": ("max_attempts_exceeded", "many"),
     "deep": ("max_attempts_exceeded", "the bottom"),
-    "unencodable": ("unrecoverable", r"$.a"),
 }
 KINDS: dict[str, dict[str, Any]] = {
     "threads": {"handler": end_badly},
@@ -74,6 +74,8 @@ def test_a_misbehaving_handler_fails_only_its_own_job(kind: str) -> None:
                 assert len(caught.value.error) <= 8_192
                 assert 1 <= len(caught.value.stacktrace) <= 10
                 assert {job.result(timeout=TIMEOUT) for job in behind} == {"well"}
+            with pytest.raises(ResultNotStoredError, match=r"\$\.a"):
+                queue.add("n", "unencodable").result(timeout=TIMEOUT)
             if kind != "processes":  # A worker process would run the coroutine.
                 with pytest.raises(JobFailedError, match="async def"):
                     queue.add("n", "coroutine").result(timeout=TIMEOUT)

@@ -7,7 +7,6 @@ from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from typing import Any
 
-from bunqueue_py.core.engine.context import decode
 from bunqueue_py.core.engine.drafts import FlowDraft, draft_flow, link_flow, outside_dependencies
 from bunqueue_py.core.engine.job_calls import CHILDLESS, NOTHING_TO_AWAIT, expired_dependency_error
 from bunqueue_py.core.engine.operations import FlowParent
@@ -98,6 +97,7 @@ from bunqueue_py.core.model.links import (
     status_of,
 )
 from bunqueue_py.core.model.options import PerJobOptions
+from bunqueue_py.core.model.results import decode
 from bunqueue_py.core.model.rows import RESULT_SIZE
 from bunqueue_py.core.model.steps import StepRow
 from bunqueue_py.errors import (

@@ -14,7 +14,6 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from bunqueue_py.core.engine import explain
-from bunqueue_py.core.engine.context import decode
 from bunqueue_py.core.engine.loop import NEVER
 from bunqueue_py.core.engine.runs import Waiter
 from bunqueue_py.core.memory.ops import look_up as archive
@@ -33,6 +32,7 @@ from bunqueue_py.core.memory.shard.shard import CLOSED, Shard, Watcher
 from bunqueue_py.core.memory.state import State
 from bunqueue_py.core.model.failure import Failure
 from bunqueue_py.core.model.job_record import ACTIVE, COMPLETED, UNSUCCESSFUL
+from bunqueue_py.core.model.results import decode
 from bunqueue_py.core.model.rows import RESULT_SIZE
 from bunqueue_py.errors import (
     JobFailedError,
