@@ -354,6 +354,8 @@ class PostgresEngine(EngineBase, PostgresOperations):
                 self.context.failures.failed(queue, name, job_id, attempt, failure, wait_ms)
             elif kind == "trimmed":
                 self.context.waits.warning(trimmed_text(*subject))
+            elif kind == "firing" and self.storage._duties:
+                self.maintenance.schedules_due.arm(self.context.now())
             elif kind == "deliveries":
                 self.webhooks.wake()
         if signals:

@@ -237,7 +237,7 @@ class Maintenance:
         engine.check_version()
         clauses = "where planned_ms <= $._now() order by planned_ms, version limit $1"
         due_schedules = schedules.read_schedules(
-            engine, clauses, BATCH_SIZE + len(self.schedule_problems)
+            engine, clauses, BATCH_SIZE + len(self.schedule_problems), to_change=True
         )
         running_ms = self._running_ms()
         # the leader may have run for longer, so a newcomer lets it decide what was missed
@@ -248,7 +248,7 @@ class Maintenance:
             if is_new and (due.progress.planned_ms or 0) < began - LATE_MS:
                 continue
             try:
-                firings.add(due, began - LATE_MS)
+                firings.add(due, began)
             except (CronError, ValidationError) as error:
                 problems[due.version] = (
                     f"scheduler {due.id!r} of queue {due.queue!r} does not run here: {error}"

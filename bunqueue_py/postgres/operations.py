@@ -456,7 +456,7 @@ class PostgresOperations(JobCalls):
 
     # schedulers
     upsert_schedule = if_open(schedules.upsert_schedule)
-    remove_schedule = sql_change(Operations.remove_schedule, "remove_schedule")
+    remove_schedule = if_open(schedules.remove_schedule)
     suspend_schedule = if_open(schedules.suspend_schedule)
     set_schedule_paused = if_open(schedules.set_schedule_paused)
     run_schedule_now = if_open(schedules.run_schedule_now)

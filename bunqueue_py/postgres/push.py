@@ -35,6 +35,7 @@ from bunqueue_py.core.engine.drafts import (
 )
 from bunqueue_py.core.engine.job_calls import bulk_add_error
 from bunqueue_py.core.engine.operations import FlowParent
+from bunqueue_py.core.engine.series_pace import keep_pace, may_replace_series
 from bunqueue_py.core.job import Job
 from bunqueue_py.core.model.checks import checked_queue_name
 from bunqueue_py.core.model.codec import extras_parts, options_text
@@ -50,6 +51,7 @@ from bunqueue_py.core.model.job_record import (
 from bunqueue_py.core.model.links import checked_policy, edge
 from bunqueue_py.core.model.options import BatchTooLargeError, JobSpec, Keep, PerJobOptions
 from bunqueue_py.core.model.rows import dedup_row, row_of
+from bunqueue_py.core.model.timing import plan_from
 from bunqueue_py.errors import BunqueueError, FlowError, StorageError, ValidationError
 from bunqueue_py.postgres.connection import parameter, psycopg
 from bunqueue_py.postgres.database import Note, error_from
@@ -66,6 +68,7 @@ MAX_CALL_BYTES = 256 * 1024 * 1024
 """The maximum size of the data in one call. The server refuses messages of 1 GB."""
 
 Unit = dict[str, Any]
+_Draft = tuple[JobRecord, PerJobOptions | None]
 
 _options_text = lru_cache(1024)(options_text)
 
@@ -215,8 +218,28 @@ class Adder(ABC):
     def _send(self, new: Units, flow: dict[str, Any] | None = None) -> Any:
         """Returns the answer of `add_jobs`."""
 
+    @abstractmethod
+    def _running_series(self, queue: str, keys: list[str | None]) -> Any:
+        """Returns the answer of `running_series`."""
+
+    def _paced(self, queue: str, drafts: list[_Draft]) -> list[_Draft]:
+        """Applies `keep_pace` to the new series that replace a running one."""
+        keys = [record.unique_key for record, _ in drafts if may_replace_series(record)]
+        if not keys:
+            return drafts
+        running = dict(self._running_series(queue, keys))
+        paced = []
+        for record, per_job in drafts:
+            plan = running.get(record.unique_key)
+            if plan is not None and per_job is not None and may_replace_series(record):
+                per_job = keep_pace(self._context, record, per_job, plan_from(plan))
+            paced.append((record, per_job))
+        return paced
+
     def push(self, queue: str, data: Any, name: str, options: dict[str, Any]) -> Job:
         record, per_job = draft(self._context, None, name, data, options)
+        if record.options.repeat is not None:
+            [(record, per_job)] = self._paced(checked_queue_name(queue), [(record, per_job)])
         return self._add(checked_queue_name(queue), record, per_job)
 
     def _add(self, queue: str, record: JobRecord, per_job: PerJobOptions | None) -> Job:
@@ -228,6 +251,7 @@ class Adder(ABC):
 
     def push_batch(self, queue: str, specs: Iterable[JobSpec | tuple[str, Any]]) -> list[Job]:
         drafts, batch = draft_batch(self._context, None, specs)
+        drafts = self._paced(queue, drafts)
         order: Sequence[int] = range(len(drafts)) if batch is None else batch.order
         new = Units()
         units = {drafts[i][0].id: new.add(queue, *drafts[i]) for i in order}
@@ -308,6 +332,10 @@ class PoolAdder(Adder):
             )
         return _jobs_from_records(self._context, {"queue": queue}, [record], now)[0]
 
+    def _running_series(self, queue: str, keys: list[str | None]) -> Any:
+        self._engine.check_open()
+        return self._engine.db.read("running_series", queue, keys)
+
     def _send(self, new: Units, flow: dict[str, Any] | None = None) -> Any:
         self._engine.check_open()
         size = sum(len(unit["jobs"]) for unit in new.units)
@@ -355,6 +383,11 @@ class TransactionAdder(Adder):
         if self.notes is not None:
             self.notes += notes
         return answer
+
+    def _running_series(self, queue: str, keys: list[str | None]) -> Any:
+        text = "convert_from(%s, 'UTF8')"
+        call = f'select "{self._engine.storage.schema}".running_series({text}, {text}::jsonb)::text'
+        return json.loads(ask(self._connection, call, queue.encode(), parameter(keys)))
 
     def _need_queue(self, name: str) -> None:
         """Creates the queue if it is missing. Looks for it through the application's connection:

@@ -8,11 +8,19 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from bunqueue_py._arguments import ms_to_datetime
+from bunqueue_py.core.engine.catch_up import (
+    Situation,
+    UnfinishedJob,
+    after_skip,
+    redefine,
+    take_turn,
+    withdraw_catch_ups,
+)
 from bunqueue_py.core.engine.schedules import (
+    LATE_MS,
     MAX_COUNTED,
     Firing,
     MissedRuns,
-    changed_progress,
     define_schedule,
     first_progress,
     paused_progress,
@@ -28,6 +36,7 @@ from bunqueue_py.core.model.schedule import (
     ScheduledJob,
     ScheduleFlags,
     Scheduler,
+    checked_progress,
     definition_body,
     definition_from,
     scheduled_times,
@@ -51,7 +60,8 @@ FIRING_BYTES = 1024 * 1024
 
 
 class Stored(NamedTuple):
-    """A row of `schedule`, and the server's time when it was read."""
+    """A row of `schedule`, and the server's time when it was read. `jobs` and `has_worker` are read
+    only for a change that depends on them."""
 
     queue: str
     id: str
@@ -59,47 +69,66 @@ class Stored(NamedTuple):
     definition: Definition
     progress: Progress
     now: int
+    jobs: list[UnfinishedJob] | None = None
+    has_worker: bool = False
 
     def view(self, engine: PostgresEngine, with_data: bool = True) -> Scheduler:
         loads = engine.decode if with_data else None
         return scheduler_view(self.queue, self.id, self.definition, self.progress, loads)
 
-    def new_job(self, engine: PostgresEngine, planned_ms: int) -> Units:
+    def new_job(self, engine: PostgresEngine, job_id: str, planned_ms: int) -> Units:
         template = template_of(engine.context, self.definition)
         new = Units()
-        record, per_job = scheduled_record(engine.context.new_id(), None, template, planned_ms)
+        record, per_job = scheduled_record(job_id, None, template, planned_ms)
         # The scheduler was accepted, so a lower limit for dead letters must not refuse its jobs.
         new.add(self.queue, record, per_job).pop("keep", None)
         return new
 
-    def store(self, engine: PostgresEngine) -> bool:
-        """Writes the scheduler. Returns False instead if its row has changed since it was read."""
-        body = definition_body(self.definition)
+    def store(self, engine: PostgresEngine, withdrawn: Sequence[str] = ()) -> bool:
+        """Writes the scheduler, and removes the `withdrawn` jobs. Returns False instead if its row
+        or its `jobs` have changed since they were read."""
+        stored = self.put(engine, definition_body(self.definition), withdrawn)
         scheduled_ms = self.progress.due_ms
-        stored = engine.db.change(
-            "put_schedule", self.queue, self.id, self.version, body, self.progress._asdict()
-        )
         if scheduled_ms is not None and engine.storage._duties:
             engine.maintenance.schedules_due.arm(max(scheduled_ms, engine.context.now()))
-        return bool(stored)
+        return stored
+
+    def put(
+        self, engine: PostgresEngine, body: dict[str, Any] | None, withdrawn: Sequence[str]
+    ) -> bool:
+        """Calls `put_schedule`, which removes the scheduler if `body` is `None`."""
+        row = self.queue, self.id, self.version, body, self.progress._asdict()
+        return bool(engine.db.change("put_schedule", *row, self.jobs, list(withdrawn)))
 
 
-def read_schedules(engine: PostgresEngine, clauses: str, *values: Any) -> list[Stored]:
+_FOR_CHANGES = """, $.unfinished_jobs(schedule) jobs,
+  exists (select from $.worker where queue = schedule.queue and not stale offset 0) has_worker"""
+
+
+def read_schedules(
+    engine: PostgresEngine, clauses: str, *values: Any, to_change: bool = False
+) -> list[Stored]:
+    columns = f"*, $._now() now{_FOR_CHANGES if to_change else ''}"
     return [
         Stored(
             row["queue"],
             row["id"],
             row["version"],
             definition_from(json.loads(row["definition"])),
-            Progress(**row["progress"]),
+            checked_progress(Progress(**row["progress"])),
             row["now"],
+            [UnfinishedJob(*job) for job in row["jobs"]] if to_change else None,
+            row.get("has_worker", False),
         )
-        for row in engine.db.table(f"select *, $._now() now from $.schedule {clauses}", *values)
+        for row in engine.db.table(f"select {columns} from $.schedule {clauses}", *values)
     ]
 
 
-def _find(engine: PostgresEngine, queue: str, schedule_id: str) -> Stored | None:
-    found = read_schedules(engine, "where queue = $1 and id = $2", queue, schedule_id)
+def _find(
+    engine: PostgresEngine, queue: str, schedule_id: str, *, to_change: bool = False
+) -> Stored | None:
+    clauses = "where queue = $1 and id = $2"
+    found = read_schedules(engine, clauses, queue, schedule_id, to_change=to_change)
     return found[0] if found else None
 
 
@@ -114,17 +143,28 @@ def upsert_schedule(
 ) -> Scheduler:
     definition, _ = define_schedule(engine.context, timing, limit, flags, job)
     while True:
-        old = _find(engine, queue, schedule_id)
+        old = _find(engine, queue, schedule_id, to_change=True)
+        withdrawn: list[str] = []
         if old is None:
             now = engine.db.read("_now")
             new = Stored(queue, schedule_id, None, definition, first_progress(definition, now), now)
         elif old.definition == definition and not old.progress.suspended:
             return old.view(engine)
         else:
-            progress = changed_progress(old.definition, old.progress, definition, old.now, old.now)
+            withdrawn, progress = redefine(
+                old.definition, old.progress, old.jobs or (), definition, old.now, old.now
+            )
             new = old._replace(definition=definition, progress=progress)
-        if new.store(engine):
+        if new.store(engine, withdrawn):
             return new.view(engine)
+
+
+def remove_schedule(engine: PostgresEngine, queue: str, schedule_id: str) -> bool:
+    while (old := _find(engine, queue, schedule_id, to_change=True)) is not None:
+        withdrawn, _ = withdraw_catch_ups(old.definition, old.progress, old.jobs or (), old.now)
+        if old.put(engine, None, withdrawn):
+            return True
+    return False
 
 
 def set_schedule_paused(
@@ -150,7 +190,7 @@ def run_schedule_now(engine: PostgresEngine, queue: str, schedule_id: str) -> Jo
     stored = _find(engine, queue, schedule_id)
     if stored is None:
         return None
-    new = stored.new_job(engine, stored.now)
+    new = stored.new_job(engine, engine.context.new_id(), stored.now)
     answer = engine.db.change("run_schedule", schedule_id, new.units, new.payloads())
     return None if answer is None else new.only_job(engine.context, answer)
 
@@ -217,31 +257,49 @@ class Firings:
     def __init__(self, engine: PostgresEngine) -> None:
         self._engine = engine
         self._calls: list[tuple[Any, ...]] = []
-        self._plans: list[tuple[Stored, Firing]] = []
+        self._plans: list[tuple[Stored, Firing | None]] = []
         self._payloads = bytearray()
         self.missed_runs = MissedRuns()
         #: how many were fired here, and not by another process that was first
         self.done = 0
 
-    def add(self, due: Stored, missed_until: int) -> None:
-        """Adds a due scheduler to the batch, and sends the batch if it is full. Runs that were
-        scheduled before `missed_until` count as missed. Raises `CronError` or `ValidationError` if
-        this machine cannot compute the scheduler's times."""
+    def add(self, due: Stored, began_ms: int) -> None:
+        """Adds a due scheduler to the batch, and sends the batch if it is full. This process has
+        been running since `began_ms`. Raises `CronError` or `ValidationError` if this machine
+        cannot compute the scheduler's times."""
         engine = self._engine
         definition = due.definition
-        plan = plan_firing(definition, due.progress, due.now, missed_until, MAX_COUNTED)
-        assert plan is not None
-        firing = {
-            **plan._asdict(),
-            "limit": definition.limit,
-            "prevent_overlap": definition.prevent_overlap,
-            "needs_worker": definition.skip_if_no_worker
-            and not engine.signals.is_awaited(("ready", due.queue)),
+        plan = plan_firing(definition, due.progress, due.now, began_ms - LATE_MS, MAX_COUNTED)
+        lacks_worker = definition.skip_if_no_worker and not (
+            due.has_worker or engine.signals.is_awaited(("ready", due.queue))
+        )
+        situation = Situation(
+            firing=plan,
+            jobs=due.jobs or (),
+            obstacle="no_worker" if lacks_worker else None,
+            clock=due.now,
+            now=due.now,
+            uptime_ms=due.now - began_ms,
+            new_id=engine.context.new_id(),
+        )
+        turn = take_turn(definition, due.progress, situation)
+        sent: dict[str, Any] = {"queue": due.queue, "jobs": due.jobs}
+        sent["progress"] = turn.progress._asdict()
+        optional = {
+            "missed": plan and plan.missed and (plan.missed, plan.planned_ms),
+            "skipped": turn.skipped,
+            "stand_in": turn.stand_in,
+            "withdrawn": turn.withdrawn,
         }
-        new = due.new_job(engine, plan.planned_ms)
+        sent.update((name, value) for name, value in optional.items() if value)
+        new = Units()
+        if turn.planned_ms is not None and turn.before_add is not None:
+            new = due.new_job(engine, situation.new_id, turn.planned_ms)
+            sent["planned_ms"] = turn.planned_ms
+            sent["if_refused"] = after_skip(turn.before_add, plan)._asdict()
         payload = new.payloads()
         start = len(self._payloads) + 1
-        self._calls.append((due.id, due.version, firing, new.units, start, len(payload)))
+        self._calls.append((due.id, due.version, sent, new.units, start, len(payload)))
         self._plans.append((due, plan))
         self._payloads += payload
         if len(self._calls) >= FIRINGS_PER_CALL or len(self._payloads) >= FIRING_BYTES:
@@ -260,4 +318,5 @@ class Firings:
         for (due, plan), was_fired_here in zip(plans, answers, strict=True):
             if was_fired_here:
                 self.done += 1
-                self.missed_runs.note(due.queue, due.id, plan)
+                if plan is not None:
+                    self.missed_runs.note(due.queue, due.id, plan)

@@ -27,6 +27,7 @@ from bunqueue_py import (
     Repeat,
     SqliteStorage,
 )
+from bunqueue_py.core.memory.ops.schedule import fire_due
 from bunqueue_py.core.memory.shard.shard import CLOSED
 from bunqueue_py.testing import Harness, SeededIds, VirtualClock
 from tests.support.checks import check
@@ -242,6 +243,58 @@ def test_an_upsert_at_every_start_neither_delays_nor_repeats_runs(app: Restartab
         done += app.finish()
         app.restart()
     assert done in (60, 61)
+
+
+@pytest.mark.parametrize("attempts", [1, 2])
+def test_a_blocked_time_outlasts_a_kill_during_the_blocking_job(app: RestartableApp, attempts):
+    app.queue.schedulers.upsert("s", every=10, job=JobSpec("s", attempts=attempts))
+    app.wait(seconds=10)
+    app.manager.pull("q")
+    app.wait(seconds=10)
+    app.manager.flush()
+    app.kill()
+    app.open()
+    app.wait(seconds=1)
+    assert app.finish() == 1
+    app.wait(seconds=1)
+    app.finish()
+    planned = [job.planned_at for job in app.queue.get_jobs()]
+    assert sorted(planned) == [at(seconds=10), at(seconds=20)]
+
+
+@pytest.mark.parametrize("is_committed", [False, True])
+def test_a_job_for_missed_times_is_withdrawn_while_it_is_being_saved(
+    app: RestartableApp, is_committed
+):
+    app.queue.schedulers.upsert("s", every=10)
+    app.close()
+    app.clock.advance(seconds=35)
+    app.open()
+    assert fire_due(memory_engine(app.manager).state, lambda queue: False, 1) == 1
+    if is_committed:
+        app.manager.flush()
+    app.queue.schedulers.remove("s")
+    app.wait(seconds=1)
+    app.restart()
+    assert app.queue.counts().total == 0
+
+
+def test_a_prefetched_job_for_missed_times_is_withdrawn(tmp_path: Path) -> None:
+    with Harness(tmp_path / "jobs.db") as h:
+        h.queue("q").schedulers.upsert("purge", every=10)
+        h.queue("q").add_bulk([("other", n) for n in range(50)])
+    names = []
+
+    def handler(job):
+        names.append(job.name)
+        if job.data == 49:
+            h.queue("q").schedulers.remove("purge")
+
+    with Harness(tmp_path / "jobs.db", start=at(seconds=35), seed=1) as h:
+        h.advance(seconds=0)
+        h.worker("q", handler)
+        h.advance(seconds=1)
+    assert names == ["other"] * 50
 
 
 def test_prevent_overlap_counts_the_job_of_a_run_before_the_restart(app: RestartableApp) -> None:

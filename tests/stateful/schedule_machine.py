@@ -103,6 +103,13 @@ class Cron:
             first, found = self.next(first), found + 1
         return found
 
+    def last(self, first: int, clock: int) -> int:
+        for block in range(clock // BLOCK, first // BLOCK - 1, -1):
+            there = moments_of(*self.of, block)
+            if at := bisect_right(there, clock):
+                return max(first, there[at - 1])
+        return first
+
 
 def times_of(choice: Any) -> tuple[Times, dict[str, Any]]:
     """Returns the times for the model, and the matching arguments for the engine."""
@@ -116,7 +123,7 @@ TIMES = st.sampled_from([*PERIODS, *CRONS])
 WISH = st.tuples(
     TIMES,
     st.lists(
-        st.sampled_from(["immediately", "catch_up", "needs_worker", "overlaps", "overlaps", "key"]),
+        st.sampled_from(["immediately", "catch_up", "catch_up", "needs_worker", "overlaps", "key"]),
         max_size=3,
     ),
 )
@@ -159,6 +166,7 @@ class ScheduleMachine(RuleBasedStateMachine):
         self.series: list[ModelSeries] = []
         self.received: Counter[Any] = Counter()
         self.serial = 0
+        self.has_one_clock = True
         #: The arguments of each schedule's latest upsert.
         self.wishes: dict[str, tuple[Any, Wish]] = {}
         self.open()
@@ -222,7 +230,11 @@ class ScheduleMachine(RuleBasedStateMachine):
         if name in self.wishes:
             self.put(name, *self.wishes[name])
 
-    @rule(name=NAMES, part=st.sampled_from(["limit", "catch_up", "overlaps", "times"]), times=TIMES)
+    @rule(
+        name=NAMES,
+        part=st.sampled_from(["limit", "catch_up", "overlaps", "times", "data"]),
+        times=TIMES,
+    )
     def change(self, name: str, part: str, times: Any) -> None:
         if name not in self.wishes:
             return
@@ -230,6 +242,8 @@ class ScheduleMachine(RuleBasedStateMachine):
         parts = dict(vars(wish))
         if part == "times":
             was, parts["times"] = times, times_of(times)[0]
+        elif part == "data":
+            parts["data"] += 1
         elif part == "limit":
             parts["limit"] = {None: 2, 1: 4}.get(wish.limit)
         else:
@@ -248,14 +262,14 @@ class ScheduleMachine(RuleBasedStateMachine):
             catch_up=wish.catch_up,
             skip_if_no_worker=wish.needs_worker,
             prevent_overlap=not wish.overlaps,
-            job=JobSpec(name, remove_on_complete=True, remove_on_fail=True, **options),  # type: ignore[arg-type]
+            job=JobSpec(name, wish.data, remove_on_complete=True, remove_on_fail=True, **options),  # type: ignore[arg-type]
         )
         self.model.upsert(name, wish, self.now, self.wall)
         assert found.id == name
 
     @rule(name=NAMES)
     def remove(self, name: str) -> None:
-        there = self.model.by_id.pop(name, None) is not None
+        there = self.model.remove(name, self.now, self.wall)
         self.wishes.pop(name, None)
         assert self.queue.schedulers.remove(name) is there
 
@@ -306,6 +320,14 @@ class ScheduleMachine(RuleBasedStateMachine):
             self.settle(job, well)
             self.model.end(job.name)
         assert self.queue.counts().total == len(self.model.live) == 0
+        self.step()
+
+    @rule()
+    def start_a_job(self) -> None:
+        """A job starts, and is requeued in its place."""
+        if (job := self.manager.pull("q")) is not None:
+            self.manager.release(job)
+            self.model.oldest(job.name).started = True
 
     @rule(well=st.booleans(), pick=st.integers(0, 40))
     def work_a_little(self, well: bool, pick: int) -> None:
@@ -314,6 +336,7 @@ class ScheduleMachine(RuleBasedStateMachine):
         if job is not None:
             self.settle(job, well)
             self.model.end(job.name)
+            self.step()
 
     @rule(well=st.booleans())
     def repeat(self, well: bool) -> None:
@@ -360,6 +383,7 @@ class ScheduleMachine(RuleBasedStateMachine):
             self.clock.now + timedelta(milliseconds=self.wall - self.now + ms)
         )
         self.model.lead = self.wall - self.now
+        self.has_one_clock = False
         store_anew(self.manager)
         self.step()
 
@@ -419,10 +443,14 @@ class ScheduleMachine(RuleBasedStateMachine):
         check(self.manager)
         assert self.received == self.model.events
         assert self.queue.counts().waiting == len(self.model.live)
-        planned_at = [(job.name, job.planned_at) for job in self.queue.iter_jobs("waiting")]
-        assert sorted(planned_at) == sorted(
-            (name, ms_to_datetime(self.model.planned_at[n])) for n, name in self.model.live.items()
+        waiting = list(self.queue.iter_jobs("waiting"))
+        assert sorted((job.name, job.planned_at, job.data) for job in waiting) == sorted(
+            (job.name, ms_to_datetime(job.planned), job.wish.data) for job in self.model.live
         )
+        if self.has_one_clock:
+            assert sorted((job.name, job.created_at) for job in waiting) == sorted(
+                (job.name, ms_to_datetime(job.created)) for job in self.model.live
+            )
         found: dict[str, Any] = {s.id: s for s in self.queue.schedulers.list()}
         assert found.keys() == self.model.by_id.keys()
         for name, expected in self.model.by_id.items():
@@ -444,6 +472,8 @@ class ScheduleMachine(RuleBasedStateMachine):
         """The times that `preview` returns."""
         wanted, moment, resume = [], expected.due, expected.resume
         left = 3 if expected.wish.limit is None else expected.wish.limit - expected.runs
+        if moment not in (None, expected.planned) and left > 0:
+            wanted, moment = [ms_to_datetime(moment)], expected.planned
         while moment is not None and len(wanted) < min(3, left):
             wanted.append(ms_to_datetime(moment))
             moment, resume = expected.wish.times.next(resume or moment), None

@@ -14,12 +14,18 @@ from bunqueue_py.core.api import lazy_types
 from bunqueue_py.core.api.adds import NOT_IN_SCHEDULES, with_defaults
 from bunqueue_py.core.engine.interface import Engine
 from bunqueue_py.core.job import Job
-from bunqueue_py.core.model.checks import checked_bool, checked_int, checked_name, name_of_queue
+from bunqueue_py.core.model.checks import (
+    UNFINISHED,
+    checked_bool,
+    checked_int,
+    checked_name,
+    name_of_queue,
+)
 from bunqueue_py.core.model.options import JobSpec, without
 from bunqueue_py.core.model.schedule import ScheduledJob, ScheduleFlags, Scheduler
 from bunqueue_py.core.model.timing import MAX_RUNS, checked_timing
 from bunqueue_py.errors import ValidationError
-from bunqueue_py.types import Duration
+from bunqueue_py.types import Duration, JobState
 
 MAX_PREVIEW = 1_000
 
@@ -95,8 +101,10 @@ class QueueSchedulers(Generic[Data]):
         at every start.
 
         If the definition is the same as before, nothing changes, except that a suspended
-        scheduler goes on. A new definition takes effect from the next run; the run count, a run
-        that is due and the jobs that were already added are kept.
+        scheduler goes on. A new definition takes effect from the next run; the run count and the
+        jobs that were added on time are kept. A job that makes up for missed times and has not
+        started follows the new definition: it runs with the new data, and only if one of the new
+        times has passed since the last run.
 
         - `every`: the time between two runs, in seconds or as a `timedelta`. Give either `every` or
           `cron`.
@@ -105,8 +113,8 @@ class QueueSchedulers(Generic[Data]):
         - `limit`: the maximum number of runs.
         - `immediately`: also run at once when the scheduler, or its timing, is new. This adds a
           run, and replaces none.
-        - `catch_up`: if runs were missed while no process ran, add a single job to make up for
-          them. With `False`, they are skipped.
+        - `catch_up`: if runs were missed while no process ran, or blocked by `prevent_overlap`, a
+          single job makes up for them. With `False`, they are skipped.
         - `skip_if_no_worker`: add no job while no worker takes jobs of the queue.
         - `prevent_overlap`: add no job while the previous one is unfinished.
         - `job`: the job to add. By default a job without data, named like the scheduler. It cannot
@@ -147,11 +155,18 @@ class QueueSchedulers(Generic[Data]):
         with `catch_up` makes up for it.
         """
         former = self._engine.get_schedule(self._queue, former_id)
-        if former is not None and self._engine.remove_schedule(self._queue, former_id):
+        if former is None:
+            return
+        [history] = self._engine.schedule_histories([(self._queue, former_id)])
+        if self._engine.remove_schedule(self._queue, former_id):
             if former.paused:
                 self.pause(successor.id)
             is_due = former.next_run_at is not None and former.next_run_at <= self._manager.now
-            if is_due and successor.catch_up and not successor.immediately:
+            was_withdrawn = any(
+                job.state in UNFINISHED and self._engine.get_state(job.job_id) is JobState.UNKNOWN
+                for job in history or ()
+            )
+            if (is_due or was_withdrawn) and successor.catch_up and not successor.immediately:
                 self._engine.run_schedule_now(self._queue, successor.id)
 
     def get(self, id: str) -> Scheduler | None:
@@ -159,8 +174,8 @@ class QueueSchedulers(Generic[Data]):
         return self._engine.get_schedule(self._queue, checked_name(id, "id"))
 
     def remove(self, id: str) -> bool:
-        """Removes the scheduler; jobs that it has added are kept. Returns whether the scheduler
-        existed."""
+        """Removes the scheduler, and returns whether it existed. Its jobs are kept, except for a
+        job that makes up for missed times and has not started."""
         return self._engine.remove_schedule(self._queue, checked_name(id, "id"))
 
     def list(self) -> Schedulers:

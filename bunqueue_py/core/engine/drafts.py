@@ -144,7 +144,7 @@ def next_run(
         return None
     wall = context.wall()
     try:
-        time_ms = _next_time(context, plan, now, wall)
+        time_ms = next_time(context, plan, now, wall)
     except (CronError, ValidationError) as error:
         text = f"job {record.id} no longer repeats: {error}"
         later(lambda: _log.error("%s", text))
@@ -168,7 +168,7 @@ def begin_ttl_when_due(record: JobRecord[QueueT], now: int, delay_ms: int) -> No
         record.ensure_own_extras().last_retry_ms = now + max(0, delay_ms)
 
 
-def _next_time(context: Context, plan: Plan, now: int, wall: int) -> int | None:
+def next_time(context: Context, plan: Plan, now: int, wall: int) -> int | None:
     """Returns the scheduled time of the next run, or `None` if the series ends before it. The time
     is on the wall clock for a cron expression, and on the timeline for an interval."""
     by_wall = plan.timing.by_wall

@@ -918,7 +918,8 @@ class Operations(Queries):
     @conditional
     @abstractmethod
     def remove_schedule(self, queue: str, schedule_id: str, /) -> bool:
-        """Deletes the scheduler; the jobs that it has added stay. Returns whether there was one."""
+        """Deletes the scheduler, and its waiting jobs that make up for missed times. Returns
+        whether there was one."""
 
     @resent
     @abstractmethod

@@ -20,6 +20,7 @@ from bunqueue_py.core.model.options import (
     check_ttl,
     with_planned_time,
 )
+from bunqueue_py.core.model.rows import moved
 from bunqueue_py.core.model.schedule import (
     Definition,
     Progress,
@@ -199,8 +200,8 @@ def scheduled_record(
 
 def first_progress(definition: Definition, now: int) -> Progress:
     if definition.immediately:
-        return Progress(now, resume_ms=now)
-    return Progress(definition.timing.next_ms(now))
+        return Progress(now, resume_ms=now, covered_ms=now)
+    return Progress(definition.timing.next_ms(now), covered_ms=now)
 
 
 def changed_progress(
@@ -217,28 +218,43 @@ def changed_progress(
             progress = _continued(old._replace(catch_up=definition.catch_up), progress, old_clock)
     if timing != old.timing:
         progress = _retimed(old.timing, progress, definition, now, wall)
+    elif progress.owed_ms is not None and not definition.catch_up:
+        # `plan_firing` decides whether that time is missed, or only late.
+        progress = progress._replace(planned_ms=progress.owed_ms, owed_ms=None, is_blocked=False)
     elif progress.planned_ms is None:
         progress = progress._replace(planned_ms=timing.next_ms(clock))
     return _without_excluded_run(definition, progress, clock)
 
 
 def _retimed(old: Timing, progress: Progress, new: Definition, now: int, wall: int) -> Progress:
-    """Returns the progress of a scheduler whose timing has changed. A run that is due stays due. A
-    new interval counts from the start of the current one, and is due at once if it has elapsed."""
+    """Returns the progress of a scheduler whose timing has changed.
+
+    If a run is outstanding, the new times count from the last run, so a run stays due only if one
+    of them has passed since. Otherwise a new interval counts from the start of the current one, and
+    is due at once if it has elapsed.
+    """
     timing = new.timing
     clock = wall if timing.by_wall else now
     old_clock = wall if old.by_wall else now
     planned = progress.planned_ms
     resume = progress.resume_ms
     adds_run = resume is not None or (new.immediately and not progress.paused)
-    is_due = planned is not None and planned <= old_clock and resume is None
-    if planned is not None and is_due and (new.catch_up or not adds_run):
-        return progress._replace(planned_ms=planned + clock - old_clock)
+    outstanding = progress.owed_ms
+    if outstanding is None and planned is not None and planned <= old_clock and resume is None:
+        outstanding = planned
+    covered = progress.covered_before(outstanding or planned or old_clock, old) + clock - old_clock
+    since = moved(progress.since_ms, clock - old_clock)
+    progress = progress._replace(covered_ms=covered, since_ms=since, owed_ms=None, is_blocked=False)
     start = clock
-    if planned is not None and old.every_ms is not None and timing.every_ms is not None:
+    if outstanding is not None:
+        start = min(clock, covered)
+    elif planned is not None and old.every_ms is not None and timing.every_ms is not None:
         start = min(clock, planned - old.every_ms if resume is None else resume)
     first = timing.next_ms(start)
-    if first is not None and first <= clock:
+    has_passed = first is not None and first <= clock
+    if outstanding is not None and has_passed and (new.catch_up or not adds_run):
+        return progress._replace(planned_ms=first, resume_ms=None)
+    if has_passed:
         return progress._replace(planned_ms=clock, resume_ms=clock if adds_run else None)
     if adds_run:
         return progress._replace(planned_ms=clock, resume_ms=start)
@@ -271,13 +287,15 @@ def _without_excluded_run(definition: Definition, progress: Progress, now: int) 
     of a paused scheduler, because that time is not made up if it passes during the pause."""
     is_done = definition.limit is not None and progress.runs >= definition.limit
     is_future_cron_time = definition.timing.by_wall and (progress.planned_ms or 0) > now
-    if is_done or (progress.paused and is_future_cron_time):
+    if is_done:
+        return progress._replace(planned_ms=None, resume_ms=None, owed_ms=None, is_blocked=False)
+    if progress.paused and is_future_cron_time:
         return progress._replace(planned_ms=None, resume_ms=None)
     return progress
 
 
 class Firing(NamedTuple):
-    """What a scheduler does when it is due.
+    """What a scheduler does when its next scheduled time has come.
 
     - `planned_ms`: the scheduled time that is due.
     - `missed`: how many scheduled times were missed, even if a catch-up job makes up for them.
@@ -294,10 +312,11 @@ class Firing(NamedTuple):
 def plan_firing(
     definition: Definition, progress: Progress, clock: int, missed_until: int, max_counted: int
 ) -> Firing | None:
-    """Returns what the scheduler does when its clock shows the time `clock`, or `None` if it is
-    not due. A run that was scheduled before `missed_until` counts as missed."""
+    """Returns what the scheduler does when its clock shows the time `clock`, or `None` if its
+    next scheduled time has not come. A run that was scheduled before `missed_until` counts as
+    missed."""
     timing = definition.timing
-    planned = progress.due_ms
+    planned = progress.planned_ms
     resume = progress.resume_ms
     if planned is None or planned > clock:
         return None

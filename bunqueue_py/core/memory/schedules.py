@@ -32,7 +32,7 @@ class Schedule:
     - `definition`, `progress`: immutable objects, which an update replaces.
     - `armed_ms`: when the scheduler fires next, or `None` if it is not set to fire.
     - `armed_by_wall`: whether `armed_ms` is on the wall clock rather than the monotonic clock.
-    - `staged`: the id of its last job, while that job is being saved and is not in the queue yet.
+    - `staged`: by id, its jobs that are being saved and are not in the queue yet.
     - `error`: the error that its last firing raised, if any.
     """
 
@@ -45,7 +45,7 @@ class Schedule:
     armed_ms: int | None = None
     armed_by_wall: bool = False
     gone: bool = False
-    staged: str | None = None
+    staged: dict[str, JobRecord] = field(default_factory=dict)
     history: History = field(default_factory=dict)
     error: str | None = None
 
@@ -149,6 +149,7 @@ class Schedules:
     """All schedulers by queue and id, and in two indexes by their next firing time: one for the
     engine's monotonic clock, one for the wall clock. Setting a firing time takes O(log n).
 
+    - `opened_ms`: when the manager was opened.
     - `offset_ms`: how far the wall clock was ahead of the monotonic clock at the last check.
     - `staged`: the fired jobs that enter their queues once they are on disk, oldest first.
     - `asked`: whether the storage will call back after the commit of the first job in `staged`.
@@ -158,7 +159,7 @@ class Schedules:
       or the clock jumped.
     """
 
-    def __init__(self, offset_ms: int) -> None:
+    def __init__(self, opened_ms: int, offset_ms: int) -> None:
         self._lock = make_lock("schedules", LEAF)
         self._by_time = _Index(by_wall=False)
         self._by_wall = _Index(by_wall=True)
@@ -168,6 +169,7 @@ class Schedules:
         self.of_queue: dict[str, dict[str, Schedule]] = {}
         #: Maps the id of each job in a scheduler's `history` to that scheduler.
         self.of_job: dict[str, Schedule] = {}
+        self.opened_ms = opened_ms
         self.offset_ms = offset_ms
         self.staged: deque[Staged] = deque()
         self.asked = False

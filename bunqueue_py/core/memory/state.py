@@ -642,7 +642,7 @@ def build_state(
         tombstones=TombstoneStore(),
         logs=logs,
         dependencies=Dependencies(),
-        schedules=Schedules(clock.wall_ms() - clock.timeline_ms()),
+        schedules=Schedules(clock.timeline_ms(), clock.wall_ms() - clock.timeline_ms()),
         outboxes=Outboxes(),
         backlog=Backlog(context, shards.shards, logs),
         payloads=Payloads(),

@@ -65,12 +65,14 @@ class Scheduler:
     - `tz`: the time zone of `cron`.
     - `limit`: the maximum number of runs (`None`: no limit).
     - `immediately`: whether it also runs at once when it, or its timing, is new.
-    - `catch_up`: whether a single job makes up for runs that were missed while no process ran.
+    - `catch_up`: whether a single job makes up for the runs that were missed while no process ran,
+      or that `prevent_overlap` has blocked.
     - `skip_if_no_worker`: whether it adds no job while no worker takes jobs of the queue.
     - `prevent_overlap`: whether it adds no job while the previous one is unfinished.
     - `job`: the job that the scheduler adds.
     - `runs`: number of jobs that it has added, not counting those of `run_now`.
-    - `skipped`: number of scheduled times at which it added none although a manager was open.
+    - `skipped`: number of scheduled times at which it added none although a manager was open,
+      including the blocked times that another job makes up for.
     - `next_run_at`: the next scheduled time; `None` when its `limit` is reached, or it is `paused`
       or `suspended`.
     - `last_run_at`: when it added `last_job_id`.
@@ -150,6 +152,18 @@ class Definition(NamedTuple):
         return JobSpec(self.name, loads and loads(self.data), **options)
 
 
+class CatchUp(NamedTuple):
+    """A job that makes up for missed or blocked times, with what is needed to withdraw it.
+
+    - `since_ms`: the scheduler's `covered_ms` before this job.
+    - `is_counted`: whether the job counts in `runs`, which a job of `run_now` does not.
+    """
+
+    job_id: str
+    since_ms: int
+    is_counted: bool
+
+
 class Progress(NamedTuple):
     """The run state of a scheduler.
 
@@ -159,6 +173,12 @@ class Progress(NamedTuple):
     - `fired_ms`: when the last job was added, on the timeline.
     - `resume_ms`: set if the next run is the extra one of `immediately`; then the run after it is
       the first one after this time.
+    - `covered_ms`: up to when its jobs stand for its times, or when it was created. `since_ms` is
+      the value before the last job. Progress that 0.20 has stored has neither.
+    - `owed_ms`: the first time that has passed, and that no job makes up for yet.
+    - `is_blocked`: whether the job for `owed_ms` waits for the end of an earlier job.
+    - `catch_ups`: its jobs that make up for other times, and may be unfinished.
+    - `outdated`: the ids of its waiting jobs whose name, data or options it has changed since.
     """
 
     planned_ms: int | None
@@ -170,16 +190,45 @@ class Progress(NamedTuple):
     job_id: str | None = None
     paused: bool = False
     suspended: bool = False
+    covered_ms: int | None = None
+    since_ms: int | None = None
+    owed_ms: int | None = None
+    is_blocked: bool = False
+    catch_ups: tuple[CatchUp, ...] = ()
+    outdated: tuple[str, ...] = ()
 
     @property
     def due_ms(self) -> int | None:
         """When the scheduler fires next; `None` if it does not."""
-        return None if self.paused or self.suspended else self.planned_ms
+        if self.paused or self.suspended:
+            return None
+        if self.owed_ms is None or self.is_blocked:
+            return self.planned_ms
+        return self.owed_ms if self.planned_ms is None else min(self.owed_ms, self.planned_ms)
+
+    def covered_before(self, time_ms: int, timing: Timing) -> int:
+        """Returns `covered_ms`, or an estimate of it. No job stands for `time_ms` yet."""
+        if self.covered_ms is not None:
+            return self.covered_ms
+        if self.fired_ms is not None:
+            return max(self.fired_ms, self.last_ms or 0)
+        return time_ms - (timing.every_ms or 1)
 
     def moved(self, by_ms: int, timing: Timing) -> Progress:
         """Returns the progress with its times on the timeline `by_ms` later."""
-        names = ("fired_ms", *(() if timing.by_wall else ("planned_ms", "resume_ms", "last_ms")))
-        return self._replace(**{name: moved(getattr(self, name), by_ms) for name in names})
+        progress = self._replace(fired_ms=moved(self.fired_ms, by_ms))
+        if timing.by_wall:
+            return progress
+        return progress._replace(
+            **{name: moved(getattr(self, name), by_ms) for name in _SCHEDULED_TIMES},
+            catch_ups=tuple(
+                each._replace(since_ms=moved(each.since_ms, by_ms)) for each in self.catch_ups
+            ),
+        )
+
+
+_SCHEDULED_TIMES = ("planned_ms", "resume_ms", "last_ms", "covered_ms", "since_ms", "owed_ms")
+"""The fields of a `Progress` that are on the clock of the scheduler's timing."""
 
 
 def schedule_name(queue: str, schedule_id: str) -> str:
@@ -228,6 +277,9 @@ def scheduled_times(definition: Definition, progress: Progress, n: int) -> list[
     times: list[datetime] = []
     time_ms = progress.due_ms
     resume = progress.resume_ms
+    if n > 0 and time_ms is not None and time_ms != progress.planned_ms:
+        times.append(ms_to_datetime(time_ms))  # This run makes up for `owed_ms`.
+        time_ms = progress.planned_ms
     while time_ms is not None and len(times) < n:
         times.append(ms_to_datetime(time_ms))
         time_ms = definition.timing.next_ms(time_ms if resume is None else resume)
@@ -269,17 +321,27 @@ def progress_from(body: Any) -> tuple[Progress, int, int]:
     """Returns a stored progress, and the time of its writing on the timeline and on the wall clock.
     Damaged data raises `ValueError` or another exception."""
     now, wall, *fields = body
-    progress = Progress(*fields)
-    numbers = (now, wall, progress.runs, progress.skipped)
-    times_ms = (progress.planned_ms, progress.resume_ms, progress.last_ms, progress.fired_ms)
-    present = [time_ms for time_ms in times_ms if time_ms is not None]
-    if any(n.__class__ is not int or abs(n) >= 1 << 53 for n in (*numbers, *present)):
+    if now.__class__ is not int or wall.__class__ is not int or max(abs(now), abs(wall)) >= 1 << 53:
         raise ValueError("a number is not of its kind")
-    if progress.job_id is not None and progress.job_id.__class__ is not str:
+    return checked_progress(Progress(*fields)), now, wall
+
+
+def checked_progress(stored: Progress) -> Progress:
+    """Checks a progress whose fields come from JSON, and converts its lists. Damaged data raises
+    `ValueError` or another exception."""
+    catch_ups = tuple(CatchUp(*each) for each in stored.catch_ups)
+    times_ms = [getattr(stored, name) for name in ("fired_ms", *_SCHEDULED_TIMES)]
+    numbers = [stored.runs, stored.skipped, *(each.since_ms for each in catch_ups)]
+    numbers += [time_ms for time_ms in times_ms if time_ms is not None]
+    if any(n.__class__ is not int or abs(n) >= 1 << 53 for n in numbers):
+        raise ValueError("a number is not of its kind")
+    ids = [*stored.outdated, *(each.job_id for each in catch_ups)]
+    if any(each.__class__ is not str for each in ids) or not isinstance(stored.job_id, str | None):
         raise ValueError("an id that is not text")
-    checked_bool(progress.paused, "paused")
-    checked_bool(progress.suspended, "suspended")
-    return progress, now, wall
+    flags = (stored.paused, stored.suspended, stored.is_blocked)
+    for flag in (*flags, *(each.is_counted for each in catch_ups)):
+        checked_bool(flag, "a flag")
+    return stored._replace(catch_ups=catch_ups, outdated=tuple(stored.outdated))
 
 
 def timeline_gap_ms(now: int, wall: int, lead_ms: int = 0) -> int:

@@ -76,7 +76,7 @@ def test_a_pause_keeps_a_run_that_was_overdue_before_it(queue, clock, timing):
     assert len(queue) == 1
 
 
-def test_a_run_that_prevent_overlap_skips_is_not_made_up(h, schedulers):
+def test_new_times_do_not_repeat_the_times_for_which_a_job_has_stood_in(h, schedulers):
     schedulers.upsert("s", every=HOUR)
     h.advance(hours=3.5)
     h.manager.ack(h.manager.pull("q"))
@@ -106,12 +106,13 @@ def test_a_shorter_interval_never_postpones_the_next_run(
 
 
 @pytest.mark.parametrize("old", HOURLY)
-@pytest.mark.parametrize("new", [{"every": 5 * HOUR}, {"cron": "0 6 * * *"}])
+@pytest.mark.parametrize("new", [{"every": 2 * HOUR}, {"cron": "0 2,4 * * *"}])
 @pytest.mark.parametrize("immediately", [False, True])
-def test_new_times_keep_an_overdue_run(queue, clock, old, new, immediately):
-    due = queue.schedulers.upsert("s", **old).next_run_at
+def test_new_times_keep_an_overdue_run_if_one_has_passed(queue, clock, old, new, immediately):
+    start = clock.now
+    queue.schedulers.upsert("s", **old)
     clock.advance(hours=3)
     queue.schedulers.upsert("s", **new, immediately=immediately)
     queue.manager.run_pending()
-    assert [job.planned_at for job in queue.get_jobs()] == [due]
-    assert queue.schedulers.get("s").next_run_at == due + timedelta(hours=5)
+    assert [job.planned_at for job in queue.get_jobs()] == [start + timedelta(hours=2)]
+    assert queue.schedulers.get("s").next_run_at == start + timedelta(hours=4)

@@ -404,7 +404,7 @@ def test_a_run_under_a_fast_wall_clock_does_not_delay_a_later_period(
     queue.schedulers.upsert("s", cron="*/20 * * * *", catch_up=True)
     clock.set_wall_clock(clock.now + timedelta(seconds=5_000))
     queue.manager.run_pending()
-    assert queue.schedulers.get("s").runs == 1
+    assert queue.manager.pull(queue) is not None
     for period in (60, 3_600, 86_400):
         found = queue.schedulers.upsert("s", every=period)
         assert found.next_run_at == clock.now + timedelta(seconds=period)

@@ -34,7 +34,7 @@ def definition(by_wall: bool) -> Any:
 def test_each_schedule_is_found_once_at_its_latest_time(steps: list[Any], limit: int) -> None:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(schedules, "SWEEP_AT", 3)
-        index = Schedules(OFFSET)
+        index = Schedules(0, OFFSET)
         queue: Any = SimpleNamespace(name="q")
         known: dict[int, Schedule] = {}
         stands: dict[int, tuple[bool, int]] = {}

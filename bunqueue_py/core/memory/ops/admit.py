@@ -17,6 +17,7 @@ from bunqueue_py.core.engine.drafts import (
     next_run,
 )
 from bunqueue_py.core.engine.job_calls import bulk_add_error
+from bunqueue_py.core.engine.series_pace import keep_pace, may_replace_series
 from bunqueue_py.core.job import Job
 from bunqueue_py.core.memory.ops.dependencies import begin_waiting, dependency_status
 from bunqueue_py.core.memory.ops.finish import (
@@ -310,6 +311,10 @@ def _apply_per_job_options(
         if holder is not None and holder.state <= ACTIVE:
             return holder
     if record.unique_key is not None:
+        if record.options.repeat is not None and may_replace_series(record):
+            for rival in queue.unique_keys.sharing(record.unique_key):
+                if rival.state == ACTIVE and rival.options.repeat is not None:
+                    per_job = keep_pace(state, record, per_job, rival.options.repeat)
         key_holder = queue.unique_keys.find_duplicate(record, now)
         if key_holder is not None:
             return key_holder
@@ -571,7 +576,7 @@ def complete_and_repeat(
 ) -> None:
     """Completes a job with `repeat`, and admits its next run. A series that has lost its
     deduplication key ends, because its next run would replace the job that has replaced it."""
-    if queue.unique_keys.has_lost_key(record):
+    if queue.unique_keys.has_lost_key(record, now):
         complete(state, queue, record, data, now)
         return
     # Build the next run first, because `complete` may delete the job and its payload.

@@ -24,6 +24,7 @@ from bunqueue_py.core.memory.ops.marks import (
     mark_new,
     record_minute,
     stays_in_file,
+    unblock_schedule,
 )
 from bunqueue_py.core.memory.results import Tombstone
 from bunqueue_py.core.memory.shard.deadlines import RETENTION
@@ -465,6 +466,8 @@ def complete(
     shard.completions += 1
     if record.unique_key is not None:
         queue.unique_keys.free(record)
+    if record.options.planned_ms is not None:
+        unblock_schedule(state, record.id)
     met_dependents = None
     if has_links or record.id in state.dependencies.dependents:
         met_dependents = note_end(state, queue, record, now, data)
@@ -551,6 +554,7 @@ def fail_permanently(
         drop_ttl(queue, record)
         if record.unique_key is not None:
             queue.unique_keys.free(record)
+        unblock_schedule(state, record.id)
         details = {"error": failure.error, "reason": str(failure.reason)}
         if record.state == FAILED:
             queue.failed_total += 1
@@ -724,6 +728,7 @@ def delete_record(
     record.remove()
     if not is_finished:
         drop_ttl(queue, record)
+        unblock_schedule(state, job_id)
     del state.index[job_id]
     # Look for dependents again now that the job is gone, because another thread may have added one.
     # An earlier effect could also be applied too soon, and would leave the dependents waiting.

@@ -285,6 +285,15 @@ def arm_schedule(state: State, schedule: Schedule, at_ms: int | None) -> None:
         state.alarm.set(max(due, state.now()))
 
 
+def unblock_schedule(state: State, job_id: str) -> None:
+    """Makes a scheduler due if the job, which has just ended, may have blocked one of its times."""
+    schedule = state.schedules.of_job.get(job_id)
+    if schedule is not None and schedule.progress.is_blocked and not schedule.gone:
+        schedule.progress = schedule.progress._replace(is_blocked=False)
+        mark_progress(state, schedule.queue, schedule)
+        arm_schedule(state, schedule, schedule.progress.due_ms)
+
+
 def wake_schedules(state: State) -> None:
     """Lets suspended schedulers fire again. Schedulers start out suspended (`is_dormant`) when the
     command-line tool opens the file."""
@@ -332,6 +341,8 @@ def rebuild_schedules(state: State, queue: QueueState) -> None:
     """Sets the next firing of each scheduler of the queue again, and marks the schedulers to be
     written to the file. Used after an interrupted operation."""
     for schedule in state.schedules.of(queue.name):
+        if schedule.progress.is_blocked:  # The operation may have ended the blocking job.
+            schedule.progress = schedule.progress._replace(is_blocked=False)
         arm_schedule(state, schedule, schedule.progress.due_ms)
         mark_schedule(state, queue, schedule)
 

@@ -187,11 +187,12 @@ def restore_schedule(
         progress = progress.moved(min(gap_ms, state.now() - then_ms), timing)
         if timing.by_wall and progress.due_ms is not None:
             state.schedules.note_stored(written_ms, state.now(), state.wall())
-    schedule.progress = progress
+    # The restart may end the job that blocks the scheduler, so the scheduler must look again.
+    schedule.progress = progress._replace(is_blocked=False)
     state.schedules.add(schedule)
-    if stored_progress is None:
+    if stored_progress is None or progress.is_blocked:
         mark_progress(state, queue, schedule)
-    arm_schedule(state, schedule, progress.due_ms)
+    arm_schedule(state, schedule, schedule.progress.due_ms)
 
 
 # -- undelivered logs ------------------------------------------------------------------------------

@@ -10,12 +10,18 @@ from collections.abc import Callable, Sequence
 from datetime import datetime
 from typing import Any
 
+from bunqueue_py.core.engine.catch_up import (
+    Situation,
+    Turn,
+    after_skip,
+    redefine,
+    take_turn,
+    withdraw_catch_ups,
+)
 from bunqueue_py.core.engine.schedules import (
     LATE_MS,
     MAX_COUNTED,
-    Firing,
     MissedRuns,
-    changed_progress,
     define_schedule,
     first_progress,
     paused_progress,
@@ -47,6 +53,13 @@ from bunqueue_py.core.memory.ops.marks import (
     wake_schedules,
 )
 from bunqueue_py.core.memory.ops.payloads import fill_duplicates
+from bunqueue_py.core.memory.ops.scheduled_jobs import (
+    move_creation,
+    planned_lead_ms,
+    requeue_prefetched,
+    unfinished_jobs,
+    withdraw,
+)
 from bunqueue_py.core.memory.schedules import Schedule, Staged
 from bunqueue_py.core.memory.shard.queue_state import QueueState
 from bunqueue_py.core.memory.shard.ready_queue import JobRecord, unqueued_key
@@ -55,7 +68,6 @@ from bunqueue_py.core.model.failure import describe
 from bunqueue_py.core.model.job_record import ACTIVE, PENDING
 from bunqueue_py.core.model.options import ONLY_NAMES, JobSpec, PerJobOptions
 from bunqueue_py.core.model.schedule import (
-    Definition,
     Progress,
     ScheduledJob,
     ScheduleFlags,
@@ -96,11 +108,20 @@ def upsert_schedule(
     def upsert(queue: QueueState, now: int) -> Scheduler:
         schedule = state.schedules.find(queue_name, schedule_id)
         if schedule is None or schedule.definition != definition or schedule.progress.suspended:
-            # `_next_progress` may raise, so call it before the scheduler is changed.
-            progress = _next_progress(state, schedule, definition)
+            wall = state.wall()
+            withdrawn: list[str] = []
+            # Computing the progress may raise, so do it before the scheduler is changed.
             if schedule is None:
+                progress = first_progress(definition, wall if timing.by_wall else now)
                 schedule = Schedule(queue, schedule_id, definition, template, progress)
                 state.schedules.add(schedule)
+            else:
+                requeue_prefetched(state, schedule)
+                jobs = unfinished_jobs(state, schedule)
+                withdrawn, progress = redefine(
+                    schedule.definition, schedule.progress, jobs, definition, now, wall
+                )
+            withdraw(state, schedule, withdrawn, now)
             schedule.definition = definition
             schedule.template = template
             schedule.progress = progress
@@ -111,26 +132,21 @@ def upsert_schedule(
     return transact_queue(state, queue_name, upsert)
 
 
-def _next_progress(state: State, schedule: Schedule | None, definition: Definition) -> Progress:
-    """Returns the `Progress` (next run time and counts of runs) for a scheduler that gets
-    `definition`. `schedule` is `None` if the scheduler is new."""
-    now = state.now()
-    wall = state.wall()
-    if schedule is None:
-        return first_progress(definition, wall if definition.timing.by_wall else now)
-    return changed_progress(schedule.definition, schedule.progress, definition, now, wall)
-
-
 def remove_schedule(state: State, queue_name: str, schedule_id: str) -> bool:
     check_open(state)
     queue = state.queues.get(queue_name)
     if queue is None:
         return False
 
-    def remove(_: int) -> bool:
+    def remove(now: int) -> bool:
         schedule = state.schedules.find(queue_name, schedule_id)
         if schedule is None:
             return False
+        requeue_prefetched(state, schedule)
+        clock = state.wall() if schedule.definition.timing.by_wall else now
+        jobs = unfinished_jobs(state, schedule)
+        withdrawn, _ = withdraw_catch_ups(schedule.definition, schedule.progress, jobs, clock)
+        withdraw(state, schedule, withdrawn, now)
         mark_schedule_gone(queue, schedule)
         state.schedules.remove(schedule)
         return True
@@ -222,7 +238,7 @@ def _history(state: State, queue_name: str, schedule_id: str) -> list[ScheduledJ
     def state_of(job_id: str) -> JobState:
         record = state.index.get(job_id)
         if record is None:
-            return JobState.WAITING if job_id == schedule.staged else JobState.UNKNOWN
+            return JobState.WAITING if job_id in schedule.staged else JobState.UNKNOWN
         return queue.state_of(record, state.now(), state.wall())
 
     return read(state, queue.shard, lambda _: history_view(schedule.history, state_of))
@@ -299,7 +315,6 @@ def _schedule_view(state: State, schedule: Schedule, with_data: bool = True) -> 
 
 
 POSTPONED_MS = 60_000
-_tuple = tuple.__new__
 
 
 def check_clocks(state: State, late_ms: int) -> None:
@@ -337,7 +352,9 @@ def _replan(state: State, schedule: Schedule) -> None:
         is_stopped = schedule.gone or schedule.progress.due_ms is None
         if is_stopped or not schedule.definition.timing.by_wall:
             return
-        schedule.progress = schedule.progress._replace(planned_ms=planned, resume_ms=None)
+        schedule.progress = schedule.progress._replace(
+            planned_ms=planned, resume_ms=None, owed_ms=None, is_blocked=False
+        )
         mark_progress(state, queue, schedule)
         arm_schedule(state, schedule, planned)
 
@@ -396,12 +413,13 @@ def _fire(
         # this. Try again later, in case the missing package gets installed.
         _postpone(state, schedule)
         return
-    reason = _outside_obstacle(state, schedule, has_worker) if firing and firing.fires else None
+    obstacle = _outside_obstacle(state, schedule, has_worker)
 
     def fire(now: int) -> None:
         if schedule.gone:
             return
-        if firing is None or schedule.progress is not progress:
+        due_ms = progress.due_ms
+        if due_ms is None or due_ms > clock or schedule.progress is not progress:
             # the scheduler was changed meanwhile, or its time has not come
             arm_schedule(state, schedule, schedule.progress.due_ms)
             return
@@ -409,19 +427,20 @@ def _fire(
             # The definition has changed since `plan_firing`. The scheduler stays due, so the
             # scheduler thread will fire it with the new definition.
             return
-        planned_ms, missed, fires, next_ms = firing
-        if missed:
+        if firing is not None and firing.missed:
+            planned_ms, missed, _, _ = firing
             _emit_schedule_event(state, schedule, "cron_missed", planned_ms, now, count=missed)
             missed_runs.note(queue.name, schedule.id, firing)
-        if fires:
-            next_ms = _add_job(state, schedule, firing, reason, clock, now)
-        else:
-            schedule.progress = progress._replace(planned_ms=next_ms, resume_ms=None)
+        jobs = unfinished_jobs(state, schedule)
+        uptime_ms = now - schedules.opened_ms
+        situation = Situation(firing, jobs, obstacle, clock, now, uptime_ms, state.new_id())
+        turn = take_turn(definition, progress, situation)
+        schedule.progress = _apply_turn(state, schedule, turn, situation)
         if shard.dirty is not None:
             mark_progress(state, queue, schedule)
         # Set the next run time without waking the scheduler thread. That thread is the caller,
         # and works out its next wake-up when it has finished.
-        state.schedules.arm(schedule, next_ms)
+        state.schedules.arm(schedule, schedule.progress.due_ms)
 
     transact(state, shard, fire, NO_WAIT)
 
@@ -447,39 +466,34 @@ def _outside_obstacle(
     return None
 
 
-def _add_job(
-    state: State,
-    schedule: Schedule,
-    firing: Firing,
-    reason: str | None,
-    clock: int,
-    now: int,
-) -> int | None:
-    """Adds the job for one scheduled run, updates `schedule.progress`, and returns the next
-    scheduled time. Skips the job if the caller gives a `reason`, or because of an overlap, a
-    duplicate or a full group."""
-    definition = schedule.definition
+def _apply_turn(state: State, schedule: Schedule, turn: Turn, situation: Situation) -> Progress:
+    """Changes the scheduler's jobs as the turn says, and returns the new progress."""
+    now = situation.now
+    if turn.withdrawn:
+        withdraw(state, schedule, turn.withdrawn, now)
+    if turn.stand_in is not None:
+        move_creation(state, schedule, *turn.stand_in)
+    progress, skipped = turn.progress, turn.skipped
+    if turn.planned_ms is not None:
+        reason = _add_job(state, schedule, turn.planned_ms, situation)
+        if reason is not None:
+            assert turn.before_add is not None
+            progress = after_skip(turn.before_add, situation.firing)
+            skipped = reason, turn.planned_ms
+    if skipped is not None:
+        _emit_schedule_event(state, schedule, "cron_skipped", skipped[1], now, reason=skipped[0])
+    return progress
+
+
+def _add_job(state: State, schedule: Schedule, planned_ms: int, situation: Situation) -> str | None:
+    """Adds the job for one scheduled time, or returns the reason why the queue refuses it."""
     queue = schedule.queue
-    planned_ms, _, _, next_ms = firing
-    _, _, runs, skipped, _, _, last_id, _, _ = schedule.progress
-    if reason is None and definition.prevent_overlap and _would_overlap(state, schedule, last_id):
-        reason = "overlap"
-    # A job's planned time is the system's time, because a handler may read a date from it.
-    lead_ms = 0 if definition.timing.by_wall else state.system_lead_ms()
-    dated_ms = planned_ms + lead_ms
-    record, per_job = scheduled_record(state.new_id(), queue, schedule.template, dated_ms)
-    if reason is None and per_job is not None:
-        reason = _reason_to_skip(queue, record, per_job, now)
-    if reason is not None:
-        schedule.progress = schedule.progress._replace(
-            planned_ms=next_ms, resume_ms=None, skipped=skipped + 1
-        )
-        _emit_schedule_event(state, schedule, "cron_skipped", planned_ms, now, reason=reason)
-        return next_ms
-    state.schedules.note_firing(clock - planned_ms)
-    runs += 1
-    if definition.limit is not None and runs >= definition.limit:
-        next_ms = None
+    now = situation.now
+    dated_ms = planned_ms + planned_lead_ms(state, schedule)
+    record, per_job = scheduled_record(situation.new_id, queue, schedule.template, dated_ms)
+    if per_job is not None and (reason := _reason_to_skip(queue, record, per_job, now)):
+        return reason
+    state.schedules.note_firing(situation.clock - planned_ms)
     state.schedules.note_job(schedule, record.id, now)
     if not state.is_stored:
         _emit_schedule_event(state, schedule, "cron_fired", planned_ms, now, record.id)
@@ -487,23 +501,7 @@ def _add_job(
     else:
         _stage(state, schedule, record, per_job, planned_ms, now)
         mark_history(schedule)
-    schedule.progress = _tuple(
-        Progress, (next_ms, None, runs, skipped, planned_ms, now, record.id, False, False)
-    )
-    return next_ms
-
-
-def _would_overlap(state: State, schedule: Schedule, last_id: str | None) -> bool:
-    """Whether the last scheduled job, or a job that `run_now` has added since, is unfinished."""
-    if last_id is not None and schedule.staged == last_id:
-        return True
-    for job_id in (*reversed(schedule.history), last_id or ""):
-        record = state.index.get(job_id)
-        if record is not None and record.state <= ACTIVE:
-            return True
-        if job_id == last_id:
-            break
-    return False
+    return None
 
 
 def _reason_to_skip(
@@ -541,10 +539,10 @@ def _stage(
         record.run_at_ms += per_job.delay_ms
         record.set_own_values(per_job)
     mark_new(queue, record)
-    schedule.staged = record.id
     state.schedules.staged.append(
         Staged(state.writer.next_commit, schedule, record, per_job or ONLY_NAMES, planned)
     )
+    schedule.staged[record.id] = record
 
 
 def publish_staged(state: State) -> int:
@@ -606,8 +604,7 @@ def _publish_job(state: State, item: Staged) -> None:
                 _emit_schedule_event(
                     state, schedule, "cron_skipped", item.planned_ms, now, reason="duplicate"
                 )
-        if schedule.staged == record.id:
-            schedule.staged = None
+        schedule.staged.pop(record.id, None)
 
     transact(state, shard, publish, NO_WAIT)
 

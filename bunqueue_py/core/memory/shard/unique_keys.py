@@ -58,15 +58,15 @@ class UniqueKeys:
         record = self.holders.get(key)
         return record if record is not None and policy_applies(record, now) else None
 
-    def has_lost_key(self, record: JobRecord) -> bool:
-        """Whether another job has taken the deduplication key of this unfinished job, or the key
-        was released. A key that has merely expired is not lost."""
+    def has_lost_key(self, record: JobRecord, now: int) -> bool:
+        """Whether another job has replaced this unfinished job, or its deduplication key was
+        released. A key that has expired is lost only while another job holds it."""
         if record.unique_key is None:
             return False
         dedup = record.dedup_policy
         if isinstance(dedup, DedupPolicy) and dedup.until_ms == LOST:
             return True
-        return self.holders.get(record.unique_key, record) is not record
+        return self.holder(record.unique_key, now) not in (None, record)
 
     def find_duplicate(self, newcomer: JobRecord, now: int) -> JobRecord | None:
         """Returns the job of which `newcomer` is a duplicate; `None` if it may be added.

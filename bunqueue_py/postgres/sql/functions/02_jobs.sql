@@ -274,6 +274,9 @@ begin
   if j.awaited then
     perform _note('outcome', j.id);
   end if;
+  if j.options ? 'planned_ms' then
+    perform _unblock_schedule(j.id);
+  end if;
   if ending = 'failed' then
     insert into tally values (j.queue, _now(), 0, 0, 1);
     details := details || jsonb_build_object('attempt', j.attempts_made, 'terminal', true);
@@ -337,7 +340,8 @@ begin
   for j in
     with gone as (
       delete from job where id = any(ids)
-      returning id, queue, state, grp, terms, token, awaited, extras ? 'step_totals' has_steps)
+      returning id, queue, state, grp, terms, token, awaited, extras ? 'step_totals' has_steps,
+        options ? 'planned_ms' is_scheduled)
     select * from gone where state <> 'completed' or has_steps
   loop
     if j.has_steps then
@@ -346,6 +350,9 @@ begin
     end if;
     perform _note_loss(j.id, j.queue), _free_key(j.id, j.queue, j.terms);
     continue when j.state >= 'failed';
+    if j.is_scheduled then
+      perform _unblock_schedule(j.id);
+    end if;
     if j.state = 'active' then
       perform _note('ended', 'lock_lost ' || j.token);
     end if;

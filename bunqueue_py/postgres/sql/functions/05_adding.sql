@@ -68,26 +68,45 @@ begin
   values (queue_name, terms->>0, job_id, (terms->>1)::bigint, _now() + (terms->>1)::bigint, (terms->3)::boolean);
 end $$;
 
--- Whether another job has taken the job's deduplication key, or the key was released. A key that had
--- expired in the `waited_ms` before the run is lost only while another job has it. Locks the key.
-create or replace function _has_lost_key(job_id text, queue_name text, terms jsonb, waited_ms bigint)
+-- Whether another job has replaced the job, or its deduplication key was released. A key that has
+-- expired is lost only while another job holds it. Locks the key.
+create or replace function _has_lost_key(job_id text, queue_name text, terms jsonb)
 returns boolean language plpgsql as $$
-declare
-  owner_id text;
 begin
-  select job into owner_id from unique_key where queue = queue_name and key = terms->>0 for update;
-  return coalesce(owner_id <> job_id, (terms->>1)::bigint > waited_ms, true);
+  perform from unique_key where queue = queue_name and key = terms->>0 for update;
+  return terms->4 = '0' or exists (select from replaced where job = job_id)
+    or coalesce(key_owner(queue_name, terms->>0) <> job_id, false);
 end $$;
+
+-- The `Plan` of each running job with `repeat` that has one of the keys, as [[key, plan], ...].
+create or replace function running_series(queue_name text, keys jsonb) returns jsonb language sql stable as $$
+  select to_jsonb(array(
+    select jsonb_build_array(terms->0, options->'repeat') from listed
+    where queue = queue_name and state = 'active' and options ? 'repeat' and keys ? (terms->>0)))
+$$;
 
 create or replace function key_owner(queue_name text, wanted text) returns text language plpgsql strict as $$
 begin
   return (select job from unique_key where queue = queue_name and key = wanted and _is_taken(unique_key));
 end $$;
 
-create or replace function release_key(queue_name text, wanted text) returns boolean language sql as $$
-  with freed as (delete from unique_key where queue = queue_name and key = wanted returning _is_taken(unique_key) taken)
-  select exists (select from freed where taken)
-$$;
+-- A series must learn that it has lost its key, so the end of its `terms` becomes 0, as `LOST` in Python.
+create or replace function release_key(queue_name text, wanted text) returns boolean language plpgsql as $$
+declare
+  holder_id text;
+  was_taken boolean;
+begin
+  -- Jobs are locked before keys. If the series has moved on to its next run meanwhile, look again.
+  loop
+    select job into holder_id from unique_key where queue = queue_name and key = wanted;
+    exit when not found;
+    update job set terms = jsonb_set(terms, '{4}', '0') where id = holder_id and state <= 'active' and options ? 'repeat';
+    delete from unique_key where queue = queue_name and key = wanted and job = holder_id
+    returning _is_taken(unique_key) into was_taken;
+    exit when found;
+  end loop;
+  return coalesce(was_taken, false);
+end $$;
 
 -- Finds the job that has the new job's custom id or deduplication key. Sets `duplicate_of` if the
 -- new job is a duplicate of that job, or `prior` if the new job takes over that job's key. `prior`

@@ -102,7 +102,7 @@ begin
         counted = _kept_count(options->'remove_on_complete') is not null,
         extras = case when extras ? 'timeline' then _with_step(extras - 'retries', 'completed', max_timeline) else extras end
       where id = any(accepted)
-      returning id, queue, grp is not null or terms is not null or awaited or options ?| '{repeat,remove_on_complete}' as more)
+      returning id, queue, grp is not null or terms is not null or awaited or options ?| '{repeat,remove_on_complete,planned_ms}' as more)
     select queue, array_agg(id::text) ids, bool_or(more) more from done group by queue
   loop
     -- Usually there is no listener, no dependent and no limit, and one look saves five queries.
@@ -150,12 +150,12 @@ declare
 begin
   for j in
     select id, grp, terms, awaited, options->'remove_on_complete' retention, runs->id->4 successor,
-      started_ms - created_ms waited_ms
+      options ? 'planned_ms' is_scheduled
     from job where id = any(ids) order by arrival
   loop
     -- A series that has lost its key ends, or its next run would replace the job that has replaced it.
     if j.successor <> 'null' and j.terms is not null then
-      if _has_lost_key(j.id, queue_name, j.terms, j.waited_ms) then
+      if _has_lost_key(j.id, queue_name, j.terms) then
         j.successor := null;
       end if;
     end if;
@@ -164,6 +164,9 @@ begin
     end if;
     if j.awaited then
       perform _note('outcome', j.id);
+    end if;
+    if j.is_scheduled then
+      perform _unblock_schedule(j.id);
     end if;
     if j.grp is not null then
       groups := groups || j.grp::text;

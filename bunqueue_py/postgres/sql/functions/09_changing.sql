@@ -203,6 +203,7 @@ begin
   j := _make_pending(j, due);
   if j.terms is not null then
     delete from replaced where job = j.id;
+    update job set terms = jsonb_set(terms, '{4}', 'null') where id = j.id and terms->4 = '0';
     perform _take_key(j.id, j.queue, j.terms, nullif(key_owner(j.queue, j.terms->>0), _key_rival(j)));
   end if;
   perform _save(j), _emit(j.queue, event_type, j.id);

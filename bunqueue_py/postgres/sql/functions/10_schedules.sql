@@ -1,33 +1,95 @@
 -- Schedulers. Python computes their times from a version of the row, and a change is made only if
 -- the row still has that version. So one scheduled time gives one job, however many processes try.
 
--- Stores a scheduler. `seen` is the version that Python has read, or null for a new scheduler.
--- Returns false if another call has created, changed or removed the scheduler meanwhile.
-create or replace function put_schedule(queue_name text, schedule_id text, seen bigint, defined text, reached jsonb)
-returns boolean language plpgsql as $$
+-- The scheduler's jobs as `UnfinishedJob` in `core/engine/catch_up.py` describes them, in the order of
+-- `unfinished_jobs` in `core/memory/ops/scheduled_jobs.py`.
+create or replace function unfinished_jobs(s schedule) returns jsonb language plpgsql stable as $$
 declare
-  -- The column has `Progress.due_ms`, so a paused or suspended scheduler is never due.
-  planned bigint := case when not (reached @> '{"paused": true}' or reached @> '{"suspended": true}')
-    then reached->>'planned_ms' end;
+  last_id text := s.progress->>'job_id';
+  overlapping text[] := last_id || array(
+    select job::text from scheduled_job where queue = s.queue and schedule = s.id
+      and number > coalesce((select number from scheduled_job where job = last_id), 0) order by number);
+  ids text[] := overlapping || _texts(jsonb_path_query_array(s.progress, '$.catch_ups[*][0]'));
+begin
+  return to_jsonb(array(
+    select jsonb_build_array(
+      id, coalesce(options->'planned_ms', to_jsonb(created_ms)),
+      state <= 'delayed' and started_ms is null and not extras ? 'retried', array_position(overlapping, id::text) is not null)
+    from (select * from job where id = any(ids) offset 0) own where state <= 'active' order by array_position(ids, id::text)));
+end $$;
+
+-- Locks the `unfinished_jobs` that Python has read, and returns whether they are still as it saw them.
+create or replace function _lock_seen_jobs(s schedule, jobs jsonb) returns boolean language plpgsql as $$
+begin
+  if jobs <> '[]' then
+    perform from job where id = any(_texts(jsonb_path_query_array(jobs, '$[*][0]'))) order by id for update;
+    perform _note('ready', s.queue); -- A claim may pass over a locked job.
+  end if;
+  return unfinished_jobs(s) = jobs;
+end $$;
+
+create or replace function _withdraw(queue_name text, ids text[]) returns void language plpgsql as $$
+begin
+  if ids <> '{}' then
+    perform _delete(ids, false), _note('left', queue_name);
+    perform _emit(queue_name, 'removed', id) from unnest(ids) id;
+  end if;
+end $$;
+
+-- `Progress.due_ms`.
+create or replace function _due_time(progress jsonb) returns bigint language sql immutable as $$
+  select case when not (progress @> '{"paused": true}' or progress @> '{"suspended": true}') then least(
+    (progress->>'planned_ms')::bigint,
+    case when not progress @> '{"is_blocked": true}' then (progress->>'owed_ms')::bigint end) end
+$$;
+
+-- The caller has locked the row.
+create or replace function _save_schedule(s schedule, reached jsonb) returns void language sql as $$
+  update schedule set version = nextval('positions'), definition = s.definition, progress = reached, planned_ms = _due_time(reached)
+  where queue = s.queue and id = s.id
+$$;
+
+-- Makes a scheduler due if the job, which has just ended, may have blocked one of its times. The call
+-- that marked the scheduler as blocked held the job's lock, so this function cannot miss that mark.
+create or replace function _unblock_schedule(job_id text) returns void language plpgsql as $$
+declare
+  s schedule;
+begin
+  select * into s from schedule
+  where (queue, id) = (select queue, schedule from scheduled_job where job = job_id) and progress @> '{"is_blocked": true}'
+  for update;
+  if found then
+    perform _save_schedule(s, s.progress || '{"is_blocked": false}'), _note('firing', ''::text);
+  end if;
+end $$;
+
+-- Stores a scheduler, or removes it if `defined` is null, and removes the jobs `withdrawn`. `seen` is the
+-- version that Python has read, or null for a new scheduler, and `jobs` are the `unfinished_jobs` if they
+-- matter. Returns false if another call has created or changed any of these meanwhile.
+create or replace function put_schedule(
+  queue_name text, schedule_id text, seen bigint, defined text, reached jsonb, jobs jsonb, withdrawn jsonb
+) returns boolean language plpgsql as $$
+declare
+  s schedule;
 begin
   if seen is null then
     perform _lock_settings(queue_name);
-    insert into schedule values (queue_name, schedule_id, nextval('positions'), defined, reached, planned)
+    insert into schedule values (queue_name, schedule_id, nextval('positions'), defined, reached, _due_time(reached))
     on conflict do nothing;
-  else
-    update schedule set version = nextval('positions'), definition = defined, progress = reached, planned_ms = planned
-    where queue = queue_name and id = schedule_id and version = seen;
+    return found;
   end if;
-  return found;
-end $$;
-
-create or replace function remove_schedule(queue_name text, schedule_id text) returns boolean language plpgsql as $$
-begin
-  delete from schedule where queue = queue_name and id = schedule_id;
-  if not found then
+  select * into s from schedule where queue = queue_name and id = schedule_id and version = seen for update;
+  if not found or (jobs is not null and not _lock_seen_jobs(s, jobs)) then
     return false;
   end if;
-  delete from scheduled_job where queue = queue_name and schedule = schedule_id;
+  perform _withdraw(queue_name, _texts(withdrawn));
+  if defined is null then
+    delete from schedule where queue = queue_name and id = schedule_id;
+    delete from scheduled_job where queue = queue_name and schedule = schedule_id;
+  else
+    s.definition := defined;
+    perform _save_schedule(s, reached);
+  end if;
   return true;
 end $$;
 
@@ -50,22 +112,11 @@ begin
   return answer;
 end $$;
 
-create or replace function _reason_to_skip(s schedule, firing jsonb, unit jsonb) returns text language plpgsql as $$
+-- Why the queue would refuse a scheduler's job; null if it would not.
+create or replace function _reason_to_skip(unit jsonb) returns text language plpgsql as $$
 declare
-  last_id text := s.progress->>'job_id';
-  rival record;
+  rival record := _rivals(unit, false);
 begin
-  if (firing->'needs_worker')::boolean and not exists (select from worker where queue = s.queue and not stale) then
-    return 'no_worker';
-  end if;
-  -- The new job would overlap an unfinished one: either the last scheduled job, or a job that a user
-  -- has triggered since then.
-  if (firing->'prevent_overlap')::boolean and ((_standing(last_id)).kind = 'live' or exists (
-      select from scheduled_job where queue = s.queue and schedule = s.id and (_standing(job)).kind = 'live'
-        and number > coalesce((select number from scheduled_job where job = last_id), 0))) then
-    return 'overlap';
-  end if;
-  rival := _rivals(unit, false);
   if rival.duplicate_of is not null then
     return 'duplicate';
   end if;
@@ -73,52 +124,65 @@ begin
     when 'GroupFullError' then 'group_full' when 'DuplicateJobError' then 'duplicate' end;
 end $$;
 
--- Handles one scheduled time. `firing` has the fields of a `Firing`, and the scheduler's options
--- `needs_worker`, `prevent_overlap` and `limit`.
-create or replace function _fire_schedule(schedule_id text, seen bigint, firing jsonb, units jsonb, payload bytea)
+-- Does what Python has decided for a scheduler that is due. `turn` has the fields of a `Turn`, and:
+-- `queue`, the `jobs` that Python has read, `missed` as [count, first time], and the progress `if_refused`.
+create or replace function _fire_schedule(schedule_id text, seen bigint, turn jsonb, units jsonb, payload bytea)
 returns boolean language plpgsql as $$
 declare
-  about jsonb := jsonb_build_object('scheduler', schedule_id, 'planned_at_ms', firing->'planned_ms');
-  job_id text := units#>>'{0,jobs,0,0}';
-  reached jsonb;
+  about jsonb := jsonb_build_object('scheduler', schedule_id);
+  reached jsonb := turn->'progress';
+  skipped jsonb := turn->'skipped';
   reason text;
   s schedule;
 begin
-  select * into s from schedule where queue = units#>>'{0,queue}' and id = schedule_id and version = seen
+  select * into s from schedule where queue = turn->>'queue' and id = schedule_id and version = seen
   for update skip locked;
   if not found then
     return false;
   end if;
-  reached := s.progress || jsonb_build_object('planned_ms', firing->'next_ms', 'resume_ms', null);
-  if firing->'missed' <> '0' then
-    perform _emit(s.queue, 'cron_missed', null, about || jsonb_build_object('count', firing->'missed'));
+  set local lock_timeout = 100;
+  if not _lock_seen_jobs(s, turn->'jobs') then
+    perform _note('firing', ''::text);
+    return false;
   end if;
-  if (firing->'fires')::boolean then
-    set local lock_timeout = 100;
-    reason := _reason_to_skip(s, firing, units->0);
+  if turn ? 'missed' then
+    perform _emit(s.queue, 'cron_missed', null, about || jsonb_build_object(
+      'count', turn#>'{missed,0}', 'planned_at_ms', turn#>'{missed,1}'));
+  end if;
+  if turn ? 'withdrawn' then
+    perform _withdraw(s.queue, _texts(turn->'withdrawn'));
+  end if;
+  if turn ? 'stand_in' then
+    update job set
+      created_ms = (turn#>'{stand_in,1}')::bigint,
+      due_ms = _ttl_deadline(options, extras, (turn#>'{stand_in,1}')::bigint, null)
+    where id = turn#>>'{stand_in,0}' and created_ms < (turn#>'{stand_in,1}')::bigint;
+  end if;
+  if units <> '[]' then
+    reason := _reason_to_skip(units->0);
     if reason is null then
-      perform _emit(s.queue, 'cron_fired', job_id, about);
+      perform _emit(s.queue, 'cron_fired', units#>>'{0,jobs,0,0}', about || jsonb_build_object('planned_at_ms', turn->'planned_ms'));
       if run_schedule(schedule_id, units, payload)->1 <> '[]' then
         raise serialization_failure using message = 'a duplicate of the scheduled job was added just now';
       end if;
-      reached := reached || jsonb_build_object(
-        'runs', (reached->'runs')::bigint + 1, 'last_ms', firing->'planned_ms', 'fired_ms', _now(), 'job_id', job_id);
-      if (reached->'runs')::bigint >= (firing->>'limit')::bigint then
-        reached['planned_ms'] := 'null';
-      end if;
+      reached['fired_ms'] := to_jsonb(_now());
     else
-      perform _emit(s.queue, 'cron_skipped', null, about || jsonb_build_object('reason', reason));
-      reached['skipped'] := to_jsonb((reached->'skipped')::bigint + 1);
+      reached := turn->'if_refused';
+      skipped := jsonb_build_array(reason, turn->'planned_ms');
     end if;
   end if;
-  return put_schedule(s.queue, s.id, seen, s.definition, reached);
+  if skipped is not null then
+    perform _emit(s.queue, 'cron_skipped', null, about || jsonb_build_object('reason', skipped->0, 'planned_at_ms', skipped->1));
+  end if;
+  perform _save_schedule(s, reached);
+  return true;
 exception when lock_not_available then
-  -- An application's transaction may hold the lock of the job's key or group. The scheduler stays
-  -- due for a later try, so that other maintenance can continue.
+  -- An application's transaction may hold the lock of a job, or of the new job's key or group. The
+  -- scheduler stays due for a later try, so that other maintenance can continue.
   return false;
 end $$;
 
--- Calls `_fire_schedule` for each of `calls`, which are [id, seen, firing, units, start of the payload in
+-- Calls `_fire_schedule` for each of `calls`, which are [id, seen, turn, units, start of the payload in
 -- `payloads`, length of the payload]. Returns the answers in the same order.
 create or replace function fire_schedules(calls jsonb, payloads bytea) returns boolean[] language sql as $$
   select array_agg(
