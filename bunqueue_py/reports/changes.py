@@ -9,7 +9,7 @@ from itertools import groupby
 from bunqueue_py.core.engine.job_calls import retry_error
 from bunqueue_py.core.engine.operations import Operations, Refusal, Refusals
 from bunqueue_py.core.job import Job, not_found_error
-from bunqueue_py.core.model.checks import FINISHED, UNFINISHED, WAITING_STATES
+from bunqueue_py.core.model.checks import UNFINISHED, WAITING_STATES
 from bunqueue_py.core.model.failure import cancellation
 from bunqueue_py.core.model.rows import linked_ids
 from bunqueue_py.core.model.search import (
@@ -27,27 +27,6 @@ from bunqueue_py.core.model.search import (
 from bunqueue_py.core.util.display import counted
 from bunqueue_py.errors import BunqueueError, JobStateError
 from bunqueue_py.types import JobState
-
-# -- seen states -----------------------------------------------------------------------------------
-# The state in which an operator saw a job. An action skips a job that has left that state.
-
-
-SEEN_UNFINISHED = "unfinished"
-"""All unfinished states count as one, because a job passes through them by itself."""
-
-
-def seen_state(job: Job) -> str:
-    return str(job.state) if job.state in FINISHED else SEEN_UNFINISHED
-
-
-def is_as_seen(job: Job, seen: str | None) -> bool:
-    """Whether the job is still in the seen state. Any other value of `seen` means that the operator
-    has named the job without seeing it."""
-    return seen not in (SEEN_UNFINISHED, *FINISHED) or seen == seen_state(job)
-
-
-# -- changes ---------------------------------------------------------------------------------------
-
 
 SKIP_REASONS = {
     "changed": "whose state has changed meanwhile",
@@ -77,16 +56,21 @@ def changed_error(job_id: str) -> JobStateError:
 
 
 class Changes:
-    """Changes jobs that are still in the states in which they were read, and counts them.
+    """Changes jobs that are still in the states in which they were read, and counts them. The
+    engine skips each job that has finished or was retried after `seen_ms`.
 
     - `done`: how many jobs were changed.
     - `skipped`: how many were not, by the keys of `SKIP_REASONS`.
     """
 
-    def __init__(self, engine: Operations) -> None:
+    def __init__(self, engine: Operations, seen_ms: int | None = None) -> None:
         self._engine = engine
+        self._seen_ms = seen_ms
         self.done = 0
         self.skipped = Counter[str]()
+
+    def _scope(self, states: Sequence[JobState], skips: tuple[Trait, ...] = ()) -> Scope:
+        return Scope(None, states, skips=skips, seen_ms=self._seen_ms)
 
     def expect(self, count: int) -> None:
         """Notes that the operator has confirmed `count` jobs. Those that the action has not met had
@@ -96,38 +80,46 @@ class Changes:
     def promote(self, jobs: Iterable[Job]) -> None:
         ids = [job.id for job in sorted(jobs, key=lambda job: (job.run_at, job.id))]
         for page in batches(ids):
-            self._count(page, self._engine.promote_jobs(page, Scope(None, [JobState.DELAYED])))
+            self._count(page, self._engine.promote_jobs(page, self._scope([JobState.DELAYED])))
 
     def retry(self, jobs: Sequence[Job], *, are_named: bool = True) -> None:
         """Retries failed and cancelled jobs, which come oldest first. Unless the operator has named
         each job, leaves out those with `at_most_once` that have started."""
-        states = {job.id: job.state for job in jobs}
+        seen = {job.id: job for job in jobs}
         skips: tuple[Trait, ...] = () if are_named else ("single_call",)
 
         def retry(page: Sequence[str]) -> Refusals:
             refused: Refusals = {}
-            for state, ids in groupby(page, states.__getitem__):
-                scope = Scope(None, [state], skips=skips)
+            for state, ids in groupby(page, lambda job_id: seen[job_id].state):
+                scope = self._scope([state], skips)
                 refused |= self._engine.retry_jobs(list(ids), scope, announces_skips=True)
             self.done += len(page) - len(refused)
             self.skipped.update(
-                "blocked" if refusal.state is states[job_id] else _reason_of(refusal)
+                self._reason_against_retry(seen[job_id], refusal)
                 for job_id, refusal in refused.items()
             )
             return refused
 
-        retry_all(retry, states, {job.id: linked_ids(job) for job in jobs})
+        retry_all(retry, seen, {job.id: linked_ids(job) for job in jobs})
+
+    def _reason_against_retry(self, seen: Job, refusal: Refusal) -> str:
+        reason = _reason_of(refusal)
+        if reason != "changed" or refusal.state is not seen.state:
+            return reason
+        # The refusal does not say whether the job has failed once more, or has `at_most_once`.
+        job = self._engine.get_job(seen.id, False)
+        return "blocked" if job and job.entered_at == seen.entered_at else reason
 
     def retry_one(self, job: Job, *, fresh: bool = False) -> None:
         """Retries a finished job. Raises an error that says why, if the job is skipped."""
-        refused = self._engine.retry_jobs([job.id], Scope(None, [job.state]), fresh=fresh)
+        refused = self._engine.retry_jobs([job.id], self._scope([job.state]), fresh=fresh)
         if refused:
             raise _error_of(job.id, refused[job.id])
         self.done += 1
 
     def cancel(self, queue_by_id: Mapping[str, str], reason: str) -> None:
         """Cancels unfinished jobs, which come oldest first."""
-        scope = Scope(None, UNFINISHED)
+        scope = self._scope(UNFINISHED)
         cancel_all(
             lambda page: self._count(
                 page, self._engine.cancel_jobs(page, scope, cancellation(reason))
@@ -139,7 +131,7 @@ class Changes:
     def remove_unfinished(self, queue_by_id: Mapping[str, str]) -> None:
         """Removes the jobs in the order of a cancellation. Otherwise the removal of a dependency
         would fail its dependent, which would then be skipped."""
-        scope = Scope(None, WAITING_STATES)
+        scope = self._scope(WAITING_STATES)
         cancel_all(
             lambda page: self._count(page, self._engine.remove_jobs(page, scope), "running"),
             queue_by_id,
@@ -149,7 +141,7 @@ class Changes:
 
     def remove_finished(self, ids: Sequence[str], state: JobState) -> None:
         for page in batches(ids):
-            self._count(page, self._engine.remove_jobs(page, Scope(None, [state])))
+            self._count(page, self._engine.remove_jobs(page, self._scope([state])))
 
     def _count(
         self, page: Sequence[str], refused: Refusals, if_active: str = "changed"

@@ -246,6 +246,7 @@ def schedule_of(manager: BaseManager, job: Job) -> str | None:
 MAX_NAMED = 10
 """How many jobs the command and the dashboard show in a list of related jobs."""
 _FAILED_DEPENDENCY = re.compile(r"(?:child|dependency) ([0-9a-f-]{36}) of queue ")
+_CANCELLATION = re.compile(r"^cancelled(: | before it finished)")
 _MAX_READS = 10
 """How many jobs are read at most to trace an error back to the first failure. One is enough unless
 the error's text was shortened."""
@@ -322,20 +323,31 @@ class FirstFailures:
         self._manager = manager
         self._error_of = error_of
         self._read_jobs: dict[str, tuple[str | None, str]] = {}
+        self._cancelled: set[str] = set()
 
     def describe(self, reason: str | None, error: str | None) -> str:
         """Traces a job's error back through its dependencies to the job that failed first, and
-        returns "<name> failed: <error>" for that first job. Returns "" if no other job has caused
-        the error, or if the first job has since been retried or deleted."""
+        returns "<name> failed: <error>" or "<name> was cancelled" for that first job. Returns "" if
+        no other job has caused the error, or if the first job has since been retried or deleted."""
+        return self._trace(reason, error)[1]
+
+    def is_cancellation(self, reason: str | None, error: str | None) -> bool:
+        """Whether the job that `describe` names was cancelled."""
+        return self._trace(reason, error)[0] in self._cancelled
+
+    def _trace(self, reason: str | None, error: str | None) -> tuple[str | None, str]:
+        """Returns the id and the description of the job that failed first."""
         job_id = _quoted_job(reason, error)
-        text = ""
         for _ in range(_MAX_READS):
             if job_id is None:
                 break
             if job_id not in self._read_jobs:
                 self._read_jobs[job_id] = self._read(job_id)
-            job_id, text = self._read_jobs[job_id]
-        return text
+            earlier_id, text = self._read_jobs[job_id]
+            if earlier_id is None:
+                return job_id, text
+            job_id = earlier_id
+        return None, ""
 
     def summary(self, reason: str | None, error: str | None) -> str:
         """Returns a job's error in one line. If a failed dependency has caused the error, returns
@@ -349,6 +361,10 @@ class FirstFailures:
         job = self._manager.get_job(job_id)
         if job is None or job.state not in UNSUCCESSFUL_STATES:
             return None, ""
+        if job.state == "cancelled":
+            self._cancelled.add(job_id)
+            why = _CANCELLATION.sub("", self._error_of(job) or "")
+            return None, f"{job.name} was cancelled{why and ': '}{why}"
         if earlier_id := _quoted_job(job.failed_reason, job.error):
             return earlier_id, ""
         return None, f"{job.name} failed: {self._error_of(job)}"

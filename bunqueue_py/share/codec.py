@@ -94,7 +94,7 @@ TIMES: dict[type, tuple[str, ...]] = {
     RunningHandler: ("started_ms",),
     ScheduledJob: ("added_at",),
     Scheduler: ("last_run_at", "next_run_at", "last_planned_at"),
-    Scope: ("until_ms",),
+    Scope: ("until_ms", "seen_ms"),
     StepRow: ("at_ms",),
     WorkerReport: ("opens_ms",),
     figures.HungRun: ("started_ms",),

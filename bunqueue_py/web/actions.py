@@ -36,10 +36,12 @@ from bunqueue_py.core.model.search import (
     unless_named,
 )
 from bunqueue_py.errors import JobStateError, ValidationError
-from bunqueue_py.reports.changes import Changes, changed_error, is_as_seen, seen_state
+from bunqueue_py.reports.changes import Changes, changed_error
 from bunqueue_py.reports.jobs import LATER, HungJob, find_later, hung_jobs, lacks_a_job, retry_flow
+from bunqueue_py.reports.seen import Seen, is_as_seen, seen_state
 from bunqueue_py.types import DlqCause, JobState
-from bunqueue_py.web.redaction import Hider, RedactedJob, awaited_signal
+from bunqueue_py.web.hiding import Hider
+from bunqueue_py.web.redaction import RedactedJob, awaited_signal
 
 # -- earlier state ---------------------------------------------------------------------------------
 # The state that an unfinished job had when a confirmation page was shown.
@@ -102,7 +104,7 @@ class DeadLetters:
         return causes_of(count_causes(records))
 
     def retry(self, queue: str, *, spread: int) -> Changes:
-        changes = Changes(self._manager.backend)
+        changes = Changes(self._manager.backend, self._until_ms)
         if not self.checks_each_job:
             changes.done = self._manager.backend.retry_dead_letters(
                 queue,
@@ -121,7 +123,7 @@ class DeadLetters:
         return changes
 
     def purge(self, queue: str) -> Changes:
-        changes = Changes(self._manager.backend)
+        changes = Changes(self._manager.backend, self._until_ms)
         if self.checks_each_job:
             changes.remove_finished([job.id for job in self._visible(queue)], JobState.FAILED)
         else:
@@ -393,15 +395,20 @@ def _purge_dead_letters(manager: BaseManager, query: Query, hider: Hider) -> Cha
     return chosen_dead_letters(manager, query, hider).purge(query["queue"])
 
 
+def _changes_of(manager: BaseManager, jobs: Sequence[Job]) -> Changes:
+    """Returns the `Changes` that skip each of these jobs if it changes after it was read."""
+    return Changes(manager.backend, max((Seen.of(job).entered_ms for job in jobs), default=None))
+
+
 def _change_one(manager: BaseManager, query: Query, hider: Hider) -> Changes:
     """Runs the action of a button for one job. Raises an error that says why, if it is skipped."""
     job = manager.get_job(query["id"])
     if job is None:
         raise not_found_error(query["id"])
     do = query["do"]
-    if not is_as_seen(job, query.get("seen")):
+    if not is_as_seen(job, Seen.parse(query.get("seen"))):
         raise changed_error(job.id)
-    changes = Changes(manager.backend)
+    changes = _changes_of(manager, [job])
     if do not in _RETRIED_STATES:
         ON_SELECTED[f"{do}-selected"].run(changes, [job])
     elif job.state in _RETRIED_STATES[do]:
@@ -414,13 +421,14 @@ def _change_one(manager: BaseManager, query: Query, hider: Hider) -> Changes:
 
 
 def _change_selected(manager: BaseManager, query: Query, hider: Hider) -> Changes:
-    """In the query, `seen` has the state of each job in `ids`."""
+    """In the query, `seen` has a `Seen` for each job in `ids`."""
     ids = query["ids"].split()
-    seen = dict(zip(ids, query.get("seen", "").split(), strict=False))
+    seen = dict(zip(ids, map(Seen.parse, query.get("seen", "").split()), strict=False))
     jobs = manager.backend.get_many(list(dict.fromkeys(ids)))
-    changes = Changes(manager.backend)
+    unchanged = [job for job in jobs if is_as_seen(job, seen.get(job.id))]
+    changes = _changes_of(manager, unchanged)
     changes.skipped["gone"] = len(set(ids)) - len(jobs)
-    ON_SELECTED[query["do"]].run(changes, (j for j in jobs if is_as_seen(j, seen.get(j.id))))
+    ON_SELECTED[query["do"]].run(changes, unchanged)
     changes.expect(len(set(ids)))
     return changes
 
@@ -432,11 +440,11 @@ def _change_matching(manager: BaseManager, query: Query, hider: Hider) -> Change
     ids of its jobs, and `seen` has their states. The time alone would include a job that was added
     or changed later in the same millisecond."""
     action = ON_MATCHING[query["do"]]
-    until = ms_to_datetime(number_in(query, "until", 1 << 44))
+    until_ms = number_in(query, "until", 1 << 44)
     id_range = query.get("first", ""), query["last"]
-    jobs = action.matching_jobs(JobList(manager, query, hider), until, id_range)
+    jobs = action.matching_jobs(JobList(manager, query, hider), ms_to_datetime(until_ms), id_range)
     seen = query.get("seen", "").split()
-    changes = Changes(manager.backend)
+    changes = Changes(manager.backend, until_ms)
     action.run(changes, (job for job in jobs if seen_state(job) in seen))
     return changes
 
@@ -542,8 +550,8 @@ def act(manager: BaseManager, query: Query, hider: Hider, back: Query) -> dict[s
     return {**page, "count": result.done, **skipped}
 
 
-# -- hung retry ------------------------------------------------------------------------------------
-# Asks before a button starts a job again whose function still runs.
+# -- questions -------------------------------------------------------------------------------------
+# Asks before a button starts a job beside one that still runs.
 
 
 RERUNS = {"retry": "Retry", "run-again": "Run again", "promote": "Run now"}
@@ -551,14 +559,25 @@ RERUNS = {"retry": "Retry", "run-again": "Run again", "promote": "Run now"}
 
 
 def question_before(manager: BaseManager, action: Query) -> Query | None:
-    """Returns the query of a confirmation page if the action would rerun a job whose function still
-    runs, and otherwise `None`. Checking when the button is pressed also covers a page that was
-    rendered before the function hung."""
-    if action.get("do") not in RERUNS or "id" not in action or "anyway" in action:
+    """Returns the query of a confirmation page if the action would start a job beside one that
+    should run alone, and otherwise `None`. Checking when the button is pressed also covers a page
+    that was rendered before that job started or hung."""
+    if "id" not in action or "anyway" in action:
         return None
-    if not hung_jobs(manager, action["id"]):
+    if action.get("do") == "run-now" and "queue" in action:
+        return {**action, "page": "confirm"} if overlapping_jobs(manager, action) else None
+    if action.get("do") not in RERUNS or not hung_jobs(manager, action["id"]):
         return None
     return {"page": "job", "id": action["id"], "ask": action["do"], "seen": action.get("seen", "")}
+
+
+def overlapping_jobs(manager: BaseManager, query: Query) -> list[str]:
+    """Returns the ids of a schedule's unfinished jobs, if the schedule prevents overlaps."""
+    scheduler = manager.schedulers.get(query["queue"], query["id"])
+    if scheduler is None or not scheduler.prevent_overlap:
+        return []
+    history = manager.schedulers.history(query["queue"], query["id"])
+    return [each.job_id for each in history if each.state in UNFINISHED]
 
 
 def hung_among(manager: BaseManager, job_ids: Container[str]) -> list[HungJob]:

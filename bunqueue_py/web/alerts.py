@@ -19,7 +19,8 @@ from bunqueue_py.sqlite.ownership import read_owner
 from bunqueue_py.sqlite.readonly import ReadonlyManager
 from bunqueue_py.tasks.registry import PERIODIC_PREFIX
 from bunqueue_py.types import JobState
-from bunqueue_py.web.redaction import Hider, RedactedJob
+from bunqueue_py.web.hiding import Hider
+from bunqueue_py.web.redaction import RedactedJob
 from bunqueue_py.web.render import link, relative_time
 
 LONG_WAIT = 300

@@ -85,7 +85,7 @@ def test_buttons_and_filters_work_by_keyboard_and_without_script(shop):
 
     press("Workers", "nav")
     press("Cancel")
-    press("Cancel permanently")
+    press("Cancel the job")
     assert manager.counts("documents").cancelled == 1
 
     press("Jobs", "nav")
@@ -185,6 +185,25 @@ def test_a_page_polls_unless_it_is_hidden_and_keeps_the_focus(shop):
         [1, "emails"],
         [],
     )
+
+
+def test_the_open_page_of_a_removed_job_says_so(h):
+    job = h.manager.push("q", name="mail")
+    with serving(h.manager) as url, chromium() as browser:
+        page, _ = watched_page(browser)
+        page.goto(f"{url}?page=job&id={job.id}")
+        job.remove()
+        page.clock.run_for(5000)
+        page.get_by_text("no longer exists").wait_for()
+        assert "mail" not in page.inner_text("main")
+
+
+def test_the_placeholders_of_the_search_fit_their_fields(shop):
+    _, browser, urls = shop
+    page = browser.new_page(viewport={"width": 1280, "height": 800})
+    page.goto(urls["queues"].partition("?")[0] + "?page=jobs")
+    is_cut = "(field) => (field.value = field.placeholder) && field.scrollWidth > field.clientWidth"
+    assert not any(field.evaluate(is_cut) for field in page.locator("[type=search]").all())
 
 
 def test_a_signal_is_sent_from_the_page_of_a_waiting_job(shop):

@@ -247,7 +247,7 @@ def test_the_buttons_for_schedules_and_jobs_work(h):
 
 def test_the_cancel_button_ends_a_waiting_job(h):
     job = h.manager.push("q")
-    page = press(client(h.manager), f"?page=job&id={job.id}", "Cancel", "Cancel permanently")
+    page = press(client(h.manager), f"?page=job&id={job.id}", "Cancel", "Cancel the job")
     assert "Cancelled 1 job." in page
     h.assert_failed(job, "cancelled")
 

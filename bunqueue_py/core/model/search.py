@@ -50,8 +50,8 @@ class SearchTerms(TypedDict, total=False):
     - `group`: its group.
     - `error`: a part of its last error.
     - `cause`: what `dlq.causes()` calls that error.
-    - `text`: a part of its id, custom id, name, last error, or of the first 64 KiB of its encoded
-      data.
+    - `text`: its id or at least the last eight characters of that, or a part of its custom id,
+      name, last error, or of the first 64 KiB of its encoded data.
 
     Case does not matter for `error` and `text`.
     """
@@ -123,19 +123,20 @@ class JobFilter(NamedTuple):
             return False
         failure = None if extras is None or record.state == COMPLETED else extras.failure
         error = "" if failure is None else failure.error
-        if self.error is not None and self.error not in error.casefold():
+        if self.error is not None and not has_text(error.casefold(), self.error):
             return False
         text = self.text
         if text is None:
             return True
-        if text in f"{record.id}\n{record.custom_id or ''}\n{record.name}\n{error}".casefold():
+        labels = f"{record.custom_id or ''}\n{record.name}".casefold()
+        if names_id(text, record.id) or text in labels or has_text(error.casefold(), text):
             return True
         if payload is None:
             payload = in_memory(record.data)
         # Search the encoded data, because the owner of a shared file may not have the application's
         # classes to decode it.
         data = payload[:SEARCHED_BYTES].decode(errors="replace").casefold()
-        return any(spelling in data for spelling in spellings_of(text))
+        return any(has_text(data, spelling) for spelling in spellings_of(text))
 
     def _matches_dead_letter(self, record: JobRecord) -> bool:
         if (self.reason, self.older_ms, self.newer_ms, self.retriable) == (None, None, None, None):
@@ -158,6 +159,22 @@ ALL_JOBS = JobFilter()
 _LAYOUT = re.compile(r"""(?<=":)\s+|(?<=[,\[{])\s+(?=["\[{\d-]|true|false|null)|\s+(?=[\]}])""")
 """The white space that indented JSON has between its values."""
 _TERMS = ("name", "error", "cause", "text", "tag", "group")
+
+SHORT_ID = 8
+"""How many of an id's last characters the dashboard and the command show."""
+_JOB_ID = re.compile(r"[\da-f]{8}-[\da-f]{4}-7[\da-f]{3}-[\da-f]{4}-[\da-f]{12}")
+
+
+def names_id(text: str, job_id: str) -> bool:
+    """Whether a search for the text finds the job by its id. A customer's number can stand in the
+    middle of an id by chance."""
+    return len(text) >= SHORT_ID and job_id.endswith(text)
+
+
+def has_text(searched: str, text: str) -> bool:
+    """Whether an error or the data has the text. A short text does not match inside the id of a
+    job, which the library writes there for a dependency."""
+    return text in searched and (len(text) >= SHORT_ID or text in _JOB_ID.sub("\n", searched))
 
 
 @lru_cache(maxsize=64)
@@ -287,12 +304,14 @@ class Scope(NamedTuple):
     - `states`: their states.
     - `until_ms`: the latest time at which they entered their state.
     - `skips`: the kinds of jobs that are left out.
+    - `seen_ms`: when the caller saw the jobs; see `has_changed_since`. Only a change knows it.
     """
 
     queue: str | None
     states: Sequence[JobState]
     until_ms: int | None = None
     skips: tuple[Trait, ...] = ()
+    seen_ms: int | None = None
 
     def is_skipped(self, record: JobRecord) -> bool:
         """Whether the job has one of the traits in `skips`. Needs no lock."""
@@ -310,6 +329,15 @@ class Scope(NamedTuple):
         if extras.step_state is not None and "steps" in skips:
             return True
         return extras.failed_job is not None and "failure_call" in skips
+
+
+def has_changed_since(record: JobRecord, seen_ms: int) -> bool:
+    """Whether the job has finished after that time, or was retried from a finished state. An
+    unfinished job passes through its other states by itself, which does not count."""
+    if record.entered_ms <= seen_ms:
+        return False
+    retried_ms = None if record.extras is None else record.extras.last_retry_ms
+    return record.state > ACTIVE or (retried_ms is not None and retried_ms > seen_ms)
 
 
 def unless_named(wanted: JobFilter) -> tuple[Trait, ...]:
@@ -375,7 +403,7 @@ class Window(NamedTuple):
     def is_plain_page(self, scope: Scope, wanted: JobFilter) -> bool:
         """Whether this is a page of one queue's jobs without any filter. An engine reads such a
         page at once, so that it is short only if it is the last."""
-        has_filter = wanted != ALL_JOBS or scope != (scope.queue, scope.states, None, ())
+        has_filter = wanted != ALL_JOBS or scope != Scope(scope.queue, scope.states)
         is_page = self.load is not Load.IDS and self.look_at is None and self.cursor is None
         is_by_entry = self.order in (Order.OLDEST, Order.NEWEST)
         return is_page and is_by_entry and scope.queue is not None and not has_filter

@@ -50,7 +50,9 @@ def test_round_trips_do_not_grow_with_queues_schedules_or_workers(h, engine, mon
 def totals(manager):
     """Completed and dead jobs in the charts of an hour, a day and two weeks."""
     pages = (client(manager).get(f"?period={period}").text for period in ("", "day", "two-weeks"))
-    return [re.search(r"</i>(\d+) completed <.*?</i>(\d+) dead", page).groups() for page in pages]
+    return [
+        re.search(r"</i>(\d+) completed <.*?</i>(\d+) failure", page).groups() for page in pages
+    ]
 
 
 def work_for_weeks(manager, clock):

@@ -94,7 +94,8 @@ def test_an_action_without_effect_says_why(manager, web):
     manager.schedulers.upsert("q", "sync", every=60, job=JobSpec("sync", custom_id="one"))
     page = press(web, "?page=schedules", "Run now")
     assert ("Added 1 job." in page, "0 runs on schedule" in page) == (True, True)
-    assert "has the same custom id" in press(web, "?page=schedules", "Run now")
+    question = "?page=confirm&do=run-now&queue=q&id=sync"
+    assert "has the same custom id" in press(web, question, "Run now anyway")
 
 
 @pytest.mark.parametrize("do", ["retry-all", "purge", "retry-matching", "cancel-selected"])

@@ -6,7 +6,7 @@ from unittest.mock import call, patch
 
 import pytest
 
-from bunqueue_py import FlowNode, FlowProducer, JobSpec, QueueManager, Tasks, steps
+from bunqueue_py import FlowNode, FlowProducer, JobSpec, JobStateError, QueueManager, Tasks, steps
 from tests.support.dashboard import NASTY, OWN, addresses, client, crawl, press
 
 
@@ -41,7 +41,7 @@ def test_the_job_that_failed_leads_to_its_flow_which_is_retried_at_once(manager)
     assert f"?page=flows&amp;id={last.id}" in job_page
     page = web.get(addresses(job_page, "href", "View flow")[0]).text
     assert "7 of 10 completed, 3 failed" in page
-    assert re.search(r"running jobs convert q · \w+ ValueError: bad", text_of(page))
+    assert re.search(r"Failed jobs convert q · \w+ ValueError: bad", text_of(page))
     assert "<x-evil" not in page
     after = press(web, address, "View flow", "Retry the flow", "Retry")
     assert ("Retried 3 jobs." in after, "7 of 10 completed<" in after) == (True, True)
@@ -142,7 +142,7 @@ def test_a_long_chain_has_pages_and_stays_chosen(h):
     h.manager.fail(h.manager.pull("q"), "no")
     web = client(h.manager)
     page = web.get("?page=flows").text
-    assert "Failed and running jobs 10 of 202 step 0 " in text_of(page)
+    assert "Failed jobs 10 of 202 step 0 " in text_of(page)
     (second,) = addresses(page, "href", "Next")
     FlowProducer(h.manager).chain([FlowNode("q", "a"), FlowNode("q", "b")])
     assert tree_of(web.get(second).text) == [("201", "step 1"), ("202", "step 0")]
@@ -208,3 +208,19 @@ def test_a_list_reads_the_job_that_failed_first_once(manager, page):
         text = client(manager).get(f"?page={page}&queue=end").text
     assert text.count("convert failed: ValueError: bad") >= 2
     assert get_job.call_args_list.count(call(broken.id)) == 1
+
+
+def test_a_cancelled_child_is_called_cancelled_and_no_page_advises_running_it(manager):
+    tree = FlowProducer(manager).add(FlowNode("q", "ship", children=[FlowNode("q", "pack")]))
+    parent, child = tree.job, tree.children[0].job
+    child.cancel()
+    web = client(manager)
+    pages = [f"job&id={parent.id}", f"flows&id={parent.id}", "jobs&state=dead", "dead-letters"]
+    for page in pages:
+        text = web.get(f"?page={page}").text
+        assert ("pack was cancelled" in text, "failed: cancelled" in text) == (True, False), page
+        assert not addresses(text, "formaction", "(?:Retry|Try one)"), page
+    assert "Failed, cancelled jobs" in web.get(f"?page={pages[1]}").text
+    assert "Why it was cancelled" in web.get(f"?page=job&id={child.id}").text
+    with pytest.raises(JobStateError, match=r"was cancelled$"):
+        parent.retry()

@@ -121,7 +121,7 @@ def test_dependent_jobs_are_cancelled_and_retried_across_queues(manager):
     first = manager.push("b")
     second = manager.push("a", depends_on=[first])
     web = client(manager)
-    assert "Cancelled 2 jobs." in press(web, "?page=jobs", "Cancel all", "Cancel permanently")
+    assert "Cancelled 2 jobs." in press(web, "?page=jobs", "Cancel all", "Cancel 2 jobs")
     assert second.refresh().failed_reason == "cancelled"
     fail(manager, "no")
     assert "Retried 1 job." in press(web, "?page=jobs", "Retry all", "Retry")

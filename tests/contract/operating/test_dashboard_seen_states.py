@@ -1,11 +1,13 @@
 """The dashboard's actions change only jobs that are in the state that the operator saw."""
 
 import re
+from urllib.parse import quote
 
 import pytest
 
 from bunqueue_py import Backoff, Deduplication
 from bunqueue_py.reports.changes import Changes
+from bunqueue_py.reports.seen import Seen
 from bunqueue_py.web.actions import ON_SELECTED
 from tests.support.dashboard import OWN, addresses, client, fail
 
@@ -234,3 +236,102 @@ def test_an_action_on_one_job_does_not_list_the_other_jobs(manager, monkeypatch,
         patch.setattr(type(manager.backend), "select", None)
         web.post(button, headers=OWN)
     assert manager.get_state(job.id) == ("cancelled" if action == "cancel" else "unknown")
+
+
+def fail_again(h, job):
+    h.advance(seconds=1)
+    job.retry()
+    h.manager.fail(h.manager.pull("q"), "again")
+
+
+def complete_again(h, job):
+    h.advance(seconds=1)
+    job.retry()
+    h.manager.ack(h.manager.pull("q"))
+
+
+def cancel_and_retry(h, job):
+    h.advance(seconds=1)
+    job.cancel()
+    job.retry()
+
+
+def completed(manager):
+    job = manager.push("q")
+    manager.ack(manager.pull("q"))
+    return job
+
+
+RETURNS = [
+    (lambda manager: fail(manager, "no"), fail_again, "remove"),
+    (lambda manager: fail(manager, "no"), fail_again, "retry"),
+    (completed, complete_again, "remove"),
+    (lambda manager: manager.push("q"), cancel_and_retry, "cancel"),
+    (lambda manager: manager.push("q"), cancel_and_retry, "remove"),
+]
+
+
+@pytest.mark.parametrize("way", ["selected", "matching", "engine"])
+@pytest.mark.parametrize(("make", "leave_and_return", "action"), RETURNS)
+def test_a_job_that_is_in_its_state_again_is_skipped(h, make, leave_and_return, action, way):
+    jobs = [make(h.manager).refresh() for _ in range(2)]
+    web = client(h.manager)
+    if way == "engine":  # The job changes after the dashboard has checked it.
+        changes = Changes(h.manager.backend, Seen.of(jobs[1]).entered_ms)
+        leave_and_return(h, jobs[0])
+        ON_SELECTED[f"{action}-selected"].run(changes, jobs)
+        assert (changes.done, changes.skipped) == (1, {"changed": 1})
+    else:
+        question = (
+            tick_all(web, action) if way == "selected" else f"?page=confirm&do={action}-{way}"
+        )
+        button = button_of(web, question)
+        leave_and_return(h, jobs[0])
+        assert f"1 job. Skipped 1 job {CHANGED}." in post(web, button)
+    assert [h.manager.get_state(job.id) == job.state for job in jobs] == [True, False]
+
+
+def test_the_buttons_for_one_job_skip_it_after_it_has_failed_again(h):
+    job = fail(h.manager, "no")
+    web = client(h.manager)
+    page = f"?page=job&id={job.id}"
+    buttons = [
+        button_of(web, page, "Retry"),
+        button_of(web, follow(web, page, "Remove")),
+        button_of(web, "?page=dead-letters", "Try one"),
+    ]
+    fail_again(h, job)
+    for button in buttons:
+        assert "has changed meanwhile" in web.post(button, headers=OWN).text
+    assert job.refresh().state == "failed"
+
+
+def test_a_job_that_was_retried_before_it_was_shown_is_cancelled_while_it_runs(h):
+    job = fail(h.manager, "no")
+    job.retry()
+    web = client(h.manager)
+    button = button_of(web, tick_all(web, "cancel"))
+    h.advance(seconds=1)
+    h.manager.pull("q")
+    assert "Cancelled 1 job." in post(web, button)
+
+
+def test_the_list_shows_its_last_page_after_an_action_has_emptied_a_later_one(manager):
+    for _ in range(51):
+        manager.push("q", name="mail")
+    web = client(manager)
+    last_page = "?page=jobs&name=mail&offset=50"
+    button = button_of(web, tick_all(web, "remove", last_page) + "&back=" + quote(last_page))
+    page = post(web, button)
+    assert ("50 jobs found" in page, "No job was found" in page) == (True, False)
+    assert page.count('form="selection"') == 50
+
+
+def test_a_second_run_of_a_schedule_that_prevents_overlaps_needs_a_confirmation(manager, queue):
+    queue.schedulers.upsert("report", every=3600)
+    web = client(manager)
+    button = button_of(web, "?page=schedules", "Run now")
+    assert "Added 1 job." in post(web, button)
+    question = web.post(button, headers=OWN).location
+    assert ("has an unfinished job" in web.get(question).text, queue.counts().total) == (True, 1)
+    assert "Added 1 job." in post(web, button_of(web, question, "Run now anyway"))

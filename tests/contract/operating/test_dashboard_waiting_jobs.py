@@ -7,7 +7,7 @@ from unittest.mock import patch
 import pytest
 
 from bunqueue_py import JobSpec, KeepJobs
-from bunqueue_py.web.redaction import Hider
+from bunqueue_py.web.hiding import Hider
 from tests.support.dashboard import NASTY, client
 
 
@@ -29,7 +29,7 @@ def test_the_page_of_a_job_has_its_times_options_and_schedule(manager, queue, cl
 @pytest.mark.parametrize("count", [3, 52])
 def test_schedules_show_and_search_only_their_visible_arguments(manager, queue, count):
     for n in range(count):
-        data = {"seller": f"birch{n}!", "token": "s3cr3t", "url": "/?s3cr3t", "note": NASTY}
+        data = {"seller": f"birch{n}!", "token": "s3cr3t-1", "url": "/?s3cr3t-1", "note": NASTY}
         queue.schedulers.upsert(f"feed-{n}", job=JobSpec("load", data), every=3600)
     web = client(manager, hide=["token"])
 

@@ -19,7 +19,7 @@ from bunqueue_py import (
     steps,
 )
 from bunqueue_py.testing import Harness
-from bunqueue_py.web.redaction import Hider
+from bunqueue_py.web.hiding import Found, Hider
 from tests.support.dashboard import OWN, addresses, client, crawl, fail
 from tests.support.waiting import TIMEOUT, until
 
@@ -204,7 +204,7 @@ def test_a_list_searches_large_data_for_secrets_once_until_it_changes(manager):
     job = manager.push("q", data, backoff=600)
     manager.fail(manager.pull("q"), ValueError("first-secret other-secret"))
     assert "(hidden) other-secret" in client(manager).get("?page=jobs").text
-    with patch.object(Hider, "secrets_in", return_value=[]) as search:
+    with patch.object(Hider, "secrets_in", return_value=Found()) as search:
         assert "(hidden) other-secret" in client(manager).get("?page=jobs").text
     assert "rows" not in str(search.call_args_list)
     job.update_data({**data, "password": "other-secret"})

@@ -17,6 +17,7 @@ from bunqueue_py import (
     ValidationError,
 )
 from bunqueue_py.testing import Harness, VirtualClock
+from bunqueue_py.types import ResultOf
 from tests.support.checks import check
 from tests.support.failing import dead_letter
 
@@ -350,3 +351,15 @@ def test_a_scheduler_that_does_not_exist_is_named(world):
     for call in (schedulers.pause, schedulers.resume, schedulers.run_now, schedulers.history):
         with pytest.raises(ValidationError, match="no scheduler 's'"):
             call("s")
+
+
+def test_an_id_is_found_only_as_a_whole_or_by_its_shown_ending(manager, queue):
+    other = queue.add("ship", "other")
+    number = other.id[19:23]
+    dependent = queue.add("bill", ResultOf(other.id), depends_on=[other])
+    customer = queue.add("ship", {"customer": number})
+    other.cancel()  # The error of its dependent now has its id too.
+    assert queue.find(text=number).jobs == [customer]
+    assert queue.find(error=number).jobs == queue.find(text=other.id[-7:]).jobs == []
+    for text in (other.id, other.id[-8:].upper()):
+        assert {job.id for job in queue.find(text=text).jobs} == {other.id, dependent.id}

@@ -63,7 +63,7 @@ from bunqueue_py.core.model.job_record import (
     follows_dependency,
     links_of,
 )
-from bunqueue_py.core.model.search import DlqSettings, Scope
+from bunqueue_py.core.model.search import DlqSettings, Scope, has_changed_since
 from bunqueue_py.types import JobState
 
 # -- retries ---------------------------------------------------------------------------------------
@@ -374,7 +374,7 @@ class _Changes:
         """Yields the jobs that may be changed, and notes why the others may not. Checks each job
         only after the one before has been changed, which may have freed or taken what it needs."""
         scope = self._scope
-        _, states, until_ms, skips = scope
+        _, states, until_ms, skips, seen_ms = scope
         obstacle = self._obstacle
         state_of = queue.state_of
         wall = self._state.wall()
@@ -388,7 +388,11 @@ class _Changes:
                     self._refused[record.id] = Refusal(job_state)
                     continue
                 take_back(self._state, queue, record)
-            if (until_ms is not None and until_ms < record.entered_ms <= now) or (
+            is_too_new = record.entered_ms <= now and (
+                (until_ms is not None and until_ms < record.entered_ms)
+                or (seen_ms is not None and has_changed_since(record, seen_ms))
+            )
+            if is_too_new or (
                 skips
                 and (record.extras is not None or record.attempts_made)
                 and scope.is_skipped(record)

@@ -51,6 +51,7 @@ from bunqueue_py.core.memory.state import (
 from bunqueue_py.core.model.failure import MAX_ERROR_CHARACTERS, Failure
 from bunqueue_py.core.model.job_record import (
     BLOCKED,
+    CANCELLED,
     COMPLETED,
     PENDING,
     REMOVED,
@@ -251,6 +252,8 @@ def failed_dependency(state: State, links: Links) -> str | None:
                 "lets the job do without, but a pipeline with result_of must be enqueued again"
             )
         if status.kind == DEAD and policy_of(code) == FAIL:
+            if (other := state.index.get(job_id)) is not None and other.state == CANCELLED:
+                return f"its {what} {job_id} was cancelled"
             return f"its {what} {job_id} has failed; retry that first"
     return None
 

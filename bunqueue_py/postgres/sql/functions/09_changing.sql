@@ -24,6 +24,8 @@ create or replace function _is_in_scope(j job, scope jsonb) returns boolean lang
   select j.queue = coalesce(scope->>'queue', j.queue)
     and scope->'states' ? _seen_state(j.state, j.priority, j.run_at_ms)::text
     and (j.entered_ms > (scope->>'until_ms')::bigint and j.entered_ms <= _now()) is not true
+    and (j.entered_ms > (scope->>'seen_ms')::bigint and j.entered_ms <= _now()
+      and (j.state > 'active' or (j.extras->>'retried')::bigint > (scope->>'seen_ms')::bigint)) is not true
     and not (scope->'skips' ? 'steps' and j.state <= 'active' and j.extras ? 'steps')
     and not (scope->'skips' ? 'failure_call' and j.state <= 'active' and j.extras ? 'failed_job')
     and not (scope->'skips' ? 'attempted' and j.attempts_made > 0)
@@ -160,6 +162,7 @@ begin
     select concat('its ', case when is_child then 'child ' else 'dependency ' end, other, case when seen.deleted
       then ' was removed before it had completed; remove_dependency() lets the job do without, '
         'but a pipeline with result_of must be enqueued again'
+      when (select state::text from job where id = other) = 'cancelled' then ' was cancelled'
       else ' has failed; retry that first' end)
     from edge, _standing(other) seen
     where job = j.id and number > 0 and status <> 'unlinked' and (seen.kind = 'dead' or (seen.kind = 'gone' and status <> 'met'))

@@ -1,0 +1,75 @@
+"""Where the dashboard masks the copies of a hidden value, and what it leaves readable."""
+
+import random
+from html import unescape
+from urllib.parse import quote, quote_plus
+
+import pytest
+
+from bunqueue_py.web.masking import Secrets
+from tests.support.dashboard import client, fail
+
+KEY = "k7Qz+91x/Wb4 é&Tu8v=="
+
+
+def page_of(manager, job):
+    return unescape(client(manager).get(f"?page=job&id={job.id}").text)
+
+
+def is_found(manager, job, text):
+    return job.id in client(manager).get(f"?page=jobs&text={quote(text)}").text
+
+
+@pytest.mark.parametrize(
+    "quoted",
+    [
+        quote(KEY),
+        quote_plus(KEY),
+        quote(KEY, safe="+/&="),
+        quote(KEY, safe="").replace("%2B", "%2b"),
+        quote(quote_plus(KEY)),
+        f"{KEY[:5]}...{KEY[-6:]}",
+        f"{KEY[:4]}******{KEY[-4:]}",
+        f"{KEY[:6]}…",
+        KEY[:9],
+        KEY[-9:],
+        f"{quote_plus(KEY)[:12]}...",
+    ],
+)
+def test_an_error_that_quotes_a_secret_in_another_form_hides_it(manager, quoted):
+    job = fail(manager, f"503 for /forecast?key={quoted} today", {"api_key": KEY}, log=quoted)
+    page = page_of(manager, job)
+    assert "503 for /forecast?key=(hidden)" in page
+    assert ("k7Qz" in page, "8v=" in page, "8v%" in page) == (False, False, False)
+    assert not is_found(manager, job, "k7Qz")
+
+
+def test_other_fields_lose_only_the_long_text_of_a_secret_key(manager):
+    data = {
+        "email": "ada@example.com",
+        "credentials": {"username": "ada@example.com", "password": "correct horse"},
+        "password": "admin",
+        "token": "12345678",
+        "role": "administrator",
+        "url": "/?p=correct+horse&t=12345678",
+        "order": 912345678,
+        "by 12345678": True,
+    }
+    job = manager.push("q", data)
+    page = page_of(manager, job)
+    for shown in ('"email": "ada@example.com"', '"role": "administrator"', '"order": 912345678'):
+        assert shown in page
+        assert is_found(manager, job, shown)
+    assert '"url": "/?p=(hidden)&t=(hidden)"' in page
+    assert '"by 12345678": true' in page
+    assert not is_found(manager, job, "horse")
+
+
+@pytest.mark.engine_independent
+def test_no_secret_is_left_among_overlapping_ones():
+    dice = random.Random(1)
+    for _ in range(500):
+        secrets = ["".join(dice.choices("ab%41", k=dice.randrange(4, 12))) for _ in range(3)]
+        text = "".join(dice.choices([*secrets, *"ab%41 ", "..."], k=10))
+        for masked in Secrets(secrets).replace_in(text).split("(hidden)"):
+            assert not any(secret in masked for secret in secrets), (secrets, text)
