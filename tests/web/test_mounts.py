@@ -1,8 +1,10 @@
 """The dashboard below a nested path of four frameworks, with their protections on, over HTTP."""
 
+import re
 import socket
 import sys
 from contextlib import closing
+from html import unescape
 from http.client import HTTPConnection
 from importlib.util import find_spec
 
@@ -88,3 +90,16 @@ def test_the_dashboard_works_under_a_nested_path(framework, tmp_path):
             assert "no worker runs for queue" in ask("GET", "", cookie="right=look")[1]
             assert ask("POST", pause, cookie="right=change", origin=own) == (303, "?done=pause")
             assert "emails was paused" in ask("GET", "?done=pause", cookie="right=look")[1]
+
+            def page(query):
+                return unescape(ask("GET", query, cookie="right=change")[1])
+
+            (box,) = re.findall(r'name="(job-[^"]+)" value="(\w+)"', page("?page=jobs"))
+            for action, done in [("cancel", "Cancelled"), ("remove", "Removed")]:
+                question = page(f"?page=confirm&do={action}-selected&{'='.join(box)}")
+                if action == "remove":  # The box is from before the cancellation.
+                    assert "Skipping 1 job" in question
+                    question = page("?page=confirm&do=remove-matching")
+                (button,) = re.findall(r'formaction="([^"]+)"', question)
+                _, after = ask("POST", button, cookie="right=change", origin=own)
+                assert f"{done} 1 job." in page(after)
