@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from itertools import count
 from typing import Any, NamedTuple, Protocol
 
@@ -84,7 +84,10 @@ class Subscriptions:
         #: Between `hold` and `release`: the type of each event, and its publisher's arguments.
         self._held: list[tuple[str, tuple[Any, ...]]] | None = None
         self._taps: Mapping[str, Publisher | None] = {}
-        self._set(())
+        self._by_id: dict[int, Registration] = {}
+        #: the receivers of the registrations with the same types, by the keys of `_by_id`
+        self._by_types: dict[frozenset[str] | None, dict[int, Receiver]] = {}
+        self._rebuild()
 
     def add(
         self, mailbox: Inbox, queue: str | None, types: frozenset[str] | None
@@ -99,46 +102,63 @@ class Subscriptions:
         `old`. Returns False if `old` is not registered, or if a listener is added after `close`.
         Also removes the registrations of inboxes whose reader was deleted without closing them."""
         with self._lock:
-            before = self.registrations
-            if self._closed if old is None else id(old) not in map(id, before):
+            if self._closed if old is None else id(old) not in self._by_id:
                 return False
             had_health_listener = self.has_health_listener
-            entries = [new if entry is old else entry for entry in before]
-            if old is None:
-                entries.append(new)
-            left = tuple(e for e in entries if e is not None and not e.inbox.is_abandoned)
-            # Keep the removed listeners' counts of lost events, so that the total never decreases.
-            gone = _buffers(before)
-            kept = _buffers(left)
-            self._lost_before += sum(box.lost for key, box in gone.items() if key not in kept)
-            self._set(left)
+            gone = list(entry for entry in self._by_id.values() if entry.inbox.is_abandoned)
+            if old is not None and not old.inbox.is_abandoned:
+                gone.append(old)
+            self._change(gone, None if new is None or new.inbox.is_abandoned else new)
         if self.has_health_listener and not had_health_listener and self.watcher is not None:
             self.watcher.begin()
         return True
 
-    def _set(self, registrations: tuple[Registration, ...]) -> None:
-        """Stores the listeners' registrations, and rebuilds the function that publishes each event
-        type."""
+    def _change(self, gone: list[Registration], new: Registration | None) -> None:
+        """Removes and adds registrations. A web process has one for each browser, so this does not
+        build the receivers of the others anew. Ctrl-C cannot leave its copies half changed."""
+        by_id, by_types = self._by_id.copy(), self._by_types.copy()
+        for entry in gone:
+            del by_id[id(entry)]
+            by_types[entry.types] = group = by_types[entry.types].copy()
+            del group[id(entry)]
+            if not group:
+                del by_types[entry.types]
+        if new is not None:
+            by_id[id(new)] = new
+            by_types[new.types] = by_types.get(new.types, {}) | {
+                id(new): (new.queue, new.inbox.offer)
+            }
+        # Keep the removed listeners' counts of lost events, so that the total never decreases.
+        if losers := [(key, box) for key, box in _buffers(gone).items() if box.lost]:
+            kept = _buffers(by_id.values())
+            self._lost_before += sum(box.lost for key, box in losers if key not in kept)
+        self._by_id, self._by_types = by_id, by_types
+        self._rebuild()
+
+    def _rebuild(self) -> None:
+        """Rebuilds the function that publishes each event type."""
+        registrations = tuple(self._by_id.values())
         watched = self.watcher is not None and any(map(_wants_health, registrations))
         if watched is not self.has_health_listener:
             self.has_health_listener = self._touch_pending = watched
             self.health_changes += 1
         # While the health checks run, publish every event type, even one without a listener. The
         # memory engine's checks learn from events which queues have changed.
-        by_type: dict[str, list[Registration]] = {kind: [] for kind in EVENT_TYPES if watched}
-        for entry in registrations:
-            for kind in EVENT_TYPES if entry.types is None else entry.types:
-                by_type.setdefault(kind, []).append(entry)
-        receivers = {
-            kind: tuple((queue, box.offer) for queue, _, box in wanted)
-            for kind, wanted in by_type.items()
-        }
+        receivers: dict[str, tuple[Receiver, ...]] = {kind: () for kind in EVENT_TYPES if watched}
+        only: dict[str, int] = {}
+        for types, group in self._by_types.items():
+            of_group, first = tuple(group.values()), next(iter(group))
+            for kind in EVENT_TYPES if types is None else types:
+                receivers[kind] = receivers.get(kind, ()) + of_group
+                only[kind] = first
         publishers = {
             kind: self._publish_to_all(kind, wanted) for kind, wanted in receivers.items()
         }
-        for kind, wanted in by_type.items():
+        for kind, wanted in receivers.items():
             if len(wanted) == 1 and not self._touch_pending:
-                publishers[kind] = _publish_directly(kind, wanted[0], publishers[kind])
+                publishers[kind] = _publish_directly(
+                    kind, self._by_id[only[kind]], publishers[kind]
+                )
         if self._held is not None:
             publishers |= {kind: _publish_later(kind, self._held) for kind in _HELD_TYPES}
         self.registrations = registrations
@@ -163,20 +183,20 @@ class Subscriptions:
         listeners do, even while events are held. A type with `None` only makes `any` true."""
         with self._lock:
             self._taps = taps
-            self._set(self.registrations)
+            self._rebuild()
 
     def hold(self) -> None:
         """Holds events back until `release`, for the listeners that subscribe meanwhile."""
         with self._lock:
             self._held = []
-            self._set(self.registrations)
+            self._rebuild()
 
     def release(self) -> None:
         """Publishes the events that were held. The caller holds the locks of all shards, so that no
         later event overtakes them."""
         with self._lock:
             held, self._held = self._held, None
-            self._set(self.registrations)
+            self._rebuild()
         for kind, arguments in held or ():
             if (publish := self._to_listeners.get(kind)) is not None:
                 publish(*arguments)
@@ -206,12 +226,12 @@ class Subscriptions:
         no effect unless there is a listener for `health` events."""
         with self._lock:
             self._touch_pending = self.has_health_listener
-            self._set(self.registrations)
+            self._rebuild()
 
     def _touch_watcher(self, at_ms: int) -> None:
         with self._lock:
             pending, self._touch_pending = self._touch_pending, False
-            self._set(self.registrations)
+            self._rebuild()
         if pending and self.watcher is not None:
             self.watcher.touch(at_ms)
 
@@ -272,7 +292,7 @@ class Subscription:
             self._registration = None
 
 
-def _buffers(registrations: tuple[Registration, ...]) -> dict[int, Inbox]:
+def _buffers(registrations: Iterable[Registration]) -> dict[int, Inbox]:
     """Returns the objects that count the listeners' lost events, keyed by `id()`. For each
     listener, this is its event buffer, or its mailbox if the mailbox has no buffer."""
     buffers = [box.buffer or box for _, _, box in registrations]

@@ -5,6 +5,8 @@ from __future__ import annotations
 import asyncio
 import gc
 import threading
+from contextlib import ExitStack
+from unittest.mock import PropertyMock, patch
 
 import pytest
 
@@ -19,6 +21,7 @@ from bunqueue_py import (
     ValidationError,
     Worker,
 )
+from bunqueue_py.core.api.queue_events import _IteratorInbox
 from bunqueue_py.testing import VirtualClock
 from tests.support.internals import memory_engine
 from tests.support.waiting import TIMEOUT, until
@@ -247,3 +250,15 @@ def test_without_a_listener_no_events_are_created(manager: QueueManager, queue: 
     assert memory_engine(manager).state.events.any
     events.close()
     assert not memory_engine(manager).state.events.any
+
+
+@pytest.mark.not_on("shared postgres", reason="counts the calls of the memory engine")
+def test_one_more_loop_does_not_build_the_receivers_of_the_others_anew(queue: Queue) -> None:
+    with ExitStack() as stack:
+        readers = [iter(stack.enter_context(QueueEvents(queue))) for _ in range(20)]
+        offer = PropertyMock()
+        with patch.object(_IteratorInbox, "offer", offer), QueueEvents(queue) as events:
+            iter(events)
+        assert offer.call_count == 1
+        job = queue.add("n")
+        assert all(any(event.job_id == job.id for event in reader) for reader in readers)
