@@ -13,7 +13,7 @@ from typing import Any, Generic, Literal, NamedTuple, Protocol, SupportsFloat, c
 
 from typing_extensions import Self, TypeVar
 
-from bunqueue_py._arguments import ms_to_datetime, optional_datetime, shown
+from bunqueue_py._arguments import ms_to_datetime, optional_datetime, shown, to_ms
 from bunqueue_py.core.clock import Clock
 from bunqueue_py.core.model.checks import (
     FINISHED,
@@ -47,6 +47,7 @@ from bunqueue_py.core.model.steps import (
     StepRow,
     StepStatus,
 )
+from bunqueue_py.core.watch import JobWatch
 from bunqueue_py.errors import (
     BunqueueError,
     JobNotFoundError,
@@ -135,6 +136,7 @@ class JobManager(RunManager, Protocol):
     def change_priority(self, job_id: str, priority: int, lifo: bool | None, /) -> bool: ...
     def change_delay(self, job_id: str, delay: Duration, /) -> bool: ...
     def _flow(self, job: Job, /) -> Flow: ...
+    def _watch(self, job: Job, interval_ms: int, /) -> JobWatch[Any]: ...
     def add_child(self, job: Job, node: FlowNode, /) -> Job: ...
     def remove_dependency(self, job_id: str, other: Job | str, /) -> bool: ...
     def remove_unprocessed_children(self, job_id: str, /) -> list[str]: ...
@@ -459,6 +461,22 @@ class Job(JobSnapshot, Generic[Data, Result]):
     def __await__(self) -> Generator[Any, None, Result]:
         """`await job` is like `job.result()`, but does not block the event loop."""
         return self._manager.wait_for_async(self).__await__()
+
+    def watch(self, interval: Duration = 0.25) -> JobWatch[Self]:
+        """Follows the job in a `for` or `async for` loop. The loop gets a snapshot of the job now,
+        another whenever its state, attempts or progress differ, and the finished job last.
+
+        The job is read once in each `interval`, so the changes within one may merge. Its end comes
+        at once, also if it is deleted as it finishes. The loop raises `JobNotFoundError` if the job
+        is deleted without an outcome.
+
+        >>> from bunqueue_py import QueueManager, Queue, Worker
+        >>> with QueueManager() as manager, Worker(Queue("q", manager), lambda job: 42):
+        ...     *_, last = manager.push("q").watch()
+        ...     last.return_value
+        42
+        """
+        return self._manager._watch(self, to_ms(interval, "interval", zero=False))
 
     def refresh(self) -> Self:
         """Reads the job again, and updates this object. Raises `JobNotFoundError`."""
@@ -929,6 +947,10 @@ class _AfterCommit:
         # Skip the look-up that `__getattr__` makes, because `Job.flow` must not block. The methods
         # of the `Flow` look the job up in the queue later.
         return self.manager._flow(job)
+
+    def _watch(self, job: Job, interval_ms: int) -> JobWatch[Any]:
+        self._job._find_in_queue()
+        return self.manager._watch(job, interval_ms)
 
     # These three calls withdraw a job that the caller's transaction holds. So they leave the
     # look-up to the manager, by passing the job instead of its id.

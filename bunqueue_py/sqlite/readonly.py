@@ -287,7 +287,7 @@ class ReadonlyEngine(Queries):
         row = _decoded(self._read(find_job, job_id))
         return None if row is None else self._job(row, self.clock.timeline_ms())
 
-    def get_many(self, job_ids: Sequence[str]) -> list[Job]:
+    def get_many(self, job_ids: Sequence[str], with_data: bool = True) -> list[Job]:
         rows = self._read(lambda connection: [find_job(connection, each) for each in job_ids])
         return self._jobs([row for row in rows if row is not None], self.clock.timeline_ms())
 

@@ -284,8 +284,9 @@ class Queries(ABC):
         edges if it has more than `MANY_EDGES`, so that each child can read it quickly."""
 
     @abstractmethod
-    def get_many(self, job_ids: Sequence[str], /) -> list[Job]:
-        """Those of the jobs that exist, in the given order."""
+    def get_many(self, job_ids: Sequence[str], with_data: bool = True, /) -> list[Job]:
+        """Those of the jobs that exist, in the given order. Without `with_data`, they may lack
+        their data."""
 
     @abstractmethod
     def ids_below(self, job_id: str, /) -> list[str]:

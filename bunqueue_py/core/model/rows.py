@@ -8,6 +8,7 @@ from typing import Any, Final, NamedTuple, overload
 
 from typing_extensions import Self
 
+from bunqueue_py.core.model.failure import Failure
 from bunqueue_py.core.model.job_record import (
     ACTIVE,
     NOWHERE,
@@ -393,6 +394,15 @@ class JobSnapshot:
         if not with_data:
             self._row = without_data(self._row)
         return self
+
+
+def as_finished(row: JobRow, failure: Failure | None, now: int) -> JobRow:
+    """Returns the row of a job that has just ended, and whose own last row is deleted."""
+    parts: list[Any] = list(row)
+    parts[ENTERED] = now
+    if failure is not None:
+        parts[EXTRAS] = (row[EXTRAS] or _NO_EXTRAS)._replace(failure=failure)
+    return tuple(parts)
 
 
 def record_without_data(job: JobSnapshot) -> JobRecord:
