@@ -7,6 +7,7 @@ can do more, such as paging the tails of queues, returns a `Session` of its own 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from importlib import import_module
 from operator import attrgetter
 from typing import Any, NoReturn, Protocol
 
@@ -16,6 +17,7 @@ from bunqueue_py.core.model.rows import JobRow, Marks, no_marks
 from bunqueue_py.core.storage import (
     DATA_KIND,
     JOB_KIND,
+    MAX_KEY_LENGTH,
     RESULT_KIND,
     ROW_VERSION,
     Recovered,
@@ -27,6 +29,7 @@ from bunqueue_py.core.storage import (
     decoded_metadata,
     undecodable,
 )
+from bunqueue_py.core.util import forks
 from bunqueue_py.core.util.locks import LEAF, STORAGE, make_forks_wait, make_lock
 from bunqueue_py.core.util.logs import get_logger
 from bunqueue_py.core.util.objects import consume
@@ -224,6 +227,10 @@ class RowSession(Session):
         self._storage = storage
         self._serializer = serializer
         self._first_changes = no_marks()
+        #: the rows of version 1 whose keys are too long. The first commit gives them new keys
+        self._long_keys: list[tuple[str, str]] = []
+        with forks.barrier:
+            import_module("hashlib")  # `row_key` needs it under a shard's lock.
         self._is_started = False
         self._records = False
         jobs: list[StorageRow] = []
@@ -263,10 +270,16 @@ class RowSession(Session):
 
     def _readable(self, row: StorageRow) -> Iterator[tuple[str, str, Any]]:
         try:
-            yield decoded_metadata(row)
+            kind, key, value = decoded_metadata(row)
         except (ValueError, RecursionError) as error:
             text = "%s: %s of %s cannot be parsed and is skipped: %s"
             _log.error(text, self.name, shown(row.kind), shown(row.key), error)
+            return
+        if len(row.key) > MAX_KEY_LENGTH:
+            self._long_keys.append((kind, row.key))
+            # Decode the value again, since the engine may change the one that it gets.
+            self._first_changes.metadata[kind, key] = decoded_metadata(row)[2]
+        yield kind, key, value
 
     def _decoded(
         self, jobs: list[StorageRow], data: dict[str, bytes]
@@ -286,8 +299,10 @@ class RowSession(Session):
 
     def start(self, *, records: bool) -> None:
         self._opening_row(is_closed=False).merge_into(self._first_changes)
+        changes = StorageChanges(0, [self._first_changes])
+        changes._obsolete = self._long_keys
         try:
-            self._storage.commit(StorageChanges(0, [self._first_changes]))
+            self._storage.commit(changes)
         except StorageError:
             raise
         except Exception as error:

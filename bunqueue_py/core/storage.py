@@ -45,9 +45,16 @@ RESULT_KIND = "result"
 RESERVED = "/"
 """Begins the names and ids of an add-on's queues and jobs, and none of the application's."""
 
-ROW_VERSION = 1
+ROW_VERSION = 2
 """The first byte of the body of a job's row or a row of metadata. A checksum and JSON follow. The
-body of data or a result is what the serializer has made."""
+body of data or a result is what the serializer has made. Rows of version 1 are read as they are,
+except that their keys may be too long."""
+
+MAX_KEY_LENGTH = 200
+"""With a row's kind and queue, a key of this length still fits into the 511 bytes of LMDB."""
+_HASHED = "\\#"
+"""Begins the key that stands for a longer one, which the body then has. `escaped` writes no such
+text."""
 
 MAX_VALUE_BYTES = 1_000_000_000
 """The longest body, unless the storage has an attribute `max_value_bytes`."""
@@ -56,12 +63,15 @@ MAX_VALUE_BYTES = 1_000_000_000
 class StorageRow(NamedTuple):
     """One row of a `Storage`, which returns every field as it was given.
 
-    - `kind`, `key`: identify the row. Both are ASCII texts without NUL.
-    - `queue`, `state`, `seq`, `entered`: what `Storage.scan` searches for. For a job, these are its
-      queue, its state, its admission number, and when it entered that state, in milliseconds. The
-      numbers fit into 64 bits.
-    - `body`: opaque bytes. They carry their own version, so a new format needs no migration from
-      the author of a storage.
+    - `kind` (`str`): up to 32 lowercase letters and underscores.
+    - `key` (`str`): identifies the row among those of its kind. It has up to 200 printable ASCII
+      characters, may be empty, and is case-sensitive.
+    - `queue` (`str`): up to 256 printable ASCII characters, or none.
+    - `state`, `seq`, `entered` (`int`): signed numbers of 64 bits. With `queue`, they are what
+      `Storage.scan` searches for. For a job, they are its state, its admission number, and when it
+      entered that state, in milliseconds.
+    - `body` (`bytes`): opaque, and possibly empty. The bytes carry their own version, so a new
+      format needs no migration from the author of a storage.
     """
 
     kind: str
@@ -102,7 +112,7 @@ class StorageChanges:
       until the storage is closed.
     """
 
-    __slots__ = ("_job_row", "_parts", "commit")
+    __slots__ = ("_job_row", "_obsolete", "_parts", "commit")
 
     def __init__(self, commit: int, _parts: Sequence[Marks]) -> None:
         self.commit = commit
@@ -110,12 +120,15 @@ class StorageChanges:
         self._parts = _parts
         #: Replaces `_parts` if only the row of one job has changed.
         self._job_row: JobRow | None = None
+        #: The kinds and keys of further rows to delete.
+        self._obsolete: Sequence[tuple[str, str]] = ()
 
     def __iter__(self) -> Iterator[tuple[str, str, StorageRow | None]]:
         parts = self._parts
         if self._job_row is not None:
             parts = [Marks({self._job_row[ID]: self._job_row}, {}, {}, {})]
         latest = {name: row for marks in parts for name, row in _changed_rows(marks)}
+        latest.update(dict.fromkeys(self._obsolete))
         return ((kind, key, row) for (kind, key), row in latest.items())
 
 
@@ -200,7 +213,7 @@ def _changed_rows(marks: Marks) -> Iterator[tuple[tuple[str, str], StorageRow | 
             yield (RESULT_KIND, job_id), None
     for (kind, key), value in marks.metadata.items():
         row = None if value is None else encoded_metadata(kind, key, json_of(value))
-        yield (kind, escaped(key)), row
+        yield (kind, row_key(key)), row
 
 
 def rows_of_job(job: JobRow) -> Iterator[StorageRow]:
@@ -238,12 +251,28 @@ def encoded_metadata(kind: str, key: str, text: str) -> StorageRow:
     """Returns the row for a JSON text. A step has its job's id as its `queue`, so that `scan` finds
     the steps of a job."""
     owner = key.partition("\0")[0] if kind == STEP_KIND else ""
-    return StorageRow(kind, escaped(key), owner, body=_packed(text))
+    stored_key = row_key(key)
+    if stored_key.startswith(_HASHED):
+        text = f"[{json_of(key)},{text}]"
+    return StorageRow(kind, stored_key, owner, body=_packed(text))
 
 
 def decoded_metadata(row: StorageRow) -> tuple[str, str, Any]:
     """Returns the kind, the key and the value. Raises `ValueError` for a damaged row."""
+    if row.key.startswith(_HASHED):
+        key, value = _unpacked(row.body)
+        return row.kind, key, value
     return row.kind, unescaped(row.key), _unpacked(row.body)
+
+
+def row_key(key: str) -> str:
+    """Returns the key of a row of metadata, whose own key may be long and have any character."""
+    text = escaped(key)
+    if len(text) <= MAX_KEY_LENGTH:
+        return text
+    from hashlib import sha256  # `RowSession` has imported it, before any lock was taken.
+
+    return _HASHED + sha256(text.encode()).hexdigest()
 
 
 def escaped(key: str) -> str:
@@ -266,7 +295,7 @@ def _packed(text: str) -> bytes:
 
 def _unpacked(body: bytes) -> Any:
     content = body[5:]
-    if body[:5] != bytes([ROW_VERSION]) + crc32(content).to_bytes(4, "big"):
+    if body[1:5] != crc32(content).to_bytes(4, "big") or not 1 <= body[0] <= ROW_VERSION:
         raise ValueError("its version or its checksum is wrong")
     return json.loads(content.decode("utf-8", "surrogatepass"))
 

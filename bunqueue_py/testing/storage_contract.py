@@ -7,7 +7,7 @@ import traceback
 import warnings
 from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from itertools import islice
 from pathlib import Path
 
@@ -17,7 +17,13 @@ from bunqueue_py.core.model.job_record import COMPLETED, PENDING
 from bunqueue_py.core.model.options import Options
 from bunqueue_py.core.model.rows import INLINE_BYTES, JobRow, Marks
 from bunqueue_py.core.session import Session
-from bunqueue_py.core.storage import Storage, StorageChanges, StorageRow, StorageScan
+from bunqueue_py.core.storage import (
+    MAX_KEY_LENGTH,
+    Storage,
+    StorageChanges,
+    StorageRow,
+    StorageScan,
+)
 from bunqueue_py.errors import StorageLockedError
 from bunqueue_py.manager import QueueManager
 
@@ -25,6 +31,7 @@ _Rows = dict[tuple[str, str], StorageRow]
 _TIME = 1_800_000_000_000
 _STEP = [1, 0, _TIME, None]
 _ALL_BYTES = bytes(range(256))
+_PRINTABLE = [chr(code) for code in range(32, 127)]
 
 
 class StorageContract:
@@ -50,10 +57,8 @@ class StorageContract:
             storage.close()
 
     def _stored(self, folder: Path) -> _Rows:
-        storage = self.make_storage(folder)
-        rows = _open(storage)
-        storage.close()
-        return rows
+        with closing(self.make_storage(folder)) as storage:
+            return _open(storage)
 
     def test_the_next_opening_returns_every_row_as_it_was_given(self, tmp_path: Path) -> None:
         """Bodies may be long and have any byte, and keys may differ only in case."""
@@ -62,6 +67,19 @@ class StorageContract:
         with self._opened(tmp_path) as storage:
             storage.commit(changes)
         _expect(self._stored(tmp_path), _after(changes), "the rows of the next opening")
+
+    def test_the_longest_and_the_most_unusual_names_are_kept(self, tmp_path: Path) -> None:
+        """Keys may be as long as `StorageRow` says, have any printable character, and differ only
+        in their last one. Names in other scripts become such keys."""
+        longest = "a\0".ljust(MAX_KEY_LENGTH - 3, "x")[:-1]  # The NUL takes four characters.
+        names = [f"{longest}1", f"{longest}2", f"{longest} ", "a\0" + "".join(_PRINTABLE)]
+        names += ["a\0Zürich", "a\0" + "東京" * 128, "a\0" + "東京" * 127 + "都"]
+        changes = _changes(1, _job("a", queue="q" * 256), steps=dict.fromkeys(names, _STEP))
+        with self._opened(tmp_path) as storage:
+            with _doing(f"a commit with keys of {MAX_KEY_LENGTH} and a queue of 256 characters"):
+                storage.commit(changes)
+            _expect(len(list(storage.scan(StorageScan("step", "a")))), len(names), "the steps")
+        _expect(self._stored(tmp_path), _after(changes), "the rows with long and unusual names")
 
     def test_a_commit_replaces_and_deletes_rows(self, tmp_path: Path) -> None:
         """Deleting a row that does not exist is no error."""
@@ -222,6 +240,10 @@ def _fail() -> None:
 def _open(storage: Storage) -> _Rows:
     opened = storage.open("json", SystemClock())
     rows = {(row.kind, row.key): row for row in opened}
+    for row in rows.values():
+        # A `memoryview` or a float would pass the comparison of rows, and fail in the manager.
+        for field, value, usual in zip(row._fields, row, StorageRow("", ""), strict=True):
+            _expect(type(value), type(usual), f"the type of the field {field!r}")
     if isinstance(opened, Session):
         opened.start(records=True)
     return rows
@@ -262,6 +284,45 @@ def _after(*all_changes: StorageChanges) -> _Rows:
     return {name: row for name, row in latest.items() if row is not None}
 
 
+@contextmanager
+def _doing(what: str) -> Iterator[None]:
+    """Says what the contract has asked for, if the storage raises."""
+    try:
+        yield
+    except Exception as error:
+        raise AssertionError(f"{what} has raised {error!r}") from error
+
+
 def _expect(found: object, expected: object, what: str) -> None:
+    __tracebackhide__ = True  # pytest then shows the line of the test.
     if found != expected:
-        raise AssertionError(f"{what}: expected {expected!r:.2000}, found {found!r:.2000}")
+        raise AssertionError(f"{what}: {_difference(found, expected)}")
+
+
+def _difference(found: object, expected: object) -> str:
+    """Describes the first row or field that differs. A whole row can have a megabyte."""
+    if isinstance(found, dict) and isinstance(expected, dict):
+        for name in [*expected, *found]:
+            if name not in found:
+                return f"the row {_short(name)} is missing"
+            if name not in expected:
+                return f"the row {_short(name)} should not exist"
+            if found[name] != expected[name]:
+                return f"in the row {_short(name)}, {_difference(found[name], expected[name])}"
+    if isinstance(found, list) and isinstance(expected, list) and len(found) == len(expected):
+        place = next(i for i, each in enumerate(found) if each != expected[i])
+        return f"at position {place}, {_difference(found[place], expected[place])}"
+    if isinstance(found, tuple) and isinstance(expected, tuple):
+        for field, has, wanted in zip(StorageRow._fields, found, expected, strict=False):
+            if has != wanted:
+                return f"the field {field!r}: {_difference(has, wanted)}"
+    return f"expected {_short(expected)}, found {_short(found)}"
+
+
+def _short(value: object) -> str:
+    """Returns the start of the value, with its type and length if that is a text."""
+    if isinstance(value, list):
+        return f"{len(value)} items, {[_short(each) for each in value[:5]]}"
+    if isinstance(value, str | bytes | bytearray | memoryview):
+        return f"{value[:40]!r} ({type(value).__name__} of length {len(value):,})"
+    return f"{value!r:.300}"

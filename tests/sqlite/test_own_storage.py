@@ -18,6 +18,7 @@ from bunqueue_py import (
     ManagerConfig,
     MemoryStorage,
     PickleSerializer,
+    Queue,
     QueueManager,
     SqliteStorage,
     Storage,
@@ -447,3 +448,44 @@ def test_a_storage_may_limit_the_length_of_a_body(path):
     storage.max_value_bytes = 1000
     with pytest.raises(ValidationError, match="max_data_bytes must be at most 1,000"):
         QueueManager(storage)
+
+
+LONG_NAME = "Акционерное общество " * 6
+
+
+def test_a_long_name_gets_a_short_key_also_in_a_row_of_version_1(path):
+    def limit():
+        with QueueManager(TableStorage(path)) as manager:
+            return Queue("mail", manager).groups[LONG_NAME].limits().rate_limit.max
+
+    with QueueManager(TableStorage(path)) as manager:
+        Queue("mail", manager).groups[LONG_NAME].set_rate_limit(5, per=1)
+    (row,) = rows_in(path, "group")
+    assert (len(row.key) <= base.MAX_KEY_LENGTH, limit()) == (True, 5)
+
+    _, key, value = base.decoded_metadata(row)
+    body = b"\1" + base.encoded_metadata("group", "", base.json_of(value)).body[1:]
+    with closing(sqlite3.connect(path)) as db, db:
+        update = "UPDATE rows SET key = ?, body = ? WHERE kind = 'group'"
+        db.execute(update, (base.escaped(key), body))
+    assert limit() == limit() == 5
+    assert [each.key for each in rows_in(path, "group")] == [row.key]
+
+
+@pytest.mark.parametrize(
+    ("change", "message"),
+    [
+        (lambda row: row._replace(key=row.key[:100]), r"the row \('step', .* is missing"),
+        (lambda row: row._replace(queue=row.queue[:255]), r"the field 'queue': .* length 256"),
+        (lambda row: row._replace(body=memoryview(row.body)), "the type of the field 'body'"),
+    ],
+)
+def test_the_contract_names_what_a_storage_has_changed(tmp_path, change, message):
+    class Changing(TableStorage):
+        def open(self, serializer, clock):
+            return map(change, super().open(serializer, clock))
+
+    contract = StorageContract()
+    contract.make_storage = lambda folder: Changing(folder / "rows.db")
+    with pytest.raises(AssertionError, match=message):
+        contract.test_the_longest_and_the_most_unusual_names_are_kept(tmp_path)
