@@ -11,6 +11,7 @@ differ only in id, name and data, and that one statement inserts. A unit is a JS
 | keep | [count, age] of `remove_on_fail` |
 | edges | [[id, code], ...] |
 | review, outside | whether a dependency may have ended; those that this call does not add |
+| seq, is_moved | set by `_inherit`: its place in the queue; whether its due time has changed |
 | needed | whether a later unit depends on it |
 | path, nth_of_group | in a flow: its name in errors; how many of its group have come so far |
 """

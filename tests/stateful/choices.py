@@ -7,6 +7,7 @@ from typing import Any
 from hypothesis import strategies as st
 
 from bunqueue_py import ANY, Backoff, Deduplication, KeepJobs
+from bunqueue_py.core.model.options import MAX_WAIT
 
 QUEUES = ("red", "blue")
 """These names belong to different shards."""
@@ -45,14 +46,26 @@ _VALUES: dict[str, list[Any]] = {
     "stall_timeout": [7],
     "tags": [("mail", "eu")],
     "stack_trace_limit": [0],
+    "debounce": [(0, None), (0, 8), (5, 8), (5, 8), (5, 45)],
 }
-_WEIGHT = {"group": 4, "priority": 2, "custom_id": 4, "attempts": 2, "ttl": 2, "timeout": 2}
+_WEIGHT = {
+    "group": 4,
+    "priority": 2,
+    "custom_id": 4,
+    "attempts": 2,
+    "ttl": 2,
+    "timeout": 2,
+    "debounce": 4,
+}
 _NAMES = [name for name in _VALUES for _ in range(_WEIGHT.get(name, 1))]
 
 
 def options_of(chosen: list[tuple[str, Any]]) -> dict[str, Any]:
     """The options as one dictionary, without invalid combinations."""
     options = dict(chosen)
+    if "debounce" in options:
+        options["delay"], options[MAX_WAIT] = options.pop("debounce")
+        options["deduplication"] = Deduplication("k", mode="replace")
     if "run_at" in options:
         options.pop("delay", None)
     due_in = options.get("run_at", options.get("delay", 0))

@@ -89,6 +89,9 @@ class TimeRules(Base):
     @seldom
     def set_wall_clock(self, seconds: int) -> None:
         """Sets the wall clock to an offset of `seconds` from the timeline."""
+        offset_ms = self.clock.wall_ms() - self.clock.timeline_ms()
+        if self.on_disk and self.model.ends and round(offset_ms / 3.6e6) != round(seconds / 3_600):
+            return  # A file would have the counts of the current hour under both dates.
         STATISTICS["set_wall_clock"] += 1
         self.clock.set_wall_clock(self.clock.now + timedelta(seconds=seconds))
         store_anew(self.manager)

@@ -122,6 +122,7 @@ _NO_EXTRAS = ExtrasRow()
 _STORED_AS = {
     "by_wall_clock": "anchored",
     "dlq_retries": "retries",
+    "first_call_ms": "first_call",
     "is_replaced": "replaced",
     "last_retry_ms": "retried",
     "dead_letter": "letter",
@@ -386,6 +387,7 @@ _READ_EXTRAS: dict[str, Callable[[Any], Any]] = {
     "lost_unstarted": _flag,
     "replaced": _flag,
     "ends_flow": _flag,
+    "first_call": _natural_or_none,
     "failed_job": _text_or_none,
     "refused": _natural_or_none,
     "last_run": _last_run,
@@ -417,6 +419,7 @@ def _read_keep(parts: Any) -> bool | Keep:
 
 _READ: dict[str, Callable[[Any], Any]] = {
     "backoff": _read_backoff,
+    "max_wait_ms": _natural_or_none,
     "planned_ms": _natural_or_none,
     "remove_on_complete": _read_keep,
     "remove_on_fail": _read_keep,

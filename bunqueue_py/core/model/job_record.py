@@ -613,6 +613,8 @@ class JobExtras:
     #: in a job that calls `on_failure`: the row of the failed job, as the JSON of `row_parts`
     failed_job: str | None = None
     failure: Failure | None = None
+    #: in a job with `max_wait_ms` that has replaced others: when the first of them was added
+    first_call_ms: int | None = None
     group: str | None = None
     #: whether a job with `mode="replace"` has taken the key of this job after it had begun
     is_replaced: bool = False
@@ -677,6 +679,7 @@ class ExtrasRow(NamedTuple):
     refused_ms: int | None = None
     is_replaced: bool = False
     ends_flow: bool = False
+    first_call_ms: int | None = None
     last_run: tuple[str, bool] | None = None
     run_lock: RunLock | None = None
     unknown: tuple[tuple[str, Any], ...] = ()
@@ -715,6 +718,7 @@ def extras_row(extras: JobExtras, *, anew: bool = False) -> ExtrasRow:
             extras.refused_ms,
             extras.is_replaced,
             extras.ends_flow,
+            extras.first_call_ms,
             extras.retired[-1] if extras.retired else None,
             None,
             extras.unknown,
@@ -755,6 +759,7 @@ def extras_from(row: ExtrasRow, max_timeline: int) -> JobExtras:
         extras.refused_ms,
         extras.is_replaced,
         extras.ends_flow,
+        extras.first_call_ms,
         last_run,
         _,
         extras.unknown,
@@ -795,6 +800,12 @@ def has_begun(record: JobRecord) -> bool:
     jobs leave it alone."""
     extras = record.extras
     return record.state >= ACTIVE or (extras is not None and extras.step_state is not None)
+
+
+def has_never_started(record: JobRecord) -> bool:
+    """Whether the job is ready or delayed, and waits for the first run since it was added."""
+    was_retried = record.extras is not None and record.extras.last_retry_ms is not None
+    return record.state == PENDING and record.started_ms is None and not was_retried
 
 
 def is_superseded(record: JobRecord) -> bool:

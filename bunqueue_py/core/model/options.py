@@ -198,7 +198,9 @@ MAP_CHECKPOINT = "map checkpoint"
 """Private options of the rows of a map; see `Options.map_process`."""
 TASK_MODULE = "task module"
 """A private option of the jobs of tasks; see `Options.module`."""
-_PRIVATE = frozenset({MAP_PROCESS, MAP_CHECKPOINT, TASK_MODULE})
+MAX_WAIT = "debounce limit"
+"""A private option of the jobs of debounced tasks; see `Options.max_wait_ms`."""
+_PRIVATE = frozenset({MAP_PROCESS, MAP_CHECKPOINT, MAX_WAIT, TASK_MODULE})
 
 
 class OtherOptions(TypedDict, total=False):
@@ -360,6 +362,9 @@ class Options:
     #: in the job of a task: the import name of the task's module, or "" if any task with the job's
     #: name may run it
     module: str | None = None
+    #: in the job of a debounced task: how long after the first of the calls that it replaces it is
+    #: due at the latest; see `core/memory/ops/replacing.py`
+    max_wait_ms: int | None = None
     #: options in the file that a newer release has written: kept unchanged
     unknown: dict[str, Any] | None = None
 
@@ -562,6 +567,7 @@ _SHARED: dict[str, tuple[str, Callable[[Any], Any]]] = {
     "repeat": ("repeat", checked_plan),
     MAP_PROCESS: ("map_process", lambda value: checked_name(value, MAP_PROCESS)),
     MAP_CHECKPOINT: ("map_checkpoint", lambda value: checked_name(value, MAP_CHECKPOINT)),
+    MAX_WAIT: ("max_wait_ms", _duration_check("max_wait")),
     TASK_MODULE: ("module", _checked_module),
 }
 CHECKS = dict(_SHARED.values())
@@ -618,7 +624,7 @@ def copied_options(options: Mapping[str, Any]) -> dict[str, Any]:
 
 def shown_options(options: dict[str, Any]) -> list[str]:
     """Returns the options as the arguments in a `repr`."""
-    return [f"{key}={shown(value)}" for key, value in options.items() if key != TASK_MODULE]
+    return [f"{key}={shown(value)}" for key, value in options.items() if key not in _PRIVATE]
 
 
 def without(options: dict[str, Any], names: Container[str]) -> dict[str, Any]:

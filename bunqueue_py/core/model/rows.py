@@ -546,4 +546,5 @@ def _moved_extras(extras: ExtrasRow, by_ms: int) -> ExtrasRow:
         dead_letter=letter,
         timeline=timeline,
         refused_ms=moved(extras.refused_ms, by_ms),
+        first_call_ms=moved(extras.first_call_ms, by_ms),
     )

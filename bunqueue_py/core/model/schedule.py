@@ -21,7 +21,7 @@ from bunqueue_py._arguments import (
 from bunqueue_py.core.model.checks import checked_bool, checked_int, checked_name
 from bunqueue_py.core.model.codec import LIMIT
 from bunqueue_py.core.model.functions import ByPath, import_path
-from bunqueue_py.core.model.options import TASK_MODULE, JobSpec, check_known
+from bunqueue_py.core.model.options import MAX_WAIT, TASK_MODULE, JobSpec, check_known, without
 from bunqueue_py.core.model.rows import moved
 from bunqueue_py.core.model.timing import Backoff, Timing, backoff_parts, plain_backoff, timing_from
 from bunqueue_py.errors import ValidationError
@@ -38,7 +38,7 @@ History = dict[str, tuple[int, JobState]]
 """The last jobs of a scheduler by id, oldest first: when each was added, and how it had ended when
 it was deleted. The state of a job that still exists is looked up instead."""
 
-_DURATIONS = frozenset(("delay", "timeout", "ttl", "stall_timeout"))
+_DURATIONS = frozenset(("delay", "timeout", "ttl", "stall_timeout", MAX_WAIT))
 _UNCHANGED = frozenset(
     (
         "priority",
@@ -147,8 +147,7 @@ class Definition(NamedTuple):
 
     def spec(self, loads: Callable[[bytes], Any] | None) -> JobSpec:
         """Returns the job that the scheduler adds. Its data is `None` unless `loads` is given."""
-        options = options_of(self.options)
-        options.pop(TASK_MODULE, None)
+        options = without(options_of(self.options), (MAX_WAIT, TASK_MODULE))
         return JobSpec(self.name, loads and loads(self.data), **options)
 
 

@@ -131,6 +131,66 @@ class TestDebounce:
         assert max(waits) <= 60
         assert len(runs) in (4, 5)
 
+    def test_steady_calls_are_one_run_for_each_max_wait(self, h, tasks):
+        task = tasks.task(unique_by="customer", debounce=5, max_wait=60)(work)
+        start, started = h.now, []
+        for _ in range(100):
+            task.delay("acme")
+            h.advance(seconds=2)
+            if job := h.manager.pull("default"):
+                started.append((h.now - start).total_seconds())
+                h.manager.ack(job)
+        assert started == [60, 120, 180]
+
+    def test_an_outage_leaves_one_job_with_the_last_arguments(self, h, tasks):
+        task = tasks.task(unique_by="customer", debounce=5, max_wait=60)(work)
+        for amount in range(100):
+            last = task.delay("acme", amount)
+            h.advance(seconds=4)
+        (job,) = h.queue("default").get_jobs()
+        assert (job.id, job.state, last.state) == (last.id, "waiting", "waiting")
+
+    def test_the_retry_of_an_older_call_never_follows_a_newer_one(self, h, tasks):
+        task = tasks.task(unique_by="customer", debounce=5, max_wait=60, backoff=300)(work)
+        task.delay("acme", 3)
+        h.advance(seconds=5)
+        h.manager.fail(h.manager.pull("default"), "the shop is down")
+        h.advance(seconds=90)
+        newer = task.delay("acme", 4)
+        assert (newer.run_at - h.now).total_seconds() == 5
+        assert [job.id for job in h.queue("default").get_jobs()] == [newer.id]
+
+    def test_without_max_wait_steady_calls_postpone_the_job_for_ever(self, h, tasks):
+        alarm = tasks.task(unique_by="customer", debounce=300)(work)
+        for _ in range(50):
+            alarm.delay("pump")
+            h.advance(minutes=4)
+            assert h.manager.pull("default") is None
+
+    @pytest.mark.parametrize(
+        "options",
+        [{"debounce": 0}, {"debounce": 0, "group_by": "customer"}, {"debounce": 5, "max_wait": 5}],
+    )
+    def test_a_job_that_is_due_at_once_keeps_the_place(self, h, tasks, options):
+        task = tasks.task(unique_by="customer", **options)(work)
+        for customer in "abc":
+            task.delay(customer)
+            h.advance(seconds=6)
+        for amount in (2, 3):
+            task.delay("b", amount)
+        pulled = [job.data for job in h.manager.pull_batch("default", 9)]
+        assert pulled == [{"customer": "a"}, {"customer": "b", "amount": 3}, {"customer": "c"}]
+
+    def test_max_wait_does_not_shorten_a_delay_of_the_call(self, h, tasks):
+        task = tasks.task(unique_by="customer", debounce=5, max_wait=10)(work)
+        task.delay("acme")
+        assert (task.after(100, "acme").run_at - h.now).total_seconds() == 100
+
+    def test_a_scheduler_takes_the_spec_of_a_task_with_max_wait(self, h, tasks):
+        task = tasks.task(unique_by="customer", debounce=5, max_wait=10)(work)
+        stored = h.queue("default").schedulers.upsert("s", every=60, job=task.spec("acme"))
+        assert stored.job.options.keys() == {"deduplication", "delay"}
+
     def test_the_job_of_a_schedule_is_the_same_at_every_start(self, h, tasks):
         task = tasks.task(unique_by="customer", debounce=5, max_wait=10, group_by="customer")(work)
         tasks.schedule("sync", task, args=["acme"], every=60)

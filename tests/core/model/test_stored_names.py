@@ -31,6 +31,7 @@ EXTRAS = {
     "step_state": "steps",
     "lost_unstarted": "lost_unstarted",
     "ends_flow": "ends_flow",
+    "first_call_ms": "first_call",
     "is_replaced": "replaced",
     "failed_job": "failed_job",
 }
@@ -43,6 +44,7 @@ SETTINGS = {
     "lifo",
     "map_checkpoint",
     "map_process",
+    "max_wait_ms",
     "module",
     "planned_ms",
     "remove_on_complete",

@@ -41,6 +41,7 @@ from bunqueue_py.core.memory.ops.look_up import NO_INPUTS, CompletedInputs, comp
 from bunqueue_py.core.memory.ops.marks import emit, mark, mark_held_key
 from bunqueue_py.core.memory.ops.payloads import fill_duplicates
 from bunqueue_py.core.memory.ops.rebuild import rebuild
+from bunqueue_py.core.memory.ops.replacing import inherit_first_call, take_place
 from bunqueue_py.core.memory.shard import tail as tails
 from bunqueue_py.core.memory.shard.deadlines import TTL
 from bunqueue_py.core.memory.shard.queue_state import QueueState, unfinished_size
@@ -237,8 +238,16 @@ def _place(
 ) -> tuple[bool, Failure | None]:
     """Adds a new job that has per-job options to the queue's ready, delayed or blocked jobs.
     Returns `(is_ready, failure)`. `failure` is set if the job must fail because of a dependency."""
-    _index_record(state, queue, record, now)
     links = links_of(record)
+    has_place = False
+    if isinstance(record.dedup_policy, DedupPolicy):
+        replaced = _replaced_job(queue, record, now)
+        if replaced is not None:
+            inherit_first_call(record, replaced, now)
+            has_place = links is None and take_place(state, record, replaced, now)
+    _index_record(state, queue, record, now)
+    if has_place:
+        return True, None
     if links is not None:
         failure = _register_links(state, record, links, done_on_file, fresh=fresh)
         if links.unmet or failure is not None:

@@ -12,7 +12,7 @@ from bunqueue_py.core.memory.ops.outcomes import take_back
 from bunqueue_py.core.memory.schedules import Schedule
 from bunqueue_py.core.memory.shard.ready_queue import JobRecord
 from bunqueue_py.core.memory.state import State
-from bunqueue_py.core.model.job_record import ACTIVE, PENDING
+from bunqueue_py.core.model.job_record import ACTIVE, has_never_started
 from bunqueue_py.core.model.options import DedupPolicy
 
 
@@ -39,18 +39,13 @@ def unfinished_jobs(state: State, schedule: Schedule) -> list[UnfinishedJob]:
             planned_ms = record.options.planned_ms or record.created_ms
             planned_ms -= planned_lead_ms(state, schedule)
             jobs.append(
-                UnfinishedJob(job_id, planned_ms, _is_waiting(record), job_id not in others)
+                UnfinishedJob(job_id, planned_ms, has_never_started(record), job_id not in others)
             )
     return jobs
 
 
 def _find(state: State, schedule: Schedule, job_id: str) -> JobRecord | None:
     return state.index.get(job_id) or schedule.staged.get(job_id)
-
-
-def _is_waiting(record: JobRecord) -> bool:
-    was_retried = record.extras is not None and record.extras.last_retry_ms is not None
-    return record.state == PENDING and record.started_ms is None and not was_retried
 
 
 def requeue_prefetched(state: State, schedule: Schedule) -> None:

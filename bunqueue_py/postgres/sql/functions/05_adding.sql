@@ -217,16 +217,18 @@ declare
   run_at bigint := coalesce((unit->'run_at')::bigint, now + (unit->'delay')::bigint, now);
   first_state job_state := case when waits then 'waiting-children' else _pending_state(level, run_at > now) end;
   first_rank int := _rank(level, settings);
-  lined boolean := first_state = 'waiting' and first_rank = 1 and run_at = now and group_name is null;
+  lined boolean := first_state = 'waiting' and first_rank = 1 and run_at = now and group_name is null
+    and not unit ? 'seq';
   due bigint := case when to_review then now else _ttl_deadline(settings, more, now, null) end;
   steps int := unit->'max_timeline';
   base bigint := nextval('positions');
+  own_seq bigint := unit->'seq';
 begin
   insert into job (
     id, name, data, queue, state, priority, rank, place, seq, arrival, entered_ms, created_ms, run_at_ms, due_ms,
     max_timeline, in_line, has_edges, unreviewed, grp, custom_id, options, terms, extras)
   select j->>0, j->>1, substr(payloads, (j->2)::int, (j->3)::int), queue_name, first_state, level, first_rank,
-    _place(run_at, base + n, settings), base + n, base + n, now, now, run_at, due,
+    _place(run_at, coalesce(own_seq, base + n), settings), coalesce(own_seq, base + n), base + n, now, now, run_at, due,
     steps, lined, unit ? 'edges', to_review, group_name, unit->>'custom_id', settings, unit->'terms', more
   from jsonb_array_elements(unit->'jobs') with ordinality given (j, n);
   if _is_heard(queue_name, 'pushed') then
@@ -304,6 +306,27 @@ begin
   end loop;
 end $$;
 
+-- Returns the unit with what it inherits from the waiting job `prior`, which it replaces: the time of the
+-- first call, and its place. See `core/memory/ops/replacing.py`.
+create or replace function _inherit(unit jsonb, prior job) returns jsonb language plpgsql stable as $$
+declare
+  max_wait bigint := (unit->>'options')::jsonb->'max_wait_ms';
+  first_call bigint := coalesce((prior.extras->'first_call')::bigint, prior.created_ms);
+  run_at bigint := coalesce((unit->'run_at')::bigint, _now() + (unit->'delay')::bigint, _now());
+begin
+  if max_wait is not null and prior.started_ms is null and not prior.extras ? 'retried' then
+    unit['extras'] := coalesce(unit->'extras', '{}') || jsonb_build_object('first_call', first_call);
+    if not unit ? 'run_at' and run_at > greatest(_now(), first_call + max_wait) then
+      run_at := greatest(_now(), first_call + max_wait);
+      unit := unit || jsonb_build_object('run_at', run_at, 'is_moved', true);
+    end if;
+  end if;
+  if run_at <= _now() and prior.state <= 'delayed' and prior.run_at_ms <= _now() and not unit ? 'edges' then
+    unit := unit || jsonb_build_object('run_at', least(run_at, prior.run_at_ms), 'seq', prior.seq, 'is_moved', true);
+  end if;
+  return unit;
+end $$;
+
 -- Adds a unit. Returns null if the unit was added as given. Otherwise returns the `error`, or
 -- describes the job as it is stored now; for a duplicate, that is the original job. `joined` means
 -- that this call runs in a transaction of the application.
@@ -353,6 +376,7 @@ begin
     if unit ? 'terms' then
       perform _take_key(job_id, queue_name, unit->'terms', prior.id);
       if not _has_begun(prior) then
+        unit := _inherit(unit, prior);
         perform _delete(array[prior.id], false), _emit(queue_name, 'removed', prior.id);
       elsif prior.id is not null then
         insert into replaced values (prior.id, queue_name, unit#>>'{terms,0}') on conflict do nothing;
@@ -372,7 +396,7 @@ begin
   if problem is not null then
     perform _fail_for_good(_find(job_id), problem);
   end if;
-  return case when reviewed then _described(job_id) end;
+  return case when reviewed or unit ? 'is_moved' then _described(job_id) end;
 end $$;
 
 -- Like `_admit`, but rolls back after a refusal. That releases the lock on the job which was to be
