@@ -101,7 +101,8 @@ class ManagerConfig:
     - `tracing`: create OpenTelemetry spans for adding and running jobs, with the global
       `TracerProvider` (`True`) or the given one.
     - `allow_private_webhooks`: allow webhooks to addresses that are not public.
-    - `disable_failing_webhooks`: disable a webhook after three days without a success.
+    - `disable_failing_webhooks`: disable a webhook if ten or more new events fail over three days
+      without a success.
 
     Maintenance:
 
@@ -141,8 +142,9 @@ class ManagerConfig:
     - `listener_backlog_alarm` (1 to 100,000): more events than that are buffered for one listener.
     - `scheduler_late_after` (0.1 s to 1 day): maintenance tasks are late by that much.
     - `handler_overdue_after` (0 to 1 day): a handler still runs that long after its job was ended.
-    - `backlog_alarm_bytes` (at least 1): the encoded data of all unfinished jobs is larger than
-      that. This also logs a warning. It has no effect on PostgreSQL.
+    - `backlog_alarm_bytes` (at least 1): the encoded data of all unfinished jobs, dead letters and
+      undelivered events of webhooks is larger than that. This also logs a warning. It has no effect
+      on PostgreSQL.
 
     Raises `ValidationError` for a bad value, `TypeError` for an unknown setting.
 

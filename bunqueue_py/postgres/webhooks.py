@@ -32,7 +32,7 @@ def read_troubled_hooks(engine: PostgresEngine) -> list[Hook]:
     """Returns the webhooks that may have a problem."""
     if engine.server.version < _FIRST_VERSION:
         return []
-    return _read_hooks(engine, "failing_since_ms is not null or lost_ms is not null")
+    return _read_hooks(engine, "failing_since_ms is not null")
 
 
 def count_webhooks(engine: PostgresEngine) -> dict[str, int]:

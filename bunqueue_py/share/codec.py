@@ -106,6 +106,7 @@ TIMES: dict[type, tuple[str, ...]] = {
     figures.TaskHealth: ("last_run",),
     figures.TaskOverview: ("since",),
     figures.WorkerInfo: ("started_at", "last_seen"),
+    webhooks.Webhook: ("last_success_at", "last_error_at", "failing_since"),
 }
 """The fields that have a time on the timeline, in milliseconds or as a `datetime`."""
 

@@ -56,7 +56,8 @@ class Webhooks(ABC):
     ) -> str:
         """Registers a webhook and returns its id. With a file, the webhook survives restarts; its
         secret and headers are then stored unencrypted. If a webhook with the same URL, queue,
-        events, secret and headers exists, returns its id, and does not enable it.
+        events, secret and headers exists, returns its id, and does not enable it. Webhooks with
+        the same URL, secret and headers send each event only once.
 
         - `events`: any of `job.pushed`, `job.started`, `job.completed`, `job.failed`,
           `job.cancelled`, `job.progress`, `job.stalled`.

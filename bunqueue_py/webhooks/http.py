@@ -194,5 +194,7 @@ def post(
         connection.close()
 
 
-PROBLEMS = (RefusedAddressError, OSError, HTTPError, HTTPException, ValueError)
+MALFORMED = (HTTPError, HTTPException)
+"""The exceptions for an answer that is not valid HTTP. They may quote that answer."""
+PROBLEMS = (RefusedAddressError, OSError, *MALFORMED, ValueError)
 """The exceptions that `post` may raise."""

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from copy import copy
 from functools import partial
+from itertools import count
 from operator import attrgetter
 from typing import Any, NamedTuple, TypeVar
 
@@ -17,14 +18,16 @@ from bunqueue_py.core.memory.ops.locking import (
     read,
     transact,
 )
+from bunqueue_py.core.memory.shard import tail as queue_tails
 from bunqueue_py.core.memory.shard.queue_state import QueueState
-from bunqueue_py.core.memory.shard.ready_queue import LIMIT, JobRecord, unqueued_key
+from bunqueue_py.core.memory.shard.ready_queue import JobRecord, unqueued_key
 from bunqueue_py.core.memory.state import RESERVED_KIND, State
-from bunqueue_py.core.model.checks import checked_int
 from bunqueue_py.core.model.failure import Failure
 from bunqueue_py.core.model.job_record import ACTIVE, FAILED, PENDING, REMOVED, new_delivery
 from bunqueue_py.core.model.rows import INLINE_BYTES, QUEUE, JobRow, record_from
-from bunqueue_py.core.storage import RESERVED
+from bunqueue_py.core.storage import RESERVED, StoredTail
+from bunqueue_py.core.util.logs import get_logger
+from bunqueue_py.errors import StorageError
 from bunqueue_py.types import FailureReason
 from bunqueue_py.webhooks import model
 from bunqueue_py.webhooks.calls import SendingWebhooks
@@ -34,39 +37,57 @@ from bunqueue_py.webhooks.model import (
     Setback,
     StoredEvent,
     WebhookSpec,
-    checked_webhook,
     delivery_queue,
     webhook_conditions,
 )
+from bunqueue_py.webhooks.stored import body_of, hook_from
+from bunqueue_py.webhooks.tails import DeliveryTail, Line, Page
+
+_log = get_logger("bunqueue_py.webhooks")
 
 # -- registry --------------------------------------------------------------------------------------
 # `WebhookRegistry`: the webhooks, and the queues that have their deliveries as jobs.
 
 
-_COUNTS = ("delivered", "failed", "lost", "in_a_row")
-_PAST_TIMES = ("failing_since_ms", "lost_ms")
-_WAITS = {
-    "paused_until_ms": model.MAX_PAUSE_MS,
-    "asked_until_ms": model.MAX_RETRY_AFTER_MS,
-}
-"""The ends of a webhook's waits, each with the longest such wait."""
-
-
 class Entry(NamedTuple):
-    """A webhook and its queue. Untried deliveries are in `queue.ready`, and all that have failed
-    before are in `queue.delayed`, even if they are due."""
+    """A webhook and its deliveries.
+
+    - `queue`: those in memory. Untried deliveries are in `queue.ready`, and all that have failed
+      before are in `queue.delayed`, even if they are due.
+    - `tails`: those that are only in the file.
+    - `receiver`, `rank`: of the webhooks with one receiver, that of the highest rank sends an
+      event. A webhook for one queue ranks above one for all, and then a newer above an older one.
+    """
 
     hook: Hook
     queue: QueueState
+    tails: dict[Line, DeliveryTail]
+    receiver: tuple[object, ...]
+    rank: tuple[bool, int]
 
     @property
     def undelivered(self) -> int:
-        return self.queue.pending + len(self.queue.active) + len(self.queue.dead)
+        in_memory = self.queue.pending + len(self.queue.active) + len(self.queue.dead)
+        return in_memory + sum(map(len, self.tails.values()))
+
+    def in_memory(self, line: Line) -> int:
+        """Returns how many deliveries of that line are in memory."""
+        if line is Line.UNTRIED:
+            return len(self.queue.ready)
+        return len(self.queue.delayed if line is Line.RETRIES else self.queue.dead)
+
+    def tails_to_load(self) -> list[DeliveryTail]:
+        """Returns the tails whose next page the sender needs. Retries are loaded early, because
+        one in the file may be due before those in memory."""
+        enough = (Line.UNTRIED, 1), (Line.RETRIES, queue_tails.PAGE)
+        return [
+            self.tails[line] for line, n in enough if self.tails[line] and self.in_memory(line) < n
+        ]
 
     def snapshot(self) -> Hook:
         hook = copy(self.hook)
         hook.undelivered = self.undelivered
-        hook.dead = len(self.queue.dead)
+        hook.dead = len(self.queue.dead) + len(self.tails[Line.DEAD])
         return hook
 
 
@@ -74,15 +95,16 @@ class WebhookRegistry:
     """Guarded by the lock of its shard. The queues and their jobs are in neither `State.queues` nor
     `State.index`, so that no operation, limit or total of the application meets them.
 
-    `entries` and `records` are always right, and `rebuild` makes everything else from them.
+    `entries`, their tails and `records` are always right, and `rebuild` makes everything else from
+    them.
     """
 
     def __init__(self, state: State) -> None:
         self._shard = state.shards.deliveries
-        self._context = state
-        self._lead_ms = state.system_lead_ms
+        self._state = state
         #: by the name of the webhook's queue, oldest first
         self.entries: dict[str, Entry] = {}
+        self._numbers = count()
         self._by_url: dict[str, dict[str, Hook]] = {}
         self.records = state.reserved.records
         #: The enabled webhooks, by a type of event and the queue that they want it from (`None`:
@@ -92,6 +114,11 @@ class WebhookRegistry:
         self._turns: dict[str, Entry] = {}
         #: called when the keys of `routes` may have changed
         self.on_routes: Callable[[], None] = lambda: None
+
+    @property
+    def _has_tails(self) -> bool:
+        """Whether the storage can keep deliveries that memory does not have, as only a file can."""
+        return self._state.reader.pager is not None
 
     def __len__(self) -> int:
         return len(self.entries)
@@ -109,8 +136,10 @@ class WebhookRegistry:
         self.set_enabled(self._enter(hook), True)
 
     def _enter(self, hook: Hook) -> Entry:
-        name = delivery_queue(hook.id)
-        entry = self.entries[name] = Entry(hook, QueueState(name, self._shard))
+        queue = QueueState(delivery_queue(hook.id), self._shard)
+        tails = {line: DeliveryTail(self._state, queue, line) for line in Line}
+        rank = hook.spec.queue is not None, next(self._numbers)
+        entry = self.entries[queue.name] = Entry(hook, queue, tails, hook.spec.receiver, rank)
         return entry
 
     def set_enabled(self, entry: Entry, enabled: bool) -> None:
@@ -132,8 +161,9 @@ class WebhookRegistry:
                     del self.routes[key]
         self._turns[entry.queue.name] = entry
 
-    def remove(self, entry: Entry, now: int) -> None:
-        """Removes the webhook, and passes its deliveries on or deletes them."""
+    def remove(self, entry: Entry, now: int) -> DeliveryTail | bool:
+        """Passes the deliveries in memory on, or deletes them. Returns a tail that must be loaded
+        before the next call. Without one, removes the webhook and returns `True`."""
         heirs = model.heirs_of(entry.hook, self.at(entry.hook.spec.url))
         heir_of = {kind: self.find(heir.id) for heir in reversed(heirs) for kind in heir.kinds}
         for record in sorted(entry.queue.records(), key=attrgetter("created_ms")):
@@ -146,6 +176,9 @@ class WebhookRegistry:
             record.attempts_made = 0
             record.queue = heir.queue
             self._place(heir, record)
+        entry.queue.clear()
+        if tails := [tail for tail in entry.tails.values() if tail]:
+            return tails[0]
         self.set_enabled(entry, False)
         if self._shard.dirty is not None:
             self._shard.dirty.mark_metadata(RESERVED_KIND, entry.hook.id, None)
@@ -154,35 +187,43 @@ class WebhookRegistry:
         del self._by_url[url][entry.hook.id]
         if not self._by_url[url]:
             del self._by_url[url]
+        return True
 
     # -- deliveries --------------------------------------------------------------------------
 
     def add_deliveries(self, kind: str, queue_name: str, data: bytes, now: int) -> bool:
-        """Adds a job for each webhook that wants the event. Returns whether one of them had no
-        untried delivery before, so that the sender may not know of it."""
-        is_first = False
+        """Adds a job for each receiver that wants the event. Returns whether one of the webhooks
+        had no untried delivery before, so that the sender may not know of it."""
+        chosen: dict[tuple[object, ...], Entry] = {}
         for key in ((kind, queue_name), (kind, None)):
             for entry in self.routes.get(key, {}).values():
-                if kind == "progress" and entry.undelivered >= model.MAX_BEFORE_PROGRESS:
-                    continue
-                if self._make_room(entry, now):
-                    is_first = is_first or not len(entry.queue.ready)
-                    self._add_delivery(entry, kind, data, now)
+                if chosen.setdefault(entry.receiver, entry).rank < entry.rank:
+                    chosen[entry.receiver] = entry
+        is_first = False
+        for entry in chosen.values():
+            if kind == "progress" and entry.undelivered >= model.MAX_BEFORE_PROGRESS:
+                continue
+            if self._make_room(entry, now):
+                is_first = is_first or not len(entry.queue.ready)
+                self._add_delivery(entry, kind, data, now)
+        if self._shard.backlog_bytes > self._shard.review_above:
+            self._state.backlog.review(self._shard)
         return is_first
 
     def _add_delivery(self, entry: Entry, kind: str, data: bytes, now: int) -> None:
-        job_id = RESERVED + self._context.new_id()
-        record = JobRecord(job_id, entry.queue, kind, self._context.options.default, 0, data)
+        job_id = RESERVED + self._state.new_id()
+        record = JobRecord(job_id, entry.queue, kind, self._state.options.default, 0, data)
         record.created_ms = record.run_at_ms = record.entered_ms = now
         self.records[job_id] = record
-        self._place(entry, record)
+        self._shard.backlog_bytes += len(data)
         if self._shard.dirty is not None:
             self._shard.dirty.add(record)
+        self._place(entry, record)
 
     def _make_room(self, entry: Entry, now: int) -> bool:
         """Returns whether the webhook can take another delivery. At its limit, counts a loss, and
         deletes its oldest dead letter if it has one."""
-        if entry.undelivered < model.MAX_UNDELIVERED:
+        if self._has_tails or entry.undelivered < model.MAX_UNDELIVERED:
             return True
         entry.hook.lost += 1
         entry.hook.lost_ms = now
@@ -194,14 +235,19 @@ class WebhookRegistry:
         return True
 
     def _place(self, entry: Entry, record: JobRecord) -> None:
-        """Puts the record behind the others of its state, and marks it for the file."""
-        entry.queue.seq += 1
-        self._index(entry.queue, record, entry.queue.seq)
+        """Puts the record behind the others of its line, and marks it for the file."""
         self._turns[entry.queue.name] = entry
+        line = Line.of(record)
+        tail = entry.tails[line]
+        if tail or (entry.in_memory(line) >= queue_tails.HEAD and self._has_tails):
+            tail.append(record)
+            return
+        self._index(entry.queue, record)
         if self._shard.dirty is not None:
             self._shard.dirty.mark(record)
 
-    def _index(self, queue: QueueState, record: JobRecord, seq: int) -> None:
+    def _index(self, queue: QueueState, record: JobRecord) -> None:
+        seq = queue.seq = queue.seq + 1
         record.key = unqueued_key(seq)
         if record.state == FAILED:
             queue.dead.records[record.id] = record
@@ -218,47 +264,55 @@ class WebhookRegistry:
         if self._shard.dirty is not None:
             self._shard.dirty.delete(record.id, size, -1)
         del self.records[record.id]
+        self._shard.backlog_bytes -= size
 
-    def claim(self, per_webhook: int, now: int, *, is_last_chance: bool) -> JobRecord | int | None:
-        """See `Deliveries.claim`. The start is not saved, so after a kill the job is pending. With
-        `is_last_chance`, no back-off holds back an untried delivery."""
+    def claim(self, per_webhook: int, now: int) -> JobRecord | DeliveryTail | int | None:
+        """See `Deliveries.claim`. Returns a tail if that must be loaded first. The start is not
+        saved, so after a kill the job is pending."""
         times_ms = []
         for name, entry in list(self._turns.items()):
-            backs_off = not (is_last_chance and len(entry.queue.ready))
-            exists = name in self.entries
-            due_ms = self._due_ms(entry, per_webhook, now, backs_off) if exists else None
-            if due_ms is None:
+            if name not in self.entries or not entry.hook.enabled:
                 del self._turns[name]
-            elif due_ms > now:
-                times_ms.append(due_ms)
-            else:
+                continue
+            self._requeue_expired(entry, now)
+            tails = entry.tails_to_load()
+            for tail in tails:
+                if tail.unreadable_until_ms <= now:
+                    return tail
+            times_ms += [tail.unreadable_until_ms for tail in tails]
+            due_ms = self._due_ms(entry, per_webhook, now)
+            if due_ms is not None and due_ms <= now:
                 self._turns[name] = self._turns.pop(name)
                 return self._start(entry.queue, now)
+            if due_ms is not None:
+                times_ms.append(due_ms)
+            elif not tails:
+                del self._turns[name]
         return min(times_ms, default=None)
 
-    def _due_ms(self, entry: Entry, per_webhook: int, now: int, backs_off: bool) -> int | None:
-        """Returns when the webhook can start a request, or `None` if it has nothing to send.
-        First requeues its deliveries whose leases have expired."""
-        hook, queue = entry
-        if not hook.enabled:
-            return None
-        times_ms = []
-        for record in list(queue.active.values()):
-            if now < record.entered_ms + model.LEASE_MS:
-                times_ms.append(record.entered_ms + model.LEASE_MS)
-            else:
-                del queue.active[record.id]
+    def _requeue_expired(self, entry: Entry, now: int) -> None:
+        for record in list(entry.queue.active.values()):
+            if now >= record.entered_ms + model.LEASE_MS:
+                del entry.queue.active[record.id]
                 record.requeue(now, now, "released")
                 self._place(entry, record)
-        next_ms = now if len(queue.ready) else queue.delayed.next_ms()
-        most = 1 if hook.in_a_row and backs_off else per_webhook
-        if next_ms is not None and len(queue.active) < most:
-            return max(next_ms, hook.paused_until_ms if backs_off else 0, hook.asked_until_ms)
-        return min(times_ms, default=None)
+
+    def _due_ms(self, entry: Entry, per_webhook: int, now: int) -> int | None:
+        """Returns when the webhook can start a request, or when a lease ends if it has no room.
+        Returns `None` if it has nothing to send."""
+        hook, queue = entry.hook, entry.queue
+        requests = queue.active.values()
+        retry_ms = queue.delayed.next_ms()
+        if len(queue.ready):
+            if sum(not record.attempts_made for record in requests) < per_webhook:
+                return max(now, hook.asked_until_ms)
+        elif retry_ms is not None and len(requests) < (1 if hook.in_a_row else per_webhook):
+            return max(retry_ms, hook.paused_until_ms, hook.asked_until_ms)
+        return min((record.entered_ms + model.LEASE_MS for record in requests), default=None)
 
     def _start(self, queue: QueueState, now: int) -> JobRecord:
         record = queue.ready.pop() or queue.delayed.take_due(now, 1)[0]
-        token = self._context.new_token()
+        token = self._state.new_token()
         record.start(new_delivery(record, token, None, None, None, begun=False), now)
         queue.active[record.id] = record
         return record
@@ -274,6 +328,7 @@ class WebhookRegistry:
         if setback is None:
             self._delete(record)
             entry.hook.delivered += 1
+            entry.hook.success_ms = now
             if was_enabled:
                 entry.hook.reset_failures()
         else:
@@ -292,19 +347,12 @@ class WebhookRegistry:
             record.extras = None  # Nobody reads the history of a delivery.
         self._place(entry, record)
         hook.last_error = setback.error
-        if not hook.enabled:
-            return
-        hook.in_a_row += 1
-        hook.paused_until_ms = max(hook.paused_until_ms, now + setback.pause_ms)
-        hook.asked_until_ms = max(hook.asked_until_ms, now + setback.asked_ms)
-        if hook.failing_since_ms is None:
-            hook.failing_since_ms = now
-        limit_ms = setback.disable_after_ms
-        if limit_ms is not None and now - hook.failing_since_ms >= limit_ms:
+        hook.error_ms = now
+        if hook.enabled and hook.count_failure(setback, now):
             self.set_enabled(entry, False)
 
     def retry(self, entry: Entry, now: int) -> int:
-        """Makes the webhook's dead letters pending, and returns how many there were."""
+        """Makes the dead letters in memory pending, and returns how many there were."""
         dead = list(entry.queue.dead.records.values())
         entry.queue.dead.records.clear()
         for record in dead:
@@ -315,44 +363,61 @@ class WebhookRegistry:
 
     # -- the file ----------------------------------------------------------------------------
 
-    def body_of(self, hook: Hook) -> dict[str, Any]:
-        """Returns the webhook's stored form, with its times in the system's time."""
-        body = hook.spec.as_json() | {"enabled": hook.enabled, "last_error": hook.last_error}
-        body |= {name: getattr(hook, name) for name in _COUNTS}
-        for name in (*_PAST_TIMES, *_WAITS):
-            if time_ms := getattr(hook, name):
-                body[name] = time_ms + self._lead_ms()
-        return body
+    def load(self, tail: DeliveryTail, page: Page, now: int) -> None:
+        """Moves a page of deliveries from a tail to memory."""
+        size = tail.extent.size
+        records, missing = tail.load(page, now)
+        for record in records:
+            self._index(tail.queue, record)
+        self._shard.backlog_bytes += tail.extent.size - size + sum(len(r.data) for r in records)
+        if missing:
+            text = "%d undelivered events of webhook %s are missing from the file"
+            hook_id = self.entries[tail.queue.name].hook.id
+            self._shard.after.append(partial(_log.error, text, missing, hook_id))
 
     def _mark_hook(self, hook: Hook) -> None:
         if self._shard.dirty is not None:
-            self._shard.dirty.mark_metadata(RESERVED_KIND, hook.id, self.body_of(hook))
+            body = body_of(hook, self._state.system_lead_ms())
+            self._shard.dirty.mark_metadata(RESERVED_KIND, hook.id, body)
 
     def restore(self, hook_id: str, body: dict[str, Any], now: int) -> None:
         """Adds a webhook from the file. Raises `ValueError` and the like if its row is damaged."""
-        spec = checked_webhook(
-            body["url"], body["events"], body["queue"], body["secret"], body["headers"]
-        )
-        hook = Hook(hook_id, spec, enabled=body["enabled"] is True)
-        if (error := body.get("last_error")) is not None:
-            hook.last_error = str(error)
-        for name in _COUNTS:
-            setattr(hook, name, checked_int(body.get(name, 0), name, 0, LIMIT))
-        for name in body.keys() & {*_PAST_TIMES, *_WAITS}:
-            time_ms = checked_int(body[name], name, 0, LIMIT) - self._lead_ms()
-            # The date may have been set back since.
-            setattr(hook, name, min(time_ms, now + _WAITS.get(name, 0)))
+        hook = hook_from(hook_id, body, self._state.system_lead_ms(), now)
+        if self._has_tails:
+            hook.lost_ms = None  # An earlier release has lost events, but this one has no limit.
         self._enter(hook)
 
     def restore_job(self, row: JobRow) -> bool:
         """Takes the row if it is the delivery of a known webhook. `index_all` must follow."""
-        entry = self.entries.get(row[QUEUE])
-        if entry is not None:
+        if (entry := self.entries.get(row[QUEUE])) is not None:
             record = record_from(row, entry.queue)
             if record.state != FAILED:
                 record.state = PENDING  # Only a damaged file has another state.
-            self.records[record.id] = record
-        return entry is not None
+        elif (tail := self._find_tail(row[QUEUE])) is not None:
+            record = tail.record_from(row, self._state.now())  # A move reads the tails too.
+        else:
+            return False
+        self.records[record.id] = record
+        return True
+
+    def restore_tail(self, name: str, stored: StoredTail) -> bool:
+        """Takes the tail if it belongs to a known webhook. `index_all` must follow."""
+        tail = self._find_tail(name)
+        if tail is not None:
+            tail.restore(stored)
+        return tail is not None
+
+    def _find_tail(self, name: str) -> DeliveryTail | None:
+        entry = self.entries.get(name.rpartition("/")[0])
+        tails = () if entry is None else entry.tails.values()
+        return next((tail for tail in tails if tail.name == name), None)
+
+    def _all_tails(self) -> list[DeliveryTail]:
+        """Needs no lock."""
+        return [tail for entry in self.entries.copy().values() for tail in entry.tails.values()]
+
+    def count_in_tails(self) -> int:
+        return sum(map(len, self._all_tails()))
 
     def index_all(self) -> None:
         """Makes the routes and the contents of the queues from the webhooks and the records."""
@@ -361,12 +426,15 @@ class WebhookRegistry:
             entry.queue.clear()
             self._route(entry)
         for record in sorted(self.records.values(), key=attrgetter("entered_ms")):
-            record.queue.seq += 1
-            self._index(record.queue, record, record.queue.seq)
+            self._index(record.queue, record)
+        in_tails = sum(tail.extent.size for tail in self._all_tails())
+        self._shard.backlog_bytes = in_tails + sum(len(r.data) for r in self.records.values())
         self.on_routes()
 
     def rebuild(self) -> None:
         """Repairs the shard after an exception has interrupted a change."""
+        for tail in self._all_tails():
+            tail.settle()
         dirty = self._shard.dirty
         if dirty is not None:
             dirty.fresh.clear()
@@ -391,6 +459,7 @@ class WebhookRegistry:
 T = TypeVar("T")
 
 _DORMANT_POLL_MS = 1_000
+_READ_AGAIN_MS = 1_000
 
 
 class MemoryWebhooks(SendingWebhooks):
@@ -433,11 +502,9 @@ class MemoryWebhooks(SendingWebhooks):
         return transact(self._state, self._shard, add)
 
     def _remove(self, hook: Hook) -> bool:
-        def remove(entry: Entry, now: int) -> bool:
-            self.registry.remove(entry, now)
-            return True
-
-        return self._change(hook.id, remove) or False
+        while isinstance(outcome := self._change(hook.id, self.registry.remove), DeliveryTail):
+            self._load(outcome)
+        return outcome or False
 
     def _set_enabled(self, hook_id: str, enabled: bool) -> bool:
         def change(entry: Entry, _: int) -> bool:
@@ -450,7 +517,26 @@ class MemoryWebhooks(SendingWebhooks):
         return self._change(hook_id, change) or False
 
     def _retry(self, hook: Hook) -> int:
-        return self._change(hook.id, self.registry.retry) or 0
+        entry = self.registry.find(hook.id)
+        if entry is None:
+            return 0
+        tail = entry.tails[Line.DEAD]
+        last_seq = tail.extent.last_seq  # A delivery may become a dead letter again meanwhile.
+        retried = self._change(hook.id, self.registry.retry) or 0
+        while tail.extent.after < last_seq:
+            self._load(tail)
+            retried += self._change(hook.id, self.registry.retry) or 0
+        return retried
+
+    def _load(self, tail: DeliveryTail) -> None:
+        """Moves the next page of the tail to memory. Raises `StorageError`."""
+        try:
+            page = tail.read_page()
+        except StorageError:
+            check_open(self._state)  # A manager that was closed meanwhile has no disk error.
+            raise
+        self._state.faults.end(tail.name)
+        transact(self._state, self._shard, partial(self.registry.load, tail, page), DEFER)
 
     def _change(self, hook_id: str, change: Callable[[Entry, int], T]) -> T | None:
         """Calls `change` in a transaction, unless the webhook has just been removed."""
@@ -527,19 +613,18 @@ class MemoryWebhooks(SendingWebhooks):
         if state.schedules.is_dormant:
             # A command has opened the file. It lacks the application's settings and serializer.
             return state.now() + _DORMANT_POLL_MS
-        # Without a file, the close loses every delivery that still waits.
-        is_last_chance = self._is_closing and not state.is_stored
 
-        def claim_next(now: int) -> Claim | int | None:
-            record = self.registry.claim(per_webhook, now, is_last_chance=is_last_chance)
-            if record is None or isinstance(record, int):
+        def claim_next(now: int) -> Claim | DeliveryTail | int | None:
+            record = self.registry.claim(per_webhook, now)
+            if record is None or isinstance(record, (int, DeliveryTail)):
                 return record
-            hook = self.registry.entries[record.queue.name].snapshot()
+            hook = copy(self.registry.entries[record.queue.name].hook)
             data = record.data if isinstance(record.data, bytes) else b""
             token = str(record.last_token)
             return Claim(record.id, token, hook, record.attempts_made, record.created_ms, data)
 
-        claim = transact(state, self._shard, claim_next, DEFER)
+        while isinstance(claim := transact(state, self._shard, claim_next, DEFER), DeliveryTail):
+            self._load_for_sender(claim)
         if not isinstance(claim, Claim) or not state.is_stored:
             return claim
         # Otherwise a receiver could hear of a change that a kill then undoes.
@@ -547,6 +632,15 @@ class MemoryWebhooks(SendingWebhooks):
         if claim.data:
             return claim
         return claim._replace(data=state.reader.read_payload(claim.job_id) or b"")
+
+    def _load_for_sender(self, tail: DeliveryTail) -> None:
+        """Reports a failed read instead of raising, so that the other webhooks go on."""
+        try:
+            self._load(tail)
+        except StorageError as error:
+            tail.unreadable_until_ms = self._state.now() + _READ_AGAIN_MS
+            text = f"the undelivered events of a webhook cannot be read: {error}"
+            self._state.faults.begin(tail.name, text)
 
     def end(self, claim: Claim, setback: Setback | None) -> bool:
         end = partial(self.registry.end, claim.job_id, claim.token, setback)

@@ -9,10 +9,11 @@ from base64 import b64decode
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
+from datetime import datetime
 from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
-from bunqueue_py._arguments import shown
+from bunqueue_py._arguments import optional_datetime, shown
 from bunqueue_py.core.engine.health import Condition
 from bunqueue_py.core.model.checks import checked_choices, checked_name
 from bunqueue_py.core.model.events import WEBHOOK_DISABLED
@@ -53,8 +54,9 @@ class Webhook:
     - `url`: where the events are posted.
     - `events`: the names of the events that are sent, such as `job.failed`.
     - `queue`: the queue whose events are sent; `None` for all queues.
-    - `enabled`: whether events are sent. It becomes false when the receiver answers 410, or after
-      three days without a success, unless `disable_failing_webhooks` is off.
+    - `enabled`: whether events are sent. It becomes false when the receiver answers 410, or when
+      ten or more new events have failed over three days without a success, unless
+      `disable_failing_webhooks` is off.
     - `has_secret`: whether the requests are signed.
     - `header_names`: the names of the additional HTTP headers.
     - `delivered`: number of successful deliveries since the webhook was added.
@@ -63,7 +65,10 @@ class Webhook:
     - `last_error`: why the last failed request failed.
     - `pending`: number of events that wait to be sent, or are being sent.
     - `dead`: number of dead letters, which `webhooks.retry` sends again.
-    - `lost`: number of events that were deleted or dropped at the limit of 100,000.
+    - `lost`: number of events that were deleted or dropped at the limit of 100,000. A file and
+      PostgreSQL have no such limit.
+    - `last_success_at`, `last_error_at`: when a request last succeeded, and when one last failed.
+    - `failing_since`: when the first request after the last success failed; `None` if none has.
     """
 
     id: str
@@ -80,6 +85,9 @@ class Webhook:
     pending: int = 0
     dead: int = 0
     lost: int = 0
+    last_success_at: datetime | None = None
+    last_error_at: datetime | None = None
+    failing_since: datetime | None = None
 
 
 @dataclass(frozen=True)
@@ -118,11 +126,15 @@ class WebhookSpec:
 
     def is_same_as(self, other: WebhookSpec) -> bool:
         """Whether the two differ at most in the order and the case of the names of headers."""
-        return self.url == other.url and self._normal_form() == other._normal_form()
+        has_same_events = (self.queue, self.events) == (other.queue, other.events)
+        return has_same_events and self.receiver == other.receiver
 
-    def _normal_form(self) -> tuple[object, ...]:
+    @property
+    def receiver(self) -> tuple[object, ...]:
+        """Equal for webhooks whose requests a receiver cannot tell apart. Only one of them sends
+        each event. `_receiver_of` does the same in SQL."""
         headers = sorted((name.lower(), value) for name, value in self.headers)
-        return self.events, self.queue, self.secret, headers
+        return self.url, self.secret, *headers
 
     def as_json(self) -> dict[str, Any]:
         """Returns the stored form, whose keys are the arguments of `checked_webhook`."""
@@ -163,6 +175,12 @@ def checked_target(url: object) -> Target:
         port or (443 if parts.scheme == "https" else 80),
         f"{path}?{parts.query}" if parts.query else path,
     )
+
+
+def host_of(url: str) -> str:
+    """Returns the host of a checked URL, with its port if it has one. Unlike the path and the
+    query, which often hold a token, that may be shown."""
+    return urlsplit(url).netloc
 
 
 def checked_webhook(
@@ -302,22 +320,23 @@ def checked_webhook_id(hook_id: object) -> str:
 # can.
 
 
-# `16_webhooks.sql` repeats the next four limits.
 MAX_UNDELIVERED = 100_000
-"""How many deliveries a webhook keeps, dead ones included."""
+"""How many deliveries a webhook keeps, dead ones included, if all of them stay in memory."""
+
+# `16_webhooks.sql` repeats the next four limits.
 MAX_BEFORE_PROGRESS = 1_000
 """A webhook with this many undelivered events gets no progress events."""
 MAX_RESULT_BYTES = 1024 * 1024
 """A longer encoded result is not copied into a delivery, because the body would omit it."""
 LEASE_MS = 60_000
 """A claimed delivery whose outcome is not reported in this time can be claimed again."""
+EVENTS_TO_DISABLE = 10
+"""Time alone must not disable a webhook: a receiver may refuse a few events and be healthy."""
 
 FIRST_PAUSE_MS = 2_000
 MAX_PAUSE_MS = 300_000
 MAX_RETRY_AFTER_MS = 86_400_000
 GIVE_UP_MS = 3 * 86_400_000
-FAILURES_TO_DISABLE = 10
-"""Time alone must not disable a webhook, since no process may have run for most of it."""
 FAILING_AFTER_MS = 300_000
 """A webhook is a problem for `health()` when it has failed for this long."""
 LOSING_FOR_MS = 60_000
@@ -364,9 +383,11 @@ class Hook:
     - `undelivered`: the number of its deliveries, including the `dead` ones.
     - `in_a_row`, `failing_since_ms`: the number of failed tries since the last success, and when
       the first of them failed.
-    - `paused_until_ms`: the end of its back-off, which any success ends.
+    - `failed_events`, `first_failed_event_ms`: the same for the first tries of events alone.
+    - `paused_until_ms`: the end of the back-off that its retries share, which any success ends.
     - `asked_until_ms`: the end of the wait that the receiver has asked for with `Retry-After`.
-    - `lost_ms`: when it last lost an event.
+    - `success_ms`, `error_ms`, `lost_ms`: when it last had a success, had a failure, and lost an
+      event.
     """
 
     id: str
@@ -380,8 +401,12 @@ class Hook:
     in_a_row: int = 0
     last_error: str | None = None
     failing_since_ms: int | None = None
+    failed_events: int = 0
+    first_failed_event_ms: int | None = None
     paused_until_ms: int = 0
     asked_until_ms: int = 0
+    success_ms: int | None = None
+    error_ms: int | None = None
     lost_ms: int | None = None
 
     def view(self) -> Webhook:
@@ -402,6 +427,9 @@ class Hook:
             pending=self.undelivered - self.dead,
             dead=self.dead,
             lost=self.lost,
+            last_success_at=optional_datetime(self.success_ms),
+            last_error_at=optional_datetime(self.error_ms),
+            failing_since=optional_datetime(self.failing_since_ms),
         )
 
     @property
@@ -410,17 +438,46 @@ class Hook:
         return [WEBHOOK_EVENTS[name] for name in self.spec.events]
 
     def reset_failures(self) -> None:
-        self.in_a_row = self.paused_until_ms = 0
-        self.failing_since_ms = None
+        self.in_a_row = self.failed_events = self.paused_until_ms = 0
+        self.failing_since_ms = self.first_failed_event_ms = None
+
+    def count_failure(self, setback: Setback, now: int) -> bool:
+        """Applies a failed try to an enabled webhook, and returns whether the webhook must be
+        disabled. `end_delivery` does the same in SQL."""
+        self.in_a_row += 1
+        if self.failing_since_ms is None:
+            self.failing_since_ms = now
+        # A pause lasts as long as the webhook has been failing, so it doubles with each retry.
+        pause_ms = min(max(now - self.failing_since_ms, setback.min_pause_ms), setback.max_pause_ms)
+        self.paused_until_ms = max(self.paused_until_ms, now + pause_ms)
+        self.asked_until_ms = max(self.asked_until_ms, now + setback.asked_ms)
+        if not setback.counts_event:
+            return setback.is_gone
+        self.failed_events += 1
+        if self.first_failed_event_ms is None:
+            self.first_failed_event_ms = now
+        return setback.is_gone or (
+            setback.disable_after_ms is not None
+            and self.failed_events >= EVENTS_TO_DISABLE
+            and now - self.first_failed_event_ms >= setback.disable_after_ms
+        )
 
 
 def heirs_of(removed: Hook, hooks: Iterable[Hook]) -> list[Hook]:
     """Returns the webhooks that may get the deliveries of a removed one. A delivery passes to the
-    first that subscribes to its event: enabled webhooks come first, and then newer ones."""
-    place = removed.spec.url, removed.spec.queue
-    heirs = [h for h in hooks if h.id != removed.id and (h.spec.url, h.spec.queue) == place]
+    first that subscribes to its event: enabled webhooks come first, then those of the same queue,
+    and then newer ones."""
+    spec = removed.spec
+
+    def is_heir(other: WebhookSpec) -> bool:
+        if other.queue == spec.queue:
+            return other.url == spec.url
+        # This webhook for all queues has left the events of one queue to the removed webhook.
+        return other.queue is None and other.receiver == spec.receiver
+
+    heirs = [hook for hook in hooks if hook.id != removed.id and is_heir(hook.spec)]
     heirs.reverse()
-    return sorted(heirs, key=lambda hook: not hook.enabled)
+    return sorted(heirs, key=lambda hook: (not hook.enabled, hook.spec.queue != spec.queue))
 
 
 class Claim(NamedTuple):
@@ -453,15 +510,21 @@ class PostResult(NamedTuple):
 class Setback(NamedTuple):
     """What a failed try changes.
 
-    - `pause_ms`, `asked_ms`: how long the webhook waits for its back-off, and for `Retry-After`.
     - `delay_ms`: how long the delivery itself waits; `None` makes it a dead letter.
-    - `disable_after_ms`: the webhook is disabled if it has been failing for this long.
+    - `min_pause_ms`, `max_pause_ms`: the bounds of the pause that all retries of the webhook share.
+    - `asked_ms`: how long the whole webhook waits, because of `Retry-After`.
+    - `is_gone`: the receiver has answered 410, which disables the webhook.
+    - `counts_event`: this was the event's first try, so the event counts against the webhook.
+    - `disable_after_ms`: the webhook is disabled if enough such events span this time.
     """
 
     error: str
-    pause_ms: int
-    asked_ms: int
     delay_ms: int | None
+    min_pause_ms: int
+    max_pause_ms: int
+    asked_ms: int
+    is_gone: bool
+    counts_event: bool
     disable_after_ms: int | None
 
 
@@ -471,31 +534,27 @@ def setback_of(
     """Decides what follows a try. Returns `None` after a success. `jitter` is from 0 to 1."""
     if result.error is None:
         return None
-    pause_ms = _backoff_ms(claim.hook.in_a_row, jitter)
-    asked_ms = min(result.retry_after_ms, MAX_RETRY_AFTER_MS)
-    delay_ms = None
-    if now - claim.created_ms <= GIVE_UP_MS:
-        delay_ms = max(pause_ms, asked_ms, _backoff_ms(claim.tries, jitter))
-    disable_after_ms = None
-    if result.status == GONE:
-        disable_after_ms = 0
-    # A script that lacks `allow_private_webhooks` must not disable the webhook for the service.
-    elif (
-        disables_failing and not result.is_local and claim.hook.in_a_row + 1 >= FAILURES_TO_DISABLE
-    ):
-        disable_after_ms = GIVE_UP_MS
-    return Setback(result.error, pause_ms, asked_ms, delay_ms, disable_after_ms)
+    share = 1 - jitter / 2
+    backoff_ms = round(min(FIRST_PAUSE_MS << min(claim.tries, 20), MAX_PAUSE_MS) * share)
+    # Only retries pause the retries. Otherwise new events that keep failing would starve them.
+    pause_share = share if claim.tries else 0
+    return Setback(
+        error=result.error,
+        delay_ms=backoff_ms if now - claim.created_ms <= GIVE_UP_MS else None,
+        min_pause_ms=round(FIRST_PAUSE_MS * pause_share),
+        max_pause_ms=round(MAX_PAUSE_MS * pause_share),
+        asked_ms=min(result.retry_after_ms, MAX_RETRY_AFTER_MS),
+        is_gone=result.status == GONE,
+        # A script that lacks `allow_private_webhooks` must not disable the webhook for the service.
+        counts_event=not claim.tries and not result.is_local,
+        disable_after_ms=GIVE_UP_MS if disables_failing else None,
+    )
 
 
-def _backoff_ms(earlier_failures: int, jitter: float) -> int:
-    longest_ms = min(FIRST_PAUSE_MS << min(earlier_failures, 20), MAX_PAUSE_MS)
-    return round(longest_ms * (1 - jitter / 2))
-
-
-def disabled_text(hook_id: str, error: str | None) -> str:
+def disabled_text(hook: Hook, error: str | None) -> str:
     return (
-        f"webhook {hook_id} is disabled, because its deliveries failed: {error}. It gets no new "
-        "events until you call webhooks.enable(id)"
+        f"webhook {hook.id} is disabled, because its deliveries to {host_of(hook.spec.url)} "
+        f"failed: {error}. It gets no new events until you call webhooks.enable(id)"
     )
 
 
@@ -504,11 +563,11 @@ def webhook_conditions(hooks: Iterable[Hook], now: int) -> Iterator[Condition]:
     disabled has none."""
     for hook in hooks:
         if hook.failing_since_ms is not None and not hook.enabled:
-            yield _condition(WEBHOOK_DISABLED, hook, disabled_text(hook.id, hook.last_error))
+            yield _condition(WEBHOOK_DISABLED, hook, disabled_text(hook, hook.last_error))
         elif hook.failing_since_ms is not None:
             message = (
-                f"the deliveries of webhook {hook.id} keep failing: {hook.last_error} "
-                f"({hook.undelivered:,} undelivered)"
+                f"the deliveries to {host_of(hook.spec.url)} of webhook {hook.id} keep failing: "
+                f"{hook.last_error} ({hook.undelivered:,} undelivered)"
             )
             from_ms = hook.failing_since_ms + FAILING_AFTER_MS
             yield _condition("webhook_failing", hook, message, from_ms)

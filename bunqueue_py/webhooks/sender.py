@@ -137,6 +137,9 @@ def post(
             allow_private=context.config.allow_private_webhooks,
         )
     except http.PROBLEMS as error:
+        if isinstance(error, http.MALFORMED) and not isinstance(error, OSError):
+            # Do not quote the answer. It may repeat the request, with its path and its headers.
+            return PostResult(None, f"{type(error).__name__}: the answer is not valid HTTP")
         is_local = isinstance(error, http.RefusedAddressError)
         return PostResult(None, error_text(error), is_local=is_local)
     if 200 <= status < 300:
@@ -145,7 +148,7 @@ def post(
 
 
 def error_text(error: Exception) -> str:
-    """Describes the error in a text that every storage accepts. It may quote the receiver."""
+    """Describes the error in a text that every storage accepts."""
     text = f"{type(error).__name__}: {error}"[:500]
     return "".join(character if character.isprintable() else " " for character in text)
 
@@ -207,8 +210,8 @@ _log = get_logger("bunqueue_py.webhooks")
 
 REQUESTS_PER_WEBHOOK = 3
 MANY_REQUESTS = 32
-"""Beyond this many open requests, a webhook gets only one, so that slow receivers leave room for
-the others."""
+"""Beyond this many open requests, a webhook gets only one for its new events, so that slow
+receivers leave room for the others."""
 MAX_REQUESTS = 256
 """Each open request takes a thread and a file descriptor from the application."""
 CLOSE_S = 5.0
@@ -223,10 +226,12 @@ class Deliveries(Protocol):
     resolve: Callable[..., list[object]]
 
     def claim(self, per_webhook: int) -> Claim | int | None:
-        """Claims a delivery of an enabled webhook that is not waiting, and that has fewer than
-        `per_webhook` open requests, or none while it is failing. Untried deliveries come first, so
-        that those which a receiver always rejects cannot hold up the others. Without such a
-        delivery, returns when one is due, if ever."""
+        """Claims a delivery of an enabled webhook that no `Retry-After` pauses. Without one,
+        returns when one is due, if ever.
+
+        An untried delivery comes first, and needs only fewer than `per_webhook` open first tries,
+        so no failure delays it. A retry waits for its own back-off and for that of the webhook,
+        and needs fewer than `per_webhook` open requests, or none while the webhook is failing."""
 
     def end(self, claim: Claim, setback: Setback | None) -> bool:
         """Deletes the delivery, or applies the setback. Returns whether that has disabled the
@@ -260,14 +265,15 @@ class Sender:
     def step(self) -> int:
         """Makes the tries that are due on the calling thread, and returns how many."""
         tries = 0
-        tried_hooks = set()
+        retried_hooks = set()
         while isinstance(claim := self._claim(), Claim):
             self._try(claim)
             tries += 1
             # Slow requests can outlast the pauses of failing webhooks, so some try is always due.
-            if claim.hook.in_a_row and claim.hook.id in tried_hooks and self._end_s is None:
-                break
-            tried_hooks.add(claim.hook.id)
+            if claim.tries and claim.hook.in_a_row and self._end_s is None:
+                if claim.hook.id in retried_hooks:
+                    break
+                retried_hooks.add(claim.hook.id)
         return tries
 
     def close(self, timeout: float | None) -> bool:
@@ -364,7 +370,7 @@ class Sender:
         if context.events.has_health_listener and context.events.watcher is not None:
             context.events.watcher.touch(context.now())
         if has_disabled:
-            _log.warning("%s", disabled_text(hook_id, setback.error))
+            _log.warning("%s", disabled_text(claim.hook, setback.error))
         else:
             outcome = "is now a dead letter" if setback.delay_ms is None else "will be retried"
             self._throttle.warning(

@@ -6,7 +6,7 @@ import subprocess
 import sys
 import threading
 from base64 import b64encode
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from unittest.mock import patch
 
@@ -19,8 +19,14 @@ CONFIG = ManagerConfig(allow_private_webhooks=True, keep_completed=None)
 EVENTS = "job.pushed", "job.completed"
 
 
-def short_pauses():
-    return patch.multiple("bunqueue_py.webhooks.model", FIRST_PAUSE_MS=2, MAX_PAUSE_MS=20)
+@contextmanager
+def small_scale():
+    """Pauses are short, and a file keeps only one delivery of each line in memory."""
+    with (
+        patch.multiple("bunqueue_py.webhooks.model", FIRST_PAUSE_MS=2, MAX_PAUSE_MS=20),
+        patch.multiple("bunqueue_py.core.memory.shard.tail", HEAD=1, PAGE=2),
+    ):
+        yield
 
 
 def open_manager(kind, place, schema, *, background=True):
@@ -79,7 +85,7 @@ def play(kind, place, schema, rounds, seed):
         command = [sys.executable, "-m", __name__, kind, place, schema, url]
         for _ in range(rounds):
             acked += _run_and_kill(command, 1 if kind == "file" else 2, chance)
-        with short_pauses(), open_manager(kind, place, schema) as manager:
+        with small_scale(), open_manager(kind, place, schema) as manager:
             manager.webhooks.enable(manager.webhooks.add(url, EVENTS, secret=SECRET))
             until(lambda: not manager.webhooks.list()[0].pending, "all are delivered", 120)
             (hook,) = manager.webhooks.list()
@@ -116,7 +122,7 @@ def _run_and_kill(command, processes, chance):
 
 
 def work(kind, place, schema, url):
-    with short_pauses(), open_manager(kind, place, schema) as manager:
+    with small_scale(), open_manager(kind, place, schema) as manager:
         manager.webhooks.add(url, EVENTS, secret=SECRET)
         while True:
             manager.push("q")

@@ -17,6 +17,7 @@ ANSWERS = {
     "/created": b"HTTP/1.1 201 Created\r\nContent-Length: 0\r\n\r\n",
     "/broken": b"HTTP/1.1 500 Oops\r\nContent-Length: 6\r\n\r\nsecret",
     "/missing": b"HTTP/1.1 404 Not Found\r\nContent-Length: 0\r\n\r\n",
+    "/gone": b"HTTP/1.1 410 Gone\r\nContent-Length: 0\r\n\r\n",
     "/hints": b"HTTP/1.1 103 Early Hints\r\nLink: </a>\r\n\r\n" * 2 + b"HTTP/1.1 204 Ok\r\n\r\n",
     "/busy": b"HTTP/1.1 429 Busy\r\nretry-after: 900\r\nContent-Length: 0\r\n\r\n",
     "/binary": b"\0\xff\r\n\r\n",
@@ -33,7 +34,8 @@ class Request(NamedTuple):
 class HookServer:
     """Listens on a loopback port. `/redirect` answers 302 to `/ok`; `/hang` never answers, and
     `/drip` sends a byte of its head every 10 ms, until `release` is set; `/close` hangs up;
-    `/endless` sends a body that has no end; `/flaky` fails twice, then answers 200."""
+    `/endless` sends a body that has no end; `/flaky` fails twice, then answers 200; `/echo` sends
+    the request back."""
 
     def __init__(self, context: ssl.SSLContext | None = None) -> None:
         self._context = context
@@ -101,6 +103,8 @@ class HookServer:
             )
         elif path == "/flaky":
             sock.sendall(ANSWERS["/ok" if len(self.to(path)) > 2 else "/broken"])
+        elif path == "/echo":
+            sock.sendall(f"POST {request.path} {request.headers}\r\n\r\n".encode())
         elif path == "/hang":
             self.release.wait()
         elif path == "/drip":

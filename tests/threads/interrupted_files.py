@@ -175,3 +175,21 @@ def replacing_of_a_webhook(world: World) -> Verb:
     _, hook = with_two_deliveries(world)
     world.manager.webhooks.add(URL, ["job.completed", "job.failed"])
     return lambda: world.manager.webhooks.remove(hook)
+
+
+@scenario_with(on_file=True)
+def sending_of_deliveries_from_tails(world: World) -> Verb:
+    world.closers.enter_context(patch.multiple(tail, HEAD=0, PAGE=2))
+    return sending_of_deliveries(world)
+
+
+@scenario_with(on_file=True)
+def completion_with_a_delivery_for_a_tail(world: World) -> Verb:
+    world.closers.enter_context(patch.multiple(tail, HEAD=0, PAGE=2))
+    return completion_with_a_delivery(world)
+
+
+@scenario_with(on_file=True)
+def replacing_of_a_webhook_with_a_tail(world: World) -> Verb:
+    world.closers.enter_context(patch.multiple(tail, HEAD=0, PAGE=2))
+    return replacing_of_a_webhook(world)

@@ -75,6 +75,17 @@ def test_a_request_that_the_close_cuts_short_is_no_failure(open_file, receiver, 
     assert cut_short.id == repeated.id
 
 
+def test_the_events_that_count_against_a_webhook_survive_restarts(open_file, receiver, clock):
+    receiver.answers(500)
+    for day in range(10):
+        with open_file() as manager:
+            manager.webhooks.add(URL, "job.pushed")
+            manager.push("q").remove()
+            manager.run_pending()
+            assert manager.webhooks.list()[0].enabled == (day < 9)
+        clock.advance(hours=8)
+
+
 def test_a_view_of_the_file_shows_no_deliveries(path, open_file, receiver):
     leave_undelivered(open_file, receiver, 1, 2)
     with QueueManager.open_readonly(path) as view:

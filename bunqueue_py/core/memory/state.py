@@ -30,7 +30,13 @@ from bunqueue_py.core.model.options import PerJobOptions
 from bunqueue_py.core.model.rows import UNREAD, JobRow, row_of
 from bunqueue_py.core.model.run import NO_RUN, new_run
 from bunqueue_py.core.reader import Reader
-from bunqueue_py.core.storage import MAX_VALUE_BYTES, MemoryStorage, Storage, longest_value
+from bunqueue_py.core.storage import (
+    MAX_VALUE_BYTES,
+    MemoryStorage,
+    Storage,
+    StoredTail,
+    longest_value,
+)
 from bunqueue_py.core.util.locks import LEAF, RECALL, AnyLock, make_lock
 from bunqueue_py.core.util.logs import get_logger
 from bunqueue_py.core.writer import Writer
@@ -44,15 +50,15 @@ _log = get_logger("bunqueue_py.manager")
 
 
 class Backlog:
-    """Compares the size of all unfinished jobs and dead letters with `backlog_alarm_bytes`. It has
-    its own lock, under which no other lock is taken.
+    """Compares the size of all unfinished jobs, dead letters and undelivered events with
+    `backlog_alarm_bytes`. It has its own lock, under which no other lock is taken.
 
     Adding a job should not have to sum up all shards. So the bytes that remain below the threshold
     are divided equally among the shards, and a shard calls `review` only when it has used up its
     share.
     """
 
-    def __init__(self, context: Context, shards: Sequence[Shard], logs: LogStore) -> None:
+    def __init__(self, context: Context, shards: ShardMap, logs: LogStore) -> None:
         self._context = context
         self._logs = logs
         self._shards = shards
@@ -64,11 +70,15 @@ class Backlog:
 
     def size(self) -> int:
         """The bytes of the data and steps of all unfinished jobs."""
-        return sum(shard.backlog_bytes for shard in self._shards)
+        return sum(shard.backlog_bytes for shard in self._shards.shards)
 
     def dead_size(self) -> int:
         """The bytes that all dead letters hold, with their errors and logs."""
-        return sum(shard.dead_bytes for shard in self._shards) + self._logs.held_size
+        return sum(shard.dead_bytes for shard in self._shards.shards) + self._logs.held_size
+
+    def total_size(self) -> int:
+        """The bytes that count towards the alarm, including those of the reserved queues."""
+        return self.size() + self.dead_size() + self._shards.deliveries.backlog_bytes
 
     def review(self, held: Shard | None = None) -> str | None:
         """Returns a text for `health()` if the backlog is too large, and logs a warning when it
@@ -80,26 +90,31 @@ class Backlog:
         context = self._context
         bound = context.config.backlog_alarm_bytes
         with self._lock:
-            sizes = [shard.backlog_bytes for shard in self._shards]
+            sizes = [shard.backlog_bytes for shard in self._shards.stored]
             dead_size = self.dead_size()
             size = sum(sizes) + dead_size
             was_large = self._is_large
             is_large = self._is_large = size > (bound * NORMAL_SHARE if was_large else bound)
             part = inf if is_large else (bound - size) // len(sizes)
-            for shard, own in zip(self._shards, sizes, strict=True):
+            for shard, own in zip(self._shards.stored, sizes, strict=True):
                 shard.review_above = own + part
         if not is_large:
             return None
         self.due.arm(context.now() + context.periods.check_interval)
-        dead = f", and dead letters {dead_size:,} bytes" if dead_size else ""
+        *of_jobs, of_events = sizes
+        others = f", and dead letters {dead_size:,} bytes" if dead_size else ""
+        if of_events:
+            others += f", and undelivered events of webhooks {of_events:,} bytes"
         problem = (
-            f"the backlog is large: unfinished jobs hold {size - dead_size:,} bytes of data{dead} "
+            f"the backlog is large: unfinished jobs hold {sum(of_jobs):,} bytes of data{others} "
             f"(backlog_alarm_bytes is {bound:,})"
         )
         if not was_large:
             advice = "Add workers, keep large data outside the jobs, or set max_backlog_bytes"
             if dead_size > size // 2:
                 advice = "Retry or remove the dead letters"
+            elif of_events > size // 2:
+                advice = "Repair or remove the webhooks whose events wait"
             warn = partial(_log.warning, "%s. %s", problem, advice)
             if held is None:
                 warn()
@@ -461,6 +476,12 @@ class Tenant(Protocol):
     def restore_job(self, row: JobRow) -> bool:
         """Takes a stored job if it belongs to one of the queues. `index_all` must follow."""
 
+    def restore_tail(self, name: str, stored: StoredTail) -> bool:
+        """Takes a stored tail if it belongs to one of the queues. `index_all` must follow."""
+
+    def count_in_tails(self) -> int:
+        """Returns the number of its jobs that are only in the file. Needs no lock."""
+
     def index_all(self) -> None:
         """Fills the queues from the records."""
 
@@ -485,6 +506,10 @@ class Reserved:
 
     def __len__(self) -> int:
         return 0 if self.tenant is None else len(self.tenant)
+
+    def count_jobs(self) -> int:
+        """Returns the number of the queues' jobs, in memory and in tails."""
+        return 0 if self.tenant is None else len(self.records) + self.tenant.count_in_tails()
 
 
 # -- state -----------------------------------------------------------------------------------------
@@ -644,7 +669,7 @@ def build_state(
         dependencies=Dependencies(),
         schedules=Schedules(clock.timeline_ms(), clock.wall_ms() - clock.timeline_ms()),
         outboxes=Outboxes(),
-        backlog=Backlog(context, shards.shards, logs),
+        backlog=Backlog(context, shards, logs),
         payloads=Payloads(),
         is_replay=lambda: False,
         process=0,

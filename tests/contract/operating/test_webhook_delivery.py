@@ -17,7 +17,7 @@ from urllib3.connection import HTTPConnection
 from bunqueue_py import ManagerConfig, Queue, QueueManager, Worker
 from tests.support.checks import webhook_sender
 from tests.support.waiting import TIMEOUT, until
-from tests.support.webhook_server import ANSWERS, HookServer, https_server
+from tests.support.webhook_server import ANSWERS, URL, FakeReceiver, HookServer, Post, https_server
 
 PRIVATE = ManagerConfig(allow_private_webhooks=True)
 SECRET = "only the two of us know"
@@ -392,3 +392,71 @@ def test_a_receiver_gets_three_requests_at_a_time(server: HookServer) -> None:
         manager.webhooks.disable(slow)
         server.release.set()
     assert len(server.to("/hang")) == 3
+
+
+@pytest.fixture
+def https(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[HookServer]:
+    with https_server(tmp_path / "cert.pem") as server:
+        monkeypatch.setenv("SSL_CERT_FILE", str(tmp_path / "cert.pem"))
+        yield server
+
+
+def test_over_https_an_event_survives_5xx_and_410_disables_a_webhook(https, manager) -> None:
+    for path in ("/flaky", "/gone"):
+        manager.webhooks.add(https.url(path), "job.pushed")
+    manager.push("q")
+
+    def states() -> list[tuple[bool, int, int]]:
+        return [(hook.enabled, hook.delivered, hook.pending) for hook in manager.webhooks.list()]
+
+    until(lambda: states() == [(True, 1, 0), (False, 0, 1)], "a delivery, and a disabled webhook")
+    assert (len(https.to("/flaky")), len(https.to("/gone"))) == (3, 1)
+
+
+@pytest.mark.parametrize("per_webhook", [1, 3])
+def test_retries_without_an_answer_delay_no_new_event(manager, monkeypatch, per_webhook) -> None:
+    monkeypatch.setattr("bunqueue_py.webhooks.sender.REQUESTS_PER_WEBHOOK", per_webhook)
+    receiver, release = FakeReceiver(monkeypatch), threading.Event()
+
+    def answer(post: Post) -> int:
+        if post.body["name"] == "good":
+            return 200
+        if receiver.job_ids().count(post.body["jobId"]) == 1:
+            return 500
+        release.wait(TIMEOUT)
+        return 200
+
+    receiver.answer = answer
+    manager.webhooks.add(URL, "job.pushed")
+    manager.push_batch("q", [("bad", n) for n in range(5)])
+    until(lambda: len(receiver.posts) > 5, "a retry")
+    try:
+        for number in range(1, 6):
+            manager.push("q", name="good")
+            until(lambda n=number: manager.webhooks.list()[0].delivered == n, "the new event")
+    finally:
+        release.set()
+
+
+def test_a_receiver_that_is_down_gets_three_new_events_at_a_time(
+    server: HookServer, manager: QueueManager, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("bunqueue_py.webhooks.model.FIRST_PAUSE_MS", 300_000)
+    monkeypatch.setitem(ANSWERS, "/hang", ANSWERS["/broken"])
+    down = manager.webhooks.add(server.url("/hang"), "job.pushed")
+    manager.push("q")
+    until(lambda: manager.webhooks.list()[0].failures_in_a_row, "a failure")
+    monkeypatch.delitem(ANSWERS, "/hang")
+    manager.webhooks.add(server.url("/ok"), "job.pushed")
+    manager.push_batch("q", [("job", n) for n in range(8)])
+    until(lambda: len(server.to("/ok")) == 8 and len(server.to("/hang")) >= 4, "requests")
+    manager.webhooks.disable(down)
+    server.release.set()
+    manager.close()
+    assert len(server.to("/hang")) == 4
+
+
+def test_an_error_does_not_quote_a_receiver_that_repeats_the_request(manager, server) -> None:
+    url = server.url("/echo?token=hush")
+    hook = manager.webhooks.add(url, "job.pushed", headers={"X-Key": "hush"})
+    assert manager.webhooks.test(hook).error == "BadStatusLine: the answer is not valid HTTP"

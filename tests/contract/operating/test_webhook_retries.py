@@ -7,8 +7,9 @@ from itertools import pairwise
 import pytest
 
 from bunqueue_py import ManagerConfig, Queue, QueueManager, ValidationError
-from bunqueue_py.webhooks.model import MAX_BEFORE_PROGRESS, MAX_UNDELIVERED, delivery_queue
-from tests.support.internals import postgres_engine
+from bunqueue_py.webhooks.http import RefusedAddressError
+from bunqueue_py.webhooks.model import MAX_BEFORE_PROGRESS, delivery_queue
+from tests.support.internals import memory_engine, postgres_engine
 from tests.support.webhook_server import SECRET, URL, FakeReceiver
 
 KEEPS_ENABLED = pytest.mark.parametrize(
@@ -49,21 +50,66 @@ def state_of(manager):
     return hook
 
 
-def test_a_failing_webhook_tries_one_delivery_after_each_growing_pause(
+def test_each_event_is_tried_at_once_and_the_retries_share_a_growing_pause(
     manager, hook, receiver, wait
 ):
     receiver.answers(503)
     job_ids = push(manager, 20)
+    manager.run_pending()
+    assert receiver.job_ids() == job_ids
     wait(12, seconds=0.5)
     wait(60, seconds=10)
     wait(40, seconds=30)
-    assert receiver.job_ids() == job_ids[: len(receiver.posts)], "each try takes another delivery"
-    pauses = [b.at_s - a.at_s for a, b in pairwise(receiver.posts)]
-    assert 1 <= pauses[0] <= 2 <= pauses[1] <= 4
-    assert len(pauses) >= 11
-    assert all(150 <= pause <= 300 for pause in pauses[8:])
+    retries = receiver.posts[20:]
+    assert len({post.id for post in retries}) == len(retries), "each takes another delivery"
+    pauses = [b.at_s - a.at_s for a, b in pairwise([receiver.posts[0], *retries])]
+    assert all(1 <= pause <= 2 for pause in pauses[:2])
+    assert len(pauses) >= 12
+    assert all(150 <= pause <= 300 for pause in pauses[-4:])
     assert state_of(manager).failures_in_a_row == len(receiver.posts)
     assert (state_of(manager).pending, state_of(manager).failed) == (20, 0)
+
+
+def test_a_refused_event_has_its_own_back_off_while_others_succeed(manager, hook, receiver, wait):
+    (refused,) = push(manager)
+    receiver.answer = lambda post: 422 if post.body["jobId"] == refused else 200
+    for _ in range(32):
+        push(manager)
+        wait(seconds=1)
+    times = [post.at_s for post in receiver.posts if post.body["jobId"] == refused]
+    pauses = [b - a for a, b in pairwise(times)]
+    assert len(pauses) >= 4
+    assert all(2**number <= pause <= 2 ** (number + 1) for number, pause in enumerate(pauses))
+    assert state_of(manager).delivered == 32
+
+
+def test_a_long_back_off_delays_no_new_event(manager, hook, receiver, wait):
+    receiver.answers(500)
+    push(manager, 3)
+    wait(4, minutes=5)
+    for answer in (500, 200):
+        receiver.answers(answer)
+        receiver.posts.clear()
+        new = push(manager, 2)
+        manager.run_pending()
+        assert receiver.job_ids()[:2] == new
+
+
+def test_a_burst_that_meets_a_short_outage_is_retried_within_seconds(manager, hook, receiver, wait):
+    receiver.answers(503)
+    push(manager, 30)
+    manager.run_pending()
+    receiver.answers(200)
+    wait(seconds=2)
+    assert state_of(manager).delivered == 30
+
+
+def test_new_events_that_keep_failing_do_not_starve_the_retries(manager, hook, receiver, wait):
+    receiver.answers(503)
+    for _ in range(6):
+        push(manager)
+        wait(seconds=0.5)
+    assert len(receiver.posts) > 6
 
 
 def test_the_pauses_of_webhooks_that_fail_together_differ(manager, receiver, wait):
@@ -88,7 +134,7 @@ def test_run_pending_returns_although_each_pause_ends_during_other_requests(
     push(manager)
     manager.run_pending()
     assert len({post.path for post in receiver.posts}) == 12
-    assert len(receiver.posts) <= 24
+    assert len(receiver.posts) <= 25
 
 
 def test_a_success_ends_the_back_off(manager, hook, receiver, wait):
@@ -170,7 +216,7 @@ def test_health_names_a_webhook_that_has_failed_for_five_minutes(manager, hook, 
     assert manager.health().ok
     wait(seconds=1)
     (problem,) = manager.health().problems
-    assert f"webhook {hook} keep failing: the answer was 500" in problem
+    assert f"to hook.example of webhook {hook} keep failing: the answer was 500" in problem
     receiver.answers(200)
     wait(minutes=5)
     assert manager.health().ok
@@ -197,32 +243,78 @@ def test_health_events_report_a_webhook_that_fails_and_is_then_disabled(
     assert "the answer was 410" in events[2].error
 
 
-def test_only_three_days_without_a_success_disable_a_webhook(manager, hook, receiver, wait):
-    (rejected,) = push(manager)
-    receiver.answer = lambda post: 500 if post.body["jobId"] == rejected else 200
-    wait(days=2)
-    push(manager)
-    wait(minutes=5)
-    receiver.answers(500)
-    push(manager, 5)
-    wait(14, hours=5)
-    assert state_of(manager).enabled
-    wait(hours=3)
+def test_the_times_of_the_last_success_and_error_are_shown(manager, hook, receiver, wait):
     found = state_of(manager)
-    assert (found.enabled, found.pending + found.dead) == (False, 6)
-
-
-def test_one_failure_before_a_long_downtime_and_one_after_it_disable_nothing(
-    manager, hook, receiver, wait
-):
-    receiver.answers(503)
-    push(manager, 2)
-    wait(days=7)
-    assert len(receiver.posts) == 2
-    receiver.answers(200)
-    (new,) = push(manager)
+    assert (found.last_success_at, found.last_error_at, found.failing_since) == (None,) * 3
+    start = manager.now
+    push(manager)
     wait(minutes=1)
-    assert new in receiver.job_ids()
+    receiver.answers(500)
+    push(manager)
+    wait(minutes=1)
+    found = state_of(manager)
+    times = found.last_success_at, found.failing_since, found.last_error_at
+    assert times == (start, start + timedelta(minutes=1), manager.now)
+    receiver.answers(200)
+    wait(minutes=5)
+    found = state_of(manager)
+    times = found.last_success_at, found.failing_since, found.last_error_at
+    assert times == (manager.now, None, start + timedelta(minutes=2))
+
+
+@pytest.mark.parametrize(
+    ("events", "hours_apart", "stays_enabled"),
+    [(10, 8, False), (9, 24, True), (10, 7.9, True), (1, 200, True)],
+)
+def test_ten_failed_events_whose_first_tries_span_three_days_disable_a_webhook(
+    manager, hook, receiver, wait, events, hours_apart, stays_enabled
+):
+    receiver.answers(500)
+    for _ in range(events):
+        assert state_of(manager).enabled
+        push(manager)
+        wait(hours=hours_apart)
+    wait(12, days=1)  # Retries do not count, however many there are.
+    found = state_of(manager)
+    assert (found.enabled, found.pending + found.dead) == (stays_enabled, events)
+
+
+@KEEPS_ENABLED
+def test_the_rule_of_three_days_can_be_turned_off(manager, hook, receiver, wait):
+    receiver.answers(500)
+    for _ in range(11):
+        push(manager)
+        wait(days=1)
+    assert state_of(manager).enabled
+
+
+@pytest.mark.parametrize("ending", ["success", "enable"])
+def test_events_that_failed_before_a_success_do_not_count(manager, hook, receiver, wait, ending):
+    refused = set()
+    receiver.answer = lambda post: 422 if post.body["jobId"] in refused else 200
+    for _ in range(9):
+        refused.update(push(manager))
+        wait(days=1)
+    if ending == "success":
+        push(manager)
+    else:
+        manager.webhooks.enable(hook)
+    wait(4, days=1)
+    # Neither do the retries of those events begin the three days.
+    refused.update(push(manager, 12))
+    wait(minutes=1)
+    assert state_of(manager).enabled
+
+
+def test_a_process_that_may_not_send_disables_nothing(manager, hook, receiver, wait):
+    def refuse(post):
+        raise RefusedAddressError("the address is not public")
+
+    receiver.answer = refuse
+    for _ in range(11):
+        push(manager)
+        wait(days=1)
+    assert state_of(manager).enabled
 
 
 @KEEPS_ENABLED
@@ -248,27 +340,36 @@ def test_a_delivery_dies_only_when_its_own_try_fails_after_three_days(
     assert (state_of(manager).delivered, state_of(manager).dead) == (4, 0)
 
 
+HAS_A_LIMIT = pytest.mark.not_on("file shared postgres", reason="they keep all events")
+
+
 @pytest.fixture
-def leave_room(manager, monkeypatch):
-    """`leave_room(hook, n)` makes a webhook without deliveries reach its limit at n of them."""
-
-    def leave_room(hook, room):
-        if engine := postgres_engine(manager):
-            query = "update $.webhook set undelivered = $1 where id = $2 returning id::text"
-            engine.db.select(query, MAX_UNDELIVERED - room, hook)
-        else:
-            monkeypatch.setattr("bunqueue_py.webhooks.model.MAX_UNDELIVERED", room)
-
-    yield leave_room
-    for hook in manager.webhooks.list():
-        manager.webhooks.remove(hook)
+def limit_of_three(monkeypatch):
+    monkeypatch.setattr("bunqueue_py.webhooks.model.MAX_UNDELIVERED", 3)
 
 
+@pytest.mark.not_on("memory", reason="it has a limit")
+def test_a_file_and_postgresql_drop_no_event(manager, hook, receiver, wait, limit_of_three):
+    if engine := postgres_engine(manager):  # Its functions do not read the constant.
+        engine.db.select("update $.webhook set undelivered = 100000 returning id::text")
+    elif memory_engine(manager).state.reader.pager is None:
+        pytest.skip("a storage of your own has a limit too")
+    receiver.answers(500)
+    job_ids = push(manager, 6)
+    wait(minutes=1)
+    manager.webhooks.add(URL, "job.pushed", secret=SECRET)
+    manager.webhooks.remove(hook)
+    receiver.answers(200)
+    receiver.posts.clear()
+    manager.run_pending()
+    assert (sorted(receiver.job_ids()), state_of(manager).lost) == (sorted(job_ids), 0)
+
+
+@HAS_A_LIMIT
 @KEEPS_ENABLED
 def test_at_the_limit_an_event_replaces_the_oldest_dead_one_or_is_dropped(
-    manager, hook, receiver, wait, clock, leave_room
+    manager, hook, receiver, wait, limit_of_three
 ):
-    leave_room(hook, 3)
     receiver.answers((500, "3600"))
     first, second, third = push(manager, 3)
     wait(2, days=4)
@@ -305,7 +406,7 @@ def test_a_removed_webhooks_events_pass_to_one_with_its_url_and_queue(manager, r
     job_ids = push(manager, 3)
     manager.get_job(job_ids[0]).cancel()
     wait(days=4)
-    earlier = {post.body["jobId"]: post.id for post in receiver.posts}
+    earlier = {p.body["jobId"]: p.id for p in receiver.posts if p.body["event"] == "job.pushed"}
     manager.webhooks.add(URL, "job.cancelled")
     manager.webhooks.add(URL + "other", "job.cancelled", queue="q")
     new = manager.webhooks.add(URL, "job.pushed", queue="q", headers={"X-Key": "new"})
@@ -323,10 +424,11 @@ def test_a_removed_webhooks_events_pass_to_one_with_its_url_and_queue(manager, r
     assert manager.stats().memory["webhook_deliveries"] == 0
 
 
-def test_events_that_pass_to_a_full_webhook_count_as_lost(manager, hook, receiver, leave_room):
+@HAS_A_LIMIT
+def test_events_that_pass_to_a_full_webhook_count_as_lost(manager, hook, receiver, request):
     push(manager, 5)
-    heir = manager.webhooks.add(URL, "job.pushed", secret=SECRET)
-    leave_room(heir, 3)
+    manager.webhooks.add(URL, "job.pushed", secret=SECRET)
+    request.getfixturevalue("limit_of_three")
     manager.webhooks.remove(hook)
     manager.run_pending()
     assert (len(receiver.posts), state_of(manager).lost) == (3, 2)
@@ -406,13 +508,31 @@ def test_a_manager_in_memory_says_how_many_events_it_loses_at_its_close(
     )
 
 
-@pytest.mark.not_on("file shared postgres", reason="only memory loses them")
-@pytest.mark.parametrize("answer, tries", [(503, 5), ((429, "60"), 1)])
-def test_a_pause_does_not_make_a_manager_in_memory_lose_untried_events(
+@pytest.mark.parametrize(("answer", "tries"), [(503, 5), ((429, "60"), 1)])
+def test_a_close_tries_each_new_event_unless_the_receiver_asks_to_wait(
     manager, hook, receiver, answer, tries
 ):
     receiver.answers(answer)
-    job_ids = push(manager, 5)
+    job_ids = push(manager)
     manager.run_pending()
+    job_ids += push(manager, 4)
     manager.close()
     assert receiver.job_ids() == job_ids[:tries]
+
+
+@pytest.mark.not_on("postgres", reason="it has no backlog_alarm_bytes")
+@pytest.mark.parametrize("config", [ManagerConfig(backlog_alarm_bytes=25_000)], ids=["alarm"])
+def test_undelivered_events_count_towards_the_alarm_of_the_backlog(manager, receiver, wait, caplog):
+    receiver.answers(500)
+    manager.webhooks.add(URL, "job.completed")
+    for _ in range(3):
+        assert manager.health().ok
+        manager.push("q")
+        manager.ack(manager.pull("q"), "x" * 10_000)
+    manager.run_pending()
+    assert "Repair or remove the webhooks" in caplog.text
+    (problem,) = manager.health().problems
+    assert "undelivered events of webhooks 30," in problem
+    receiver.answers(200)
+    wait(minutes=1)
+    assert manager.health().ok

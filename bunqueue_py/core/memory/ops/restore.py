@@ -260,6 +260,8 @@ def restore(state: State, recovered: Recovered) -> Callable[[], None]:
     rows = jobs_on_timeline(stored, lead_ms, now, ahead)
     parts, active, locks, broken = _restore_jobs(state, rows)
     for name, tail in () if recovered.tails is None else recovered.tails.by_queue.items():
+        if state.reserved and state.reserved.load().restore_tail(name, tail):
+            continue
         with _skip_unreadable("the tail", name):
             part = parts.setdefault(name, RestoredQueue(_queue_of(state, name)))
             restore_tail(state, part, tail, lead_ms, now)

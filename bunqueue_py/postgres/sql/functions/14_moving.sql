@@ -61,9 +61,9 @@ end $$;
 create or replace function move_webhooks(given json) returns void language sql as $$
   insert into webhook (
     id, spec, interests, enabled, undelivered, dead, delivered, failed, lost, in_a_row, last_error, failing_since_ms,
-    paused_until_ms, asked_until_ms, lost_ms)
+    failed_events, first_failed_event_ms, paused_until_ms, asked_until_ms, success_ms, error_ms)
   select id, (spec#>>'{}')::json, interests, enabled, undelivered, dead, delivered, failed, lost, in_a_row, last_error,
-    failing_since_ms, paused_until_ms, asked_until_ms, lost_ms
+    failing_since_ms, failed_events, first_failed_event_ms, paused_until_ms, asked_until_ms, success_ms, error_ms
   from json_populate_recordset(null::webhook, given);
   select _set_interests(id, interests) from json_populate_recordset(null::webhook, given) where enabled;
 $$;

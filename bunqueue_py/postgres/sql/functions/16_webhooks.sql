@@ -1,4 +1,4 @@
--- Webhooks. A delivery is a job of its webhook's queue; see `model/deliveries.py`. That queue has no
+-- Webhooks. A delivery is a job of its webhook's queue; see `webhooks/model.py`. That queue has no
 -- row in the table `queue`, and its jobs have no deadline, so no other function meets them. An untried
 -- delivery is 'waiting', and one that has failed stays 'delayed' even when it is due.
 -- Whoever changes a delivery first locks the row of its webhook.
@@ -15,52 +15,49 @@ create or replace function _delivery_data(e event) returns bytea language sql st
   )::text || chr(10), 'UTF8') || case when octet_length(e.result) <= 1048576 then e.result else '' end
 $$;
 
--- Counts deliveries that the webhook has just got. Beyond its limit, deletes its oldest dead letters,
--- and then the newest of the others.
-create or replace function _count_deliveries(hook_id text, added int, added_dead int) returns void language plpgsql as $$
-declare
-  excess int;
-  dead_ids text[];
-begin
-  update webhook set undelivered = undelivered + added, dead = dead + added_dead where id = hook_id
-  returning undelivered - 100000 into excess;
-  if excess > 0 then
-    dead_ids := array(
-      select id from listed where queue = _delivery_queue(hook_id) and state = 'failed'
-      order by entered_ms, arrival limit excess);
-    delete from job where id = any(dead_ids || array(
-      select id::text from listed where queue = _delivery_queue(hook_id) and state = 'waiting'
-      order by entered_ms desc, arrival desc limit excess - cardinality(dead_ids)));
-    update webhook set
-      undelivered = undelivered - excess, dead = dead - cardinality(dead_ids), lost = lost + excess, lost_ms = _now()
-    where id = hook_id;
-  end if;
-  perform _note('deliveries', ''::text);
-end $$;
+-- See `WebhookSpec.receiver`. The replacements take the escapes of characters out of the text, because
+-- jsonb refuses that of a NUL.
+create or replace function _receiver_of(spec json) returns jsonb language sql immutable as $$
+  select jsonb_build_array(plain->'url', plain->'secret', array(
+    select lower(key) || ':' || value from jsonb_each_text(plain->'headers') order by 1))
+  from cast(replace(replace(replace(spec::text, '%', '%%'), chr(92) || chr(92), '%b'), chr(92) || 'u', '%u') as jsonb) plain
+$$;
 
--- Adds the deliveries of the events after the id `base`. The caller holds the lock `counters`.
+-- Adds the deliveries of the events after the id `base`, one for each receiver; see `Entry.rank`. The
+-- caller holds the lock `counters`.
 create or replace function _add_deliveries(base bigint) returns void language plpgsql as $$
 declare
-  w record;
   now bigint := _now();
-  added int;
 begin
-  for w in select id, interests, undelivered from webhook where enabled order by number loop
+  if not exists (select from webhook where enabled) then
+    return;
+  end if;
+  with wanted as materialized (
+    select e.id event_id, e.type, i.listener hook_id, i.queue <> '' is_for_one_queue
+    from event e join interest i on i.type = e.type and i.queue in (e.queue, '') where e.id > base
+  ), hook as materialized (
+    select id, number, undelivered, _receiver_of(spec) receiver from webhook
+    where enabled and id in (select hook_id from wanted)
+  ), chosen as (
+    select distinct on (event_id, receiver) event_id, type, hook_id, undelivered
+    from wanted join hook on hook.id = hook_id order by event_id, receiver, is_for_one_queue desc, number desc
+  ), kept as materialized (
+    select event_id, hook_id
+    from (select *, row_number() over (partition by hook_id order by event_id) n from chosen) numbered
+    where type <> 'progress' or undelivered + n <= 1000
+  ), added as (
     insert into job (
       id, queue, name, state, priority, rank, place, seq, arrival, entered_ms, created_ms, run_at_ms,
       max_timeline, options, extras, data)
-    select '/' || gen_random_uuid(), _delivery_queue(w.id), (e).type, 'waiting', 0, 1, now, (e).id, (e).id, now,
-      (e).at_ms, now, 0, '{}', '{}', _delivery_data(e)
-    from (
-      select e, row_number() over (order by id) n from event e
-      where id > base and exists (
-        select from jsonb_array_elements(w.interests) pair where pair->>0 = e.type and pair->>1 in (e.queue, ''))
-    ) wanted where (e).type <> 'progress' or w.undelivered + n <= 1000;
-    get diagnostics added = row_count;
-    if added > 0 then
-      perform _count_deliveries(w.id, added, 0);
-    end if;
-  end loop;
+    select '/' || gen_random_uuid(), _delivery_queue(hook_id), e.type, 'waiting', 0, 1, now, e.id, e.id, now,
+      e.at_ms, now, 0, '{}', '{}', _delivery_data(e)
+    from kept join event e on e.id = event_id and e.id > base
+  )
+  update webhook set undelivered = undelivered + n
+  from (select hook_id, count(*) n from kept group by hook_id) counted where id = hook_id;
+  if found then
+    perform _note('deliveries', ''::text);
+  end if;
 end $$;
 
 -- Returns the id of the new webhook, or of an equal one that another process has just added.
@@ -77,14 +74,20 @@ begin
   return coalesce(existing, hook_id);
 end $$;
 
+create or replace function _reset_failures(hook_id text) returns void language sql as $$
+  update webhook set
+    in_a_row = 0, failing_since_ms = null, failed_events = 0, first_failed_event_ms = null, paused_until_ms = 0
+  where id = hook_id
+$$;
+
 -- Enables or disables a webhook, and ends its back-off. Returns whether its state has changed.
 create or replace function enable_webhook(hook_id text, enable boolean) returns boolean language plpgsql as $$
 declare
   w webhook;
 begin
   select * into w from webhook where id = hook_id for update;
-  update webhook set enabled = enable, in_a_row = 0, failing_since_ms = null, paused_until_ms = 0, asked_until_ms = 0
-  where id = hook_id;
+  update webhook set enabled = enable, asked_until_ms = 0 where id = hook_id;
+  perform _reset_failures(hook_id);
   perform _set_interests(hook_id, case when enable then w.interests end);
   return w.enabled <> enable;
 end $$;
@@ -112,7 +115,8 @@ begin
       where queue = _delivery_queue(hook_id) and arrival > 0 and jsonb_path_query_array(heir.interests, '$[*][0]') ? name
       returning state)
     select count(*)::int total, (count(*) filter (where state = 'failed'))::int dead into passed from changed;
-    perform _count_deliveries(heir_id, passed.total, passed.dead);
+    update webhook set undelivered = undelivered + passed.total, dead = dead + passed.dead where id = heir_id;
+    perform _note('deliveries', ''::text);
   end loop;
   delete from job where queue = _delivery_queue(hook_id) and arrival > 0;
   return true;
@@ -144,22 +148,25 @@ language plpgsql as $$
 declare
   queue_name text := _delivery_queue(w.id);
   requests int;
+  first_tries int;
+  lost_id text;
 begin
-  select count(*) filter (where not is_lost), min(id) filter (where is_lost) into requests, job_id
+  select count(*) filter (where not is_lost), count(*) filter (where not is_lost and attempts_made = 0),
+    min(id) filter (where is_lost) into requests, first_tries, lost_id
   from listed, _is_delivery_lost(beat_ms, token) is_lost where queue = queue_name and state = 'active';
-  if requests >= (case when w.in_a_row > 0 then 1 else per_webhook end) then
-    job_id := null;
+  if first_tries >= per_webhook then
     return;
   end if;
+  job_id := lost_id;
   if job_id is null then
     select id, least(entered_ms, _now()) into job_id, due from listed
     where queue = queue_name and state = 'waiting' order by entered_ms, arrival limit 1;
   end if;
-  if job_id is null then
-    select id, run_at_ms into job_id, due from job
+  if job_id is null and requests < (case when w.in_a_row > 0 then 1 else per_webhook end) then
+    select id, greatest(run_at_ms, w.paused_until_ms) into job_id, due from job
     where queue = queue_name and state = 'delayed' order by run_at_ms, seq limit 1;
   end if;
-  due := greatest(due, w.paused_until_ms, w.asked_until_ms);
+  due := greatest(due, w.asked_until_ms);
 end $$;
 
 -- See `Deliveries.claim`. Returns [id, webhook, tries, time of the event, data], or a time, or null.
@@ -176,7 +183,7 @@ declare
 begin
   perform _commit_lazily();
   for turn in
-    select hook, greatest(paused_until_ms, asked_until_ms) opens_ms from webhook hook
+    select hook, asked_until_ms opens_ms from webhook hook
     where enabled and undelivered > dead order by number <= last_number, number
   loop
     next_ms := turn.opens_ms;
@@ -210,6 +217,7 @@ declare
   now bigint := _now();
   retry_at bigint := now + (setback->>'delay_ms')::bigint;
   error text := setback->>'error';
+  counts_event boolean := (setback->>'counts_event')::boolean;
 begin
   perform _commit_lazily();
   select * into w from webhook where id = hook_id for update;
@@ -217,9 +225,10 @@ begin
     return false;
   elsif error is null then
     delete from job where id = job_id;
-    update webhook set delivered = delivered + 1, undelivered = undelivered - 1 where id = hook_id;
-    update webhook set in_a_row = 0, failing_since_ms = null, paused_until_ms = 0
-    where id = hook_id and enabled and in_a_row > 0;
+    update webhook set delivered = delivered + 1, undelivered = undelivered - 1, success_ms = now where id = hook_id;
+    if w.enabled and w.in_a_row > 0 then
+      perform _reset_failures(hook_id);
+    end if;
     return false;
   elsif retry_at is null then
     update job set state = 'failed', attempts_made = attempts_made + 1, entered_ms = now, extras = jsonb_build_object(
@@ -230,12 +239,18 @@ begin
     update job set state = 'delayed', attempts_made = attempts_made + 1, run_at_ms = retry_at, place = retry_at
     where id = job_id;
   end if;
-  update webhook set last_error = error where id = hook_id;
+  update webhook set last_error = error, error_ms = now where id = hook_id;
+  -- See `Hook.count_failure`.
   update webhook set in_a_row = in_a_row + 1, failing_since_ms = coalesce(failing_since_ms, now),
-    paused_until_ms = greatest(paused_until_ms, now + (setback->>'pause_ms')::bigint),
-    asked_until_ms = greatest(asked_until_ms, now + (setback->>'asked_ms')::bigint)
+    paused_until_ms = greatest(paused_until_ms, now + least(
+      greatest(now - failing_since_ms, (setback->>'min_pause_ms')::bigint), (setback->>'max_pause_ms')::bigint)),
+    asked_until_ms = greatest(asked_until_ms, now + (setback->>'asked_ms')::bigint),
+    failed_events = failed_events + counts_event::int,
+    first_failed_event_ms = coalesce(first_failed_event_ms, case when counts_event then now end)
   where id = hook_id and enabled returning * into w;
-  if found and greatest(0, now - w.failing_since_ms) >= (setback->>'disable_after_ms')::bigint then
+  if found and ((setback->>'is_gone')::boolean or counts_event and w.failed_events >= 10
+    and now - w.first_failed_event_ms >= (setback->>'disable_after_ms')::bigint)
+  then
     update webhook set enabled = false where id = hook_id;
     perform _set_interests(hook_id, null);
     return true;
