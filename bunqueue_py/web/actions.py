@@ -42,6 +42,7 @@ from bunqueue_py.reports.seen import Seen, is_as_seen, seen_state
 from bunqueue_py.types import DlqCause, JobState
 from bunqueue_py.web.hiding import Hider
 from bunqueue_py.web.redaction import RedactedJob, awaited_signal
+from bunqueue_py.web.webhooks import enable_webhook, retry_webhook
 
 # -- earlier state ---------------------------------------------------------------------------------
 # The state that an unfinished job had when a confirmation page was shown.
@@ -481,12 +482,14 @@ def _retry_flow(manager: BaseManager, query: Query, hider: Hider) -> int:
 
 class Action(NamedTuple):
     """What a button does. `needs`: the required query parameters. `done`: the message on the next
-    page, in which `{}` stands for the number of jobs. `if_none`: the message if that is 0."""
+    page, in which `{}` stands for the number of changed jobs, or of another `unit`. `if_none`: the
+    message if that is 0."""
 
     needs: tuple[str, ...]
     run: Callable[[BaseManager, Query, Hider], object]
     done: str
     if_none: str = ""
+    unit: str = "job"
 
 
 _QUEUE = ("queue",)
@@ -531,6 +534,14 @@ ACTIONS = {
     "resume-schedule": Action(
         _BOTH, lambda m, q, _: m.schedulers.resume(q["queue"], q["id"]), "The schedule is resumed."
     ),
+    "retry-webhook": Action(
+        _ID,
+        retry_webhook,
+        "Retried {}.",
+        "Nothing was retried: no event is dead any more.",
+        "event",
+    ),
+    "enable-webhook": Action(_ID, enable_webhook, "The webhook is enabled."),
 }
 
 

@@ -15,6 +15,7 @@ from bunqueue_py.core.model.figures import HealthReport, QueueOverview
 from bunqueue_py.core.model.search import JobFilter, Load, Order, Scope, Window
 from bunqueue_py.core.util.display import counted, time_span
 from bunqueue_py.reports.jobs import HungJob, find_later, hung_jobs, other_problems
+from bunqueue_py.reports.webhooks import stored_webhook_problems
 from bunqueue_py.sqlite.ownership import read_owner
 from bunqueue_py.sqlite.readonly import ReadonlyManager
 from bunqueue_py.tasks.registry import PERIODIC_PREFIX
@@ -59,6 +60,7 @@ def find_alerts(
     return [
         *_file_not_open(manager, queues),
         *(() if health is None else _of_health(health, hung, waiting)),
+        *_stored_webhooks(manager),
         *_without_workers(waiting),
         *_hanging(hung),
         *_failing(manager, queues),
@@ -83,8 +85,20 @@ def _of_health(
             reason = f": {queue.why_waiting}" if queue.why_waiting else ""
             if queue.concurrency != 0:  # Otherwise `_without_workers` reports the queue.
                 yield Alert(problem, reason, "See the jobs", _waiting_jobs(queue))
+        elif finding is not None and finding.reason.startswith("webhook_"):
+            yield _of_webhook(problem)
         else:
             yield Alert(problem)
+
+
+def _of_webhook(problem: str) -> Alert:
+    return Alert(problem, "", "See the webhooks", link(page="webhooks"))
+
+
+def _stored_webhooks(manager: BaseManager) -> Iterator[Alert]:
+    """A view has no `health()`, but the file tells which webhooks fail."""
+    if isinstance(manager, ReadonlyManager):
+        yield from map(_of_webhook, stored_webhook_problems(manager))
 
 
 def _wait(queue: QueueOverview) -> float:

@@ -76,7 +76,7 @@ def test_reading_commands_work_and_only_an_action_upgrades(run, old, tmp_path_fa
         events.read_until("before_upgrade +paused")
         until(lambda: seen() > registered + 500, "the listener has sent a pulse")
         link = urlsplit(web.read_until(r"(http://\S+)\n")[0])
-        for query in ("", "?page=dead-letters", f"?page=job&id={job['id']}"):
+        for query in ("", "?page=dead-letters", "?page=webhooks", f"?page=job&id={job['id']}"):
             assert status_of("GET", query) == 200
         assert definition(old) == before
 

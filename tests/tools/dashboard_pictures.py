@@ -12,9 +12,12 @@ from contextlib import contextmanager, nullcontext
 from itertools import product
 from pathlib import Path
 
+import pytest
+
 from bunqueue_py import Backoff, FlowNode, FlowProducer, JobSpec, Queue, steps
 from bunqueue_py.testing import Harness, hang
 from bunqueue_py.web.server import LocalServer
+from tests.support.webhook_server import FakeReceiver
 
 LOOKS = list(product((1280, 390), ("light", "dark")))
 CHROMIUM = next(
@@ -82,6 +85,22 @@ def fill_shop(h: Harness) -> dict[str, str]:
         "matching": "?page=confirm&do=cancel-matching&queue=imports",
         "confirm": "?page=confirm&do=retry-all&queue=payouts",
     }
+
+
+def fill_webhooks(h: Harness) -> dict[str, str]:
+    """A webhook that works, one whose receiver has been down for days, and one that is gone."""
+    manager = h.manager
+    answers = {"/crm": 200, "/warehouse": 503, "/chat": 410}
+    with pytest.MonkeyPatch.context() as patch:
+        FakeReceiver(patch).answer = lambda post: answers[post.path]
+        for path in answers:
+            manager.webhooks.add(f"https://{path[1:]}.example.com{path}", "job.pushed", "parcels")
+        for _ in range(3):
+            manager.push("parcels").remove()
+            h.send_webhooks()
+        h.advance(days=4)
+        h.send_webhooks()
+    return {"webhooks": "?page=webhooks"}
 
 
 def fill_flow(h: Harness) -> dict[str, str]:
@@ -175,5 +194,6 @@ if __name__ == "__main__":
     logging.disable()
     save_pictures(sys.argv[1], fill_shop)
     save_pictures(sys.argv[1], fill_flow)
+    save_pictures(sys.argv[1], fill_webhooks)
     for task_count in (3, 7, 300):
         save_pictures(sys.argv[1], fill_tasks, task_count)

@@ -8,7 +8,15 @@ from bunqueue_py import JobSpec
 from bunqueue_py.testing import Harness
 from tests.support.dashboard import fail
 from tests.support.failing import dead_letter
-from tests.tools.dashboard_pictures import CHROMIUM, LOOKS, chromium, fill_shop, fill_tasks, serving
+from tests.tools.dashboard_pictures import (
+    CHROMIUM,
+    LOOKS,
+    chromium,
+    fill_shop,
+    fill_tasks,
+    fill_webhooks,
+    serving,
+)
 
 pytestmark = [
     pytest.mark.slow,
@@ -58,6 +66,22 @@ def test_every_page_fits_the_viewport_and_is_accessible(shop, slow_rounds):
             found = Axe().run(page)
             assert not found.violations_count, (name, width, scheme, found.generate_report())
         assert errors == []
+
+
+def test_the_webhooks_fit_the_viewport_are_accessible_and_can_be_enabled(h):
+    from axe_playwright_python.sync_playwright import Axe
+
+    (address,) = fill_webhooks(h).values()
+    with serving(h.manager) as url, chromium() as browser:
+        for width, scheme in LOOKS[::3]:
+            page = browser.new_page(viewport={"width": width, "height": 800}, color_scheme=scheme)
+            page.goto(url + address)
+            assert page.evaluate("document.documentElement.scrollWidth") <= width
+            found = Axe().run(page)
+            assert not found.violations_count, found.generate_report()
+        page.get_by_role("button", name="Enable").click()
+        page.get_by_text("The webhook is enabled.").wait_for()
+    assert all(hook.enabled for hook in h.manager.webhooks.list())
 
 
 def test_buttons_and_filters_work_by_keyboard_and_without_script(shop):
