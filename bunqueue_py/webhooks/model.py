@@ -67,7 +67,8 @@ class Webhook:
     - `dead`: number of dead letters, which `webhooks.retry` sends again.
     - `lost`: number of events that were deleted or dropped at the limit of 100,000. A file and
       PostgreSQL have no such limit.
-    - `last_success_at`, `last_error_at`: when a request last succeeded, and when one last failed.
+    - `last_success_at`: when a request last succeeded.
+    - `last_error_at`: when a request last failed.
     - `failing_since`: when the first request after the last success failed; `None` if none has.
     """
 
