@@ -454,21 +454,21 @@ LONG_NAME = "Акционерное общество " * 6
 
 
 def test_a_long_name_gets_a_short_key_also_in_a_row_of_version_1(path):
-    def limit():
+    def is_paused():
         with QueueManager(TableStorage(path)) as manager:
-            return Queue("mail", manager).groups[LONG_NAME].limits().rate_limit.max
+            return Queue("mail", manager).groups[LONG_NAME].is_paused
 
     with QueueManager(TableStorage(path)) as manager:
-        Queue("mail", manager).groups[LONG_NAME].set_rate_limit(5, per=1)
+        Queue("mail", manager).groups[LONG_NAME].pause()
     (row,) = rows_in(path, "group")
-    assert (len(row.key) <= base.MAX_KEY_LENGTH, limit()) == (True, 5)
+    assert (len(row.key) <= base.MAX_KEY_LENGTH, is_paused()) == (True, True)
 
     _, key, value = base.decoded_metadata(row)
     body = b"\1" + base.encoded_metadata("group", "", base.json_of(value)).body[1:]
     with closing(sqlite3.connect(path)) as db, db:
         update = "UPDATE rows SET key = ?, body = ? WHERE kind = 'group'"
         db.execute(update, (base.escaped(key), body))
-    assert limit() == limit() == 5
+    assert [is_paused(), is_paused()] == [True, True]
     assert [each.key for each in rows_in(path, "group")] == [row.key]
 
 
