@@ -72,7 +72,9 @@ data exception, or an exceeded limit."""
 _JOB_PATH = {
     **dict.fromkeys(("add_ready_job", "add_jobs"), "added"),
     "claim": "delivered",
-    **dict.fromkeys(("complete", "fail", "release", "refuse_job", "suspend"), "finished"),
+    **dict.fromkeys(
+        ("complete", "fail", "release", "release_rate_limited", "refuse_job", "suspend"), "finished"
+    ),
 }
 """The SQL functions whose failure is reported as a health problem, each with the word that
 completes the message "jobs cannot be ..."."""

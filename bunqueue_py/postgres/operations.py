@@ -16,6 +16,7 @@ from bunqueue_py.core.engine.job_calls import (
     not_visible_error,
 )
 from bunqueue_py.core.engine.operations import Operations, Refusal, Refusals
+from bunqueue_py.core.engine.rate_limited import LONG_STREAK_MS, LONG_STREAK_RUNS
 from bunqueue_py.core.model.checks import (
     FINISHED,
     READY,
@@ -226,15 +227,8 @@ def set_rate(
     _change_scope(engine, queue, group, max_starts=max_starts, per_ms=per_ms, rate_ends_ms=ttl_ms)
 
 
-def cool_down(
-    engine: PostgresEngine,
-    queue: str,
-    group: str | None,
-    duration_ms: int,
-    *,
-    only_extend: bool = False,
-) -> None:
-    _change_scope(engine, queue, group, cool_until_ms=duration_ms, only_extend=only_extend)
+def cool_down(engine: PostgresEngine, queue: str, group: str | None, duration_ms: int) -> None:
+    _change_scope(engine, queue, group, cool_until_ms=duration_ms)
 
 
 def set_group_paused(engine: PostgresEngine, queue: str, group: str, paused: bool) -> None:
@@ -385,6 +379,9 @@ class PostgresOperations(JobCalls):
         Operations.wait_for_children, "wait_for_children", CHILDLESS, NOTHING_TO_AWAIT
     )
     release = sql_change(Operations.release, "release")
+    release_rate_limited = sql_change(
+        Operations.release_rate_limited, "release_rate_limited", LONG_STREAK_MS, LONG_STREAK_RUNS
+    )
     refuse_job = sql_change(Operations.refuse_job, "refuse_job")
     release_unstarted = if_open(runs.release_unstarted)
     release_owner = sql_change(Operations.release_owner, "release_owner")

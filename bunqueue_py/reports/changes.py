@@ -14,6 +14,7 @@ from bunqueue_py.core.model.failure import cancellation
 from bunqueue_py.core.model.rows import linked_ids
 from bunqueue_py.core.model.search import (
     ALL_JOBS,
+    JobFilter,
     Load,
     Order,
     Scope,
@@ -23,6 +24,7 @@ from bunqueue_py.core.model.search import (
     batches,
     cancel_all,
     retry_all,
+    skipped_by_retries,
 )
 from bunqueue_py.core.util.display import counted
 from bunqueue_py.errors import BunqueueError, JobStateError
@@ -32,7 +34,7 @@ SKIP_REASONS = {
     "changed": "whose state has changed meanwhile",
     "gone": "that no longer existed",
     "running": "that had started to run",
-    "blocked": "whose retry is blocked by a dependency, a duplicate or at_most_once",
+    "blocked": "whose retry is blocked by a dependency, a duplicate, at_most_once or a ttl",
 }
 """Why an action skips jobs, in words that follow "3 jobs"."""
 
@@ -82,11 +84,13 @@ class Changes:
         for page in batches(ids):
             self._count(page, self._engine.promote_jobs(page, self._scope([JobState.DELAYED])))
 
-    def retry(self, jobs: Sequence[Job], *, are_named: bool = True) -> None:
-        """Retries failed and cancelled jobs, which come oldest first. Unless the operator has named
-        each job, leaves out those with `at_most_once` that have started."""
+    def retry(self, jobs: Sequence[Job], *, found_by: JobFilter | None = None) -> None:
+        """Retries failed and cancelled jobs, which come oldest first. If they were `found_by` a
+        filter, and not named one by one, leaves out those that `retry_all` does."""
         seen = {job.id: job for job in jobs}
-        skips: tuple[Trait, ...] = () if are_named else ("single_call",)
+        skips: tuple[Trait, ...] = ()
+        if found_by is not None:
+            skips = ("single_call", *skipped_by_retries(found_by))
 
         def retry(page: Sequence[str]) -> Refusals:
             refused: Refusals = {}

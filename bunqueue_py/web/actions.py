@@ -25,6 +25,7 @@ from bunqueue_py.core.model.checks import (
 from bunqueue_py.core.model.failure import DEPENDENCY_REASONS
 from bunqueue_py.core.model.rows import record_without_data, step_state_of
 from bunqueue_py.core.model.search import (
+    ALL_JOBS,
     JobFilter,
     Load,
     Order,
@@ -120,7 +121,7 @@ class DeadLetters:
                 "Retry the jobs all at once, or use the command line."
             )
         else:
-            changes.retry(self._visible(queue), are_named=False)
+            changes.retry(self._visible(queue), found_by=job_filter(self._terms))
         return changes
 
     def purge(self, queue: str) -> Changes:
@@ -261,7 +262,7 @@ def _retry(changes: Changes, jobs: list[Job]) -> None:
 
 
 def _retry_matching(changes: Changes, jobs: list[Job]) -> None:
-    changes.retry([job for job in jobs if job.state in UNSUCCESSFUL_STATES], are_named=False)
+    changes.retry([job for job in jobs if job.state in UNSUCCESSFUL_STATES], found_by=ALL_JOBS)
 
 
 def _cancel(changes: Changes, jobs: list[Job]) -> None:

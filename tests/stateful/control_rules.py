@@ -89,10 +89,10 @@ class QueueControlRules(Base):
         queue=QUEUE,
         state=st.sampled_from([state for state in STATES if state != "active"]),
         age=st.sampled_from([0, 0.5, 20]),
-        limit=st.integers(0, 4),
+        limit=st.none() | st.integers(0, 4),
     )
     @seldom
-    def clean(self, queue: str, state: str, age: float, limit: int) -> None:
+    def clean(self, queue: str, state: str, age: float, limit: int | None) -> None:
         """`clean` deletes the oldest jobs. Jobs whose time in the state is unspecified may go or
         stay."""
         self.tick()
@@ -233,7 +233,7 @@ class LimitRules(Base):
             mine.concurrency = bound
         elif verb == "cool_down":
             engine.cool_down(bound or 0)
-            mine.cool_until = self.model.now + (bound or 0) * 1000
+            mine.cool_down(self.model.now, (bound or 0) * 1000)
         else:
             mine.paused = not mine.paused
             whole = self.queues[queue] if group is None else engine
@@ -342,7 +342,7 @@ class DeadLetterRules(Base):
         def mine() -> int:
             meant = self.meant(queue, wanted)
             if verb == "retry_all":
-                return self.model.retry_some(meant)
+                return self.model.retry_some(meant, wanted.get("reason"))
             for job in meant:
                 self.model.forget(job, remember=True)
             return len(meant)

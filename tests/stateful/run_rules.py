@@ -12,12 +12,14 @@ from bunqueue_py import (
     ANY,
     Ack,
     BulkAddError,
+    DelayJob,
     GroupFullError,
     Job,
     JobSpec,
     KeepJobs,
     LockError,
     Outcome,
+    RateLimited,
     ResultNotStoredError,
 )
 from tests.stateful.base import MOST, STATISTICS, Base, needs, seldom
@@ -221,6 +223,14 @@ class RunRules(Base):
             lambda: self.model.fail(job_id, token, unrecoverable=unrecoverable),
         )
 
+    def _postpone(self, job_id: str, token: str | None, seconds: int, is_limit: bool) -> None:
+        error = (RateLimited if is_limit else DelayJob)(seconds)
+        self.both(
+            f"fail with {type(error).__name__}",
+            lambda: self.manager.fail(job_id, error, token=token),
+            lambda: self.model.postpone(job_id, token, seconds * 1000, is_limit),
+        )
+
     def _release(self, job_id: str, token: str | None, delay: float) -> None:
         self.both(
             "release",
@@ -283,6 +293,25 @@ class RunRules(Base):
         self.tick()
         self.model.die = die
         self._fail(*self.held(pick), unrecoverable)
+
+    @needs(1, "active")
+    @rule(pick=PICK, seconds=st.sampled_from([1, 5]), is_limit=st.booleans())
+    def postpone(self, pick: int, seconds: int, is_limit: bool) -> None:
+        self.tick()
+        self._postpone(*self.held(pick), seconds, is_limit)
+
+    @needs(1, "pending")
+    @rule(queue=QUEUE, die=DIE)
+    @seldom
+    def be_refused_for_an_hour(self, queue: str, die: float) -> None:
+        """An API answers 429 to whichever job comes first."""
+        for _ in range(11):
+            self.pull_batch(queue, 1, 30, "refused", ANY)
+            held = [job for job in self.model.jobs if job.owner == "refused"]
+            if not held:
+                return
+            self._postpone(held[0].id, held[0].token, 400, is_limit=True)
+            self._pass_time(400, die)
 
     @needs(1, "active")
     @rule(pick=PICK, die=DIE)

@@ -32,7 +32,6 @@ from bunqueue_py.core.model.checks import (
     UNFINISHED,
     UNSUCCESSFUL_STATES,
     checked_bool,
-    checked_int,
     checked_name,
     checked_queue_name,
     name_of_queue,
@@ -40,7 +39,6 @@ from bunqueue_py.core.model.checks import (
 from bunqueue_py.core.model.figures import MinuteCount, ending_index
 from bunqueue_py.core.model.functions import DeclaredTypes
 from bunqueue_py.core.model.options import (
-    MAX_BATCH,
     JobOptions,
     JobSpec,
     OtherOptions,
@@ -51,6 +49,7 @@ from bunqueue_py.core.model.options import (
 )
 from bunqueue_py.core.model.search import (
     ALL_JOBS,
+    NO_LIMIT,
     Load,
     Order,
     Scope,
@@ -169,7 +168,7 @@ class QueueLimits(QueuePart):
         self._engine.clear_rate(self._queue, None)
 
     def cool_down(self, duration: Duration) -> None:
-        """Starts no jobs for the given duration; 0 ends an earlier cool-down."""
+        """Starts no jobs for the given duration. A longer cool-down stays, but 0 ends it."""
         self._engine.cool_down(self._queue, None, to_ms(duration, "duration"))
 
     def status(self) -> LimitStatus:
@@ -221,7 +220,8 @@ class QueueGroup(QueuePart, Generic[Data, Result]):
         self._engine.clear_rate(self._queue, self._name)
 
     def cool_down(self, duration: Duration) -> None:
-        """Starts none of the group's jobs for the given duration; 0 ends an earlier cool-down."""
+        """Starts none of the group's jobs for the given duration. A longer cool-down stays, but 0
+        ends it."""
         self._engine.cool_down(self._queue, self._name, to_ms(duration, "duration"))
 
     def jobs(self) -> list[Job[Data, Result]]:
@@ -301,7 +301,7 @@ class DeadLetterQueue(QueuePart, Generic[Data, Result]):
         - `max_age`: each dead letter is removed that long after it first failed permanently.
           By default that never happens. A manual retry resets this age; an automatic retry does
           not. Cancelled jobs are removed after seven days or a longer `max_age`, and never if you
-          pass `None`.
+          pass `None`. Expired jobs are removed after seven days unless you pass an age or `None`.
         - `max_entries` (1 to 1,000,000): if there are more, the oldest are removed (`None`: no
           limit).
         """
@@ -393,8 +393,9 @@ class DeadLetterQueue(QueuePart, Generic[Data, Result]):
         ready one by one over that duration, which avoids overloading a service that has just
         recovered.
 
-        Jobs of a task with `at_most_once` are left out if they have started. With
-        `skip_cancelled=False`, the matching cancelled jobs are retried too."""
+        Jobs of a task with `at_most_once` are left out if they have started, and expired jobs
+        unless `reason` is `ttl_expired`. With `skip_cancelled=False`, the matching cancelled jobs
+        are retried too."""
         states = _retried_states(skip_cancelled)
         now = self._engine.clock.timeline_ms()
         wanted = dead_letter_filter(
@@ -898,7 +899,7 @@ class Queue(Generic[Data, Result]):
         except those that `retry()` would refuse. Returns the number of retried jobs. Works in small
         steps, so an interrupted call may have retried some of them.
 
-        See `DeadLetterQueue.retry_all` for `skip_cancelled` and `at_most_once`."""
+        See `DeadLetterQueue.retry_all` for `skip_cancelled`, `at_most_once` and expired jobs."""
         finished = checked_state(state, FINISHED)
         limit = checked_limit(limit)
         states = _retried_states(skip_cancelled)
@@ -909,16 +910,17 @@ class Queue(Generic[Data, Result]):
         return self._engine.retry_dead_letters(self._name, ALL_JOBS, states=states, limit=limit)
 
     def clean(
-        self, older_than: Duration, *, state: JobState | StateName, limit: int = 1000
+        self, older_than: Duration, *, state: JobState | StateName, limit: int | None = None
     ) -> list[str]:
-        """Removes jobs that entered `state` at least `older_than` ago, the oldest first, up to
-        `limit` (0 to 100,000). Returns their ids. `state`: waiting, prioritized, delayed,
-        completed, failed or cancelled."""
+        """Removes all jobs that entered `state` at least `older_than` ago, or the oldest `limit` of
+        them. Returns their ids. `state`: waiting, prioritized, delayed, completed, failed or
+        cancelled."""
+        limit = checked_limit(limit)
         return self._engine.clean(
             self._name,
             to_ms(older_than, "older_than"),
             checked_state(state, CLEANABLE),
-            checked_int(limit, "limit", 0, MAX_BATCH),
+            NO_LIMIT if limit is None else limit,
         )
 
     def promote(self, job: Job | str) -> bool:
@@ -956,7 +958,8 @@ class Queue(Generic[Data, Result]):
 
     def change_delay(self, job: Job | str, delay: Duration) -> bool:
         """Delays a waiting job until `delay` from now; 0 makes it ready. Returns False if nothing
-        changes. Raises `JobNotFoundError`, and `JobStateError` for a job that is not waiting."""
+        changes. Raises `JobNotFoundError`, `JobStateError` for a job that is not waiting, and
+        `ValidationError` if the job would reach its `ttl` first."""
         return self._manager.change_delay(job, delay, self._name)
 
     def wait_until_empty(self, timeout: Duration | None = None) -> None:
@@ -1045,7 +1048,7 @@ class QueueMirrors:
         older_than: Duration,
         *,
         state: JobState | StateName,
-        limit: int = 1000,
+        limit: int | None = None,
     ) -> list[str]:
         """See `Queue.clean`."""
         return self._queue(queue).clean(older_than, state=state, limit=limit)

@@ -83,6 +83,13 @@ def state_error(job_id: str, state: JobState, what: str) -> JobStateError:
     return JobStateError(f"job {job_id} is {state} and cannot be {what}{hint}", job_id=job_id)
 
 
+def expires_first_error(job_id: str) -> ValidationError:
+    return ValidationError(
+        f"job {job_id} would expire before it is due, because its ttl does not move with its "
+        "delay. Choose a shorter delay, or add the job again"
+    )
+
+
 def active_error(job_id: str) -> JobStateError:
     return JobStateError(
         f"job {job_id} is active and cannot be removed; wait until it has finished", job_id=job_id
@@ -443,10 +450,10 @@ class JobCalls(Operations):
         how many. Dependencies come first, and otherwise the oldest. The jobs of each queue become
         ready at even intervals over `spread_ms`. The queue `None` means all queues. `states` may
         name cancelled jobs too. Leaves out the jobs of tasks with `at_most_once` that have
-        started."""
-        scope = Scope(queue, states, until_ms)
+        started, and expired jobs unless the filter names that reason."""
+        scope = Scope(queue, states, until_ms, search.skipped_by_retries(wanted))
         last_ms = self.now_ms() if until_ms is None else until_ms
-        unchanged = Scope(queue, states, last_ms, ("single_call",))
+        unchanged = Scope(queue, states, last_ms, ("single_call", *scope.skips))
         found = {
             name: self._select_ids(scope._replace(queue=name), wanted, Order.OLDEST)
             for name in (self.queue_names() if queue is None else [queue])

@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import datetime
 from enum import Enum, auto
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, Literal, NamedTuple, TypeVar
 
 from bunqueue_py._arguments import optional_datetime
 from bunqueue_py.core.engine.loop import TaskStats
@@ -61,6 +61,9 @@ from bunqueue_py.types import (
 
 AckItems = Sequence[tuple[str, str | None, bytes | None]]
 """The id, the token and the encoded result of each job to complete."""
+
+Place = Literal["kept", "moved", "ended"]
+"""Whether a requeued job has kept its place or was moved back, or its run had ended already."""
 
 CLEANABLE = (*PENDING_STATES, *FINISHED)
 
@@ -534,6 +537,12 @@ class Operations(Queries):
         """Requeues an active job without using an attempt: at its old position, or to run after
         `delay_ms`. Returns False if the run had ended. Raises `LockError` like `ack`."""
 
+    @ends_run(if_ended="kept")
+    @abstractmethod
+    def release_rate_limited(self, job_id: str, token: str | None, cool_down_ms: int, /) -> Place:
+        """Like `release`, for a run that has ended with `RateLimited`. Counts such runs, and moves
+        the job back as `core/engine/rate_limited.py` says."""
+
     @ends_run(if_ended=True)
     @abstractmethod
     def refuse_job(self, job_id: str, token: str | None, delay_ms: int, /) -> bool:
@@ -686,7 +695,7 @@ class Operations(Queries):
     def change_delay(self, job_id: str, queue: str | None, delay_ms: int, /) -> bool:
         """Schedules a ready or delayed job to run `delay_ms` from now, and moves the end of the
         sleep or signal that it awaits. Returns False if nothing changes. Raises `JobNotFoundError`,
-        and `JobStateError` in any other state."""
+        `JobStateError` in any other state, and `ValidationError` if the job would expire first."""
 
     # -- removing, retrying, cancelling and promoting ------------------------------------------
     # Each of the four operations changes those of the given jobs that are still in the scope, in
@@ -842,11 +851,9 @@ class Operations(Queries):
 
     @resent
     @abstractmethod
-    def cool_down(
-        self, queue: str, group: str | None, duration_ms: int, /, *, only_extend: bool = False
-    ) -> None:
-        """Lets no job of the queue or group start for that long; 0 ends a cool-down. With
-        `only_extend`, a cool-down that ends later stays."""
+    def cool_down(self, queue: str, group: str | None, duration_ms: int, /) -> None:
+        """Lets no job of the queue or group start for that long. A cool-down that ends later stays,
+        but 0 ends it."""
 
     @repeatable
     @abstractmethod

@@ -37,6 +37,7 @@ from bunqueue_py.core.memory.ops import (
     persist,
     pull,
     query,
+    rate_limited,
     schedule,
     selection,
     start,
@@ -147,6 +148,7 @@ class MemoryOperations(JobCalls, OutboxOperations):
     fail = with_state(outcomes.fail)
     wait_for_children = with_state(flows.wait_for_children)
     release = with_state(workers.release)
+    release_rate_limited = with_state(rate_limited.release_rate_limited)
     refuse_job = with_state(workers.refuse_job)
     release_unstarted = with_state(workers.release_unstarted)
     release_owner = with_state(workers.release_owner)

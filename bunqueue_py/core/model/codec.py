@@ -309,6 +309,13 @@ def _attempts(parts: Any) -> tuple[AttemptRow, ...]:
     return tuple(map(_attempt, _checked(parts, list)))
 
 
+def _rate_limited(parts: Any) -> tuple[int, int] | None:
+    if parts is None:
+        return None
+    since_ms, runs = _checked(parts, list)
+    return _natural(since_ms), _natural(runs)
+
+
 def _dead_letter(parts: Any) -> DeadLetterRow | None:
     if parts is None:
         return None
@@ -392,6 +399,8 @@ _READ_EXTRAS: dict[str, Callable[[Any], Any]] = {
     "refused": _natural_or_none,
     "last_run": _last_run,
     "lock": read_lock,
+    "lapses": _flag,
+    "rate_limited": _rate_limited,
 }
 """The function that reads each of `_EXTRAS_NAMES`."""
 assert _READ_EXTRAS.keys() == set(_EXTRAS_NAMES), "a field of ExtrasRow has no reader"

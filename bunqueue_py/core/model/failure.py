@@ -13,6 +13,7 @@ from typing import Any, NamedTuple, TypeVar, cast
 
 from bunqueue_py import errors
 from bunqueue_py._arguments import clamped_ms
+from bunqueue_py.errors import DelayJob, JobInterrupted, RateLimited, WaitForChildren
 from bunqueue_py.types import FailureReason
 
 # -- tracebacks ------------------------------------------------------------------------------------
@@ -464,6 +465,17 @@ FINAL_REASONS = (
 work that is done, or run the job too late."""
 DEPENDENCY_REASONS = (FailureReason.DEPENDENCY_FAILED, FailureReason.DEPENDENCY_REMOVED)
 """The reasons of the jobs that have failed because a dependency has ended without a result."""
+
+
+def deciding_member(error: BaseException) -> BaseException:
+    """Returns the exception that determines what happens to the job, which is usually `error`
+    itself. If `error` is an exception group whose members all ask to run the job later, returns one
+    member: `RateLimited` is preferred, and then the longest delay."""
+    members = members_of(error)
+    kinds = (DelayJob, RateLimited, WaitForChildren, JobInterrupted)
+    if not members or not all(issubclass(type(member), kinds) for member in members):
+        return error
+    return max(members, key=lambda m: (issubclass(type(m), RateLimited), delay_ms_of(m) or 0))
 
 
 def is_instance_of(error: BaseException, classes: tuple[type[BaseException], ...]) -> bool:

@@ -355,6 +355,7 @@ class JobRecord(Generic[QueueT]):
         extras = self._add_step(STATE_NAMES[ending], now)
         self._retire(extras, lost=False)
         extras.failure = failure
+        extras.lapses = failure.reason is FailureReason.TTL_EXPIRED
         self.entered_ms = now
         self.state = ending
         self.delivery = None
@@ -376,11 +377,13 @@ class JobRecord(Generic[QueueT]):
             extras.retired = (*extras.retired[-(MAX_RETIRED - 1) :], (self.last_token, False))
         failed = self.state != COMPLETED
         is_counted = not follows_dependency(self)
-        extras.last_retry_ms = now + delay_ms  # The job's ttl counts from this time.
+        # The job's ttl counts from this time. For the run of a series, it counts from its due time.
+        earlier_ms = (extras.last_retry_ms or 0) if keeps_due_time else 0
+        extras.last_retry_ms = max(now + delay_ms, earlier_ms)
         extras.stall_count = 0
         extras.lost_unstarted = False
-        extras.refused_ms = None
-        extras.is_replaced = False
+        extras.refused_ms = extras.rate_limited = None
+        extras.is_replaced = extras.lapses = False
         extras.progress = 0
         extras.progress_message = None
         extras.progress_event_ms = None
@@ -494,7 +497,7 @@ class JobRecord(Generic[QueueT]):
         if row is not None:
             extras.attempts = (*extras.attempts[-(MAX_ATTEMPT_HISTORY - 1) :], row)
             extras.stall_count += lost
-            extras.refused_ms = None
+            extras.refused_ms = extras.rate_limited = None
             self.attempts_made = row.attempt
 
     def issued(self, token: str | None, *, retired_only: bool = False) -> tuple[bool, bool]:
@@ -618,6 +621,9 @@ class JobExtras:
     group: str | None = None
     #: whether a job with `mode="replace"` has taken the key of this job after it had begun
     is_replaced: bool = False
+    #: whether the job is an expired dead letter that is deleted after `KEEP_EXPIRED_MS`. Expired
+    #: jobs that earlier releases have stored lack this, and stay
+    lapses: bool = False
     last_retry_ms: int | None = None
     dead_letter: DeadLetterInfo | None = None
     links: Links | None = None
@@ -628,6 +634,8 @@ class JobExtras:
     progress: int | float = 0
     progress_event_ms: int | None = None
     progress_message: str | None = None
+    #: if the job's latest runs all ended with `RateLimited`: when the first did, and their number
+    rate_limited: tuple[int, int] | None = None
     #: when a worker without a handler for the job first refused it, since its last attempt
     refused_ms: int | None = None
     retired: tuple[tuple[str, bool], ...] = ()
@@ -680,6 +688,8 @@ class ExtrasRow(NamedTuple):
     is_replaced: bool = False
     ends_flow: bool = False
     first_call_ms: int | None = None
+    lapses: bool = False
+    rate_limited: tuple[int, int] | None = None
     last_run: tuple[str, bool] | None = None
     run_lock: RunLock | None = None
     unknown: tuple[tuple[str, Any], ...] = ()
@@ -719,6 +729,8 @@ def extras_row(extras: JobExtras, *, anew: bool = False) -> ExtrasRow:
             extras.is_replaced,
             extras.ends_flow,
             extras.first_call_ms,
+            extras.lapses,
+            extras.rate_limited,
             extras.retired[-1] if extras.retired else None,
             None,
             extras.unknown,
@@ -760,6 +772,8 @@ def extras_from(row: ExtrasRow, max_timeline: int) -> JobExtras:
         extras.is_replaced,
         extras.ends_flow,
         extras.first_call_ms,
+        extras.lapses,
+        extras.rate_limited,
         last_run,
         _,
         extras.unknown,

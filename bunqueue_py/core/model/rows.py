@@ -540,6 +540,7 @@ def _moved_extras(extras: ExtrasRow, by_ms: int) -> ExtrasRow:
         )
         for each in extras.attempts
     )
+    streak = extras.rate_limited
     return extras._replace(
         attempts=attempts,
         last_retry_ms=moved(extras.last_retry_ms, by_ms),
@@ -547,4 +548,5 @@ def _moved_extras(extras: ExtrasRow, by_ms: int) -> ExtrasRow:
         timeline=timeline,
         refused_ms=moved(extras.refused_ms, by_ms),
         first_call_ms=moved(extras.first_call_ms, by_ms),
+        rate_limited=streak and (max(0, streak[0] + by_ms), streak[1]),
     )

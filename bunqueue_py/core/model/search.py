@@ -22,6 +22,7 @@ from bunqueue_py.core.model.failure import CANCELLED_REASONS
 from bunqueue_py.core.model.job_record import (
     ACTIVE,
     COMPLETED,
+    FAILED,
     JobRecord,
     QueueT,
     in_memory,
@@ -284,7 +285,7 @@ T = TypeVar("T")
 
 NO_LIMIT = sys.maxsize // 2
 
-Trait = Literal["steps", "failure_call", "attempted", "single_call"]
+Trait = Literal["steps", "failure_call", "attempted", "single_call", "expired"]
 """A kind of job that a call leaves out.
 
 - `steps`: an unfinished job that has stored a step. Its work has begun.
@@ -293,6 +294,7 @@ Trait = Literal["steps", "failure_call", "attempted", "single_call"]
 - `attempted`: a job that has used an attempt.
 - `single_call`: a finished job of a task with `at_most_once` that has started. Only a change knows
   this trait.
+- `expired`: a dead letter whose `ttl` has run out. Its work is of no use any more.
 """
 
 
@@ -322,6 +324,8 @@ class Scope(NamedTuple):
         if extras is None:
             return False
         if record.state > ACTIVE:
+            if "expired" in skips and has_expired(record):
+                return True
             steps = (
                 extras.steps.all() if extras.steps is not None and "single_call" in skips else ()
             )
@@ -338,6 +342,19 @@ def has_changed_since(record: JobRecord, seen_ms: int) -> bool:
         return False
     retried_ms = None if record.extras is None else record.extras.last_retry_ms
     return record.state > ACTIVE or (retried_ms is not None and retried_ms > seen_ms)
+
+
+def has_expired(record: JobRecord) -> bool:
+    """Whether the job is a dead letter because its `ttl` has run out. Needs no lock."""
+    failure = None if record.extras is None else record.extras.failure
+    reason = None if failure is None else failure.reason
+    return reason is FailureReason.TTL_EXPIRED and record.state == FAILED
+
+
+def skipped_by_retries(wanted: JobFilter) -> tuple[Trait, ...]:
+    """What a retry of all matching jobs does not select: expired jobs, unless the filter asks for
+    exactly those."""
+    return () if FailureReason.TTL_EXPIRED in (wanted.reason, wanted.cause) else ("expired",)
 
 
 def unless_named(wanted: JobFilter) -> tuple[Trait, ...]:
@@ -579,7 +596,7 @@ class StallSettings(NamedTuple):
 
 class DlqSettings(NamedTuple):
     """A checked `DlqConfig`, in milliseconds. `None` means no limit. `keeps_cancelled`: the user
-    has named `max_age=None`, so cancelled jobs have no maximum age either."""
+    has named `max_age=None`, so cancelled and expired jobs have no maximum age either."""
 
     auto_retry: bool = False
     retry_interval_ms: int = 3_600_000
@@ -649,6 +666,8 @@ _REASONS = frozenset(str(reason) for reason in FailureReason)
 
 KEEP_CANCELLED_MS = 7 * 86_400_000
 KEEP_CANCELLED_JOBS = 10_000
+KEEP_EXPIRED_MS = 7 * 86_400_000
+"""How long an expired job stays, unless its own options or its queue set an age."""
 MANY_DEAD_LETTERS = 10_000
 """`health()` reports a queue with more dead letters than this."""
 

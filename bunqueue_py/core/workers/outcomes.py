@@ -17,6 +17,7 @@ from bunqueue_py.core.job import Job
 from bunqueue_py.core.model.checks import is_function
 from bunqueue_py.core.model.failure import (
     class_path,
+    deciding_member,
     delay_ms_of,
     is_instance_of,
     leaves_of,
@@ -284,7 +285,7 @@ class Circumstances(NamedTuple):
 def verdict_on(error: BaseException, facts: Circumstances) -> Verdict:
     """Decides whether a job whose run has raised `error` is postponed, requeued, retried or failed
     permanently. The first matching case below wins."""
-    deciding = _deciding_member(error)
+    deciding = deciding_member(error)
     if not facts.work_done:
         # `isinstance` could call the user's code, because `__class__` can be a property.
         cls = type(deciding)
@@ -318,17 +319,6 @@ def verdict_on(error: BaseException, facts: Circumstances) -> Verdict:
     if may_retry is None:
         may_retry = is_retryable(facts.rules, error, may_ask=facts.may_ask)
     return Verdict("retry" if may_retry else "fail_permanently", error)
-
-
-def _deciding_member(error: BaseException) -> BaseException:
-    """Returns the exception that determines what happens to the job, which is usually `error`
-    itself. If `error` is an exception group whose members all ask to run the job later, returns one
-    member: `RateLimited` is preferred, and then the longest delay."""
-    members = members_of(error)
-    kinds = (DelayJob, RateLimited, WaitForChildren, JobInterrupted)
-    if not members or not all(issubclass(type(member), kinds) for member in members):
-        return error
-    return max(members, key=lambda m: (issubclass(type(m), RateLimited), delay_ms_of(m) or 0))
 
 
 def expects_retry(job: Job, error: BaseException | None = None) -> bool:

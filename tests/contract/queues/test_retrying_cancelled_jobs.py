@@ -1,10 +1,11 @@
 """What bulk retries do with cancelled jobs."""
 
+from datetime import timedelta
 from functools import partial
 
 import pytest
 
-from bunqueue_py import ValidationError
+from bunqueue_py import Repeat, ValidationError
 
 
 @pytest.fixture
@@ -51,3 +52,32 @@ def test_a_bulk_retry_can_include_cancelled_jobs(dead, retry_all):
 def test_a_bulk_retry_of_the_state_cancelled_leaves_the_dead_letters(queue, dead):
     assert queue.retry_all("cancelled") == 2
     assert states(dead) == ["waiting", "waiting", "failed", "failed"]
+
+
+@pytest.mark.parametrize("end", ["cancel", "discard"])
+def test_a_retry_keeps_the_due_time_of_a_job_that_never_started(h, end):
+    queue = h.queue("q")
+    later, timed = queue.add("n", delay=600), queue.add("n", run_at=h.now + timedelta(minutes=10))
+    started = queue.add("n")
+    h.manager.release(h.manager.pull(queue), delay=600)
+    for job in (later, timed, started):
+        getattr(queue, end)(job)
+    h.advance(seconds=60)
+    assert queue.retry_all("cancelled") == 3
+    assert h.manager.pull_batch(queue, 3) == [started]
+    h.manager.cancel(started)
+    h.advance(seconds=539)
+    assert h.manager.pull(queue) is None
+    h.advance(seconds=1)
+    assert len(h.manager.pull_batch(queue, 3)) == 2
+
+
+def test_the_ttl_of_a_repeated_run_counts_from_its_due_time_after_a_retry_too(h):
+    queue = h.queue("q")
+    queue.add("n", repeat=Repeat(every=600), ttl=60)
+    h.manager.ack(h.manager.pull(queue))
+    (following,) = queue.get_jobs("delayed")
+    following.cancel()
+    following.retry()
+    h.advance(seconds=630)
+    assert h.manager.pull(queue) == following

@@ -34,6 +34,8 @@ EXTRAS = {
     "first_call_ms": "first_call",
     "is_replaced": "replaced",
     "failed_job": "failed_job",
+    "lapses": "lapses",
+    "rate_limited": "rate_limited",
 }
 """The stored name of each field of `ExtrasRow`."""
 

@@ -52,7 +52,7 @@ from bunqueue_py.core.memory.shard.queue_state import QueueState, unfinished_siz
 from bunqueue_py.core.memory.shard.ready_queue import JobRecord
 from bunqueue_py.core.memory.shard.unique_keys import begin_policy, key_conflict
 from bunqueue_py.core.memory.state import RETRIED, Effect, State
-from bunqueue_py.core.model.failure import DEPENDENCY_REASONS, Failure
+from bunqueue_py.core.model.failure import Failure
 from bunqueue_py.core.model.job_record import (
     ACTIVE,
     COMPLETED,
@@ -154,13 +154,11 @@ def revive(
 
 
 def _time_left_to_wait(state: State, record: JobRecord, now: int) -> int:
-    """Returns the time until a job is due, if the job never started and failed because of a
-    dependency. Otherwise returns 0. A retry keeps this remaining delay, so that a job that was
-    scheduled for next week does not run as soon as it is retried."""
-    extras = record.ensure_own_extras()
-    reason = None if extras.failure is None else extras.failure.reason
-    if record.started_ms is not None or reason not in DEPENDENCY_REASONS:
+    """Returns the time until a job is due, or 0 if the job has started. A retry keeps this
+    remaining delay, so that a job that was scheduled for next week does not run at once."""
+    if record.started_ms is not None:
         return 0
+    extras = record.ensure_own_extras()
     return record.run_at_ms - (state.wall() if extras.by_wall_clock else now)
 
 

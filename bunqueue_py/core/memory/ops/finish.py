@@ -615,7 +615,7 @@ def keep_unsuccessful(state: State, queue: QueueState, record: JobRecord) -> int
 
 def discard_unsuccessful(queue: QueueState, record: JobRecord) -> None:
     """Removes a failed or cancelled job from those of its queue, if it is among them."""
-    is_kept = queue.unsuccessful(record.state).records.pop(record.id, None) is not None
+    is_kept = queue.unsuccessful(record.state).discard(record)
     if is_kept and record.state == FAILED:
         queue.shard.dead_bytes -= dead_letter_info(record).size
 

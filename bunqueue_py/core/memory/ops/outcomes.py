@@ -206,6 +206,7 @@ def requeue_run(
     *,
     started: bool,
     lost: bool = False,
+    behind_at_ms: int | None = None,
 ) -> None:
     """Requeues an active job; the run does not count as an attempt. The shard's lock is held.
 
@@ -213,12 +214,16 @@ def requeue_run(
       run, if any.
     - `delay_ms`: a started job that postpones itself continues without its unfinished dependencies.
     - `lost`: the run was declared lost.
+    - `behind_at_ms`: the job loses its place, and is due at this time.
     """
     delivery = record.delivery
     queue.leave_active(record, now)
     interrupt(queue.shard, delivery, LOCK_LOST)
-    seq = None if delay_ms else seq_of(record)
-    record.requeue(now + delay_ms if delay_ms else record.run_at_ms, now, "released", lost=lost)
+    if delay_ms:
+        behind_at_ms = now + delay_ms
+        record.ensure_own_extras().rate_limited = None
+    seq = seq_of(record) if behind_at_ms is None else None
+    record.requeue(behind_at_ms or record.run_at_ms, now, "released", lost=lost)
     if not started:
         record.started_ms = getattr(delivery, "before_ms", None)
         if record.options.ttl_ms is not None and record.started_ms is None:

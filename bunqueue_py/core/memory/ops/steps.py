@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from bunqueue_py.core.engine.job_calls import not_issued_error, state_error
+from bunqueue_py.core.engine.job_calls import expires_first_error, not_issued_error, state_error
 from bunqueue_py.core.engine.operations import NOT_ISSUED
 from bunqueue_py.core.job import not_found_error
 from bunqueue_py.core.memory.ops import look_up as archive
 from bunqueue_py.core.memory.ops.admit import grow_backlog
+from bunqueue_py.core.memory.ops.expiry import is_expired
 from bunqueue_py.core.memory.ops.locking import (
     ENDS_RUN,
     check_open,
@@ -219,6 +220,8 @@ def change_delay(state: State, job_id: str, queue_name: str | None, delay_ms: in
         if record.state > PENDING:
             raise state_error(job_id, job_state, "put off: only a job that waits can be")
         due = now + delay_ms
+        if delay_ms and is_expired(record, due):
+            raise expires_first_error(job_id)
         by_wall_clock = queue.by_wall_clock.holds(record)
         is_delayed = job_state is JobState.DELAYED
         if (due == record.run_at_ms and not by_wall_clock) or not (is_delayed or delay_ms):

@@ -511,12 +511,9 @@ def clear_rate(state: State, queue_name: str, group: str | None) -> None:
     _change_limits(state, queue_name, group, lambda limits, now: limits.clear_window())
 
 
-def cool_down(
-    state: State, queue_name: str, group: str | None, duration_ms: int, *, only_extend: bool = False
-) -> None:
-
+def cool_down(state: State, queue_name: str, group: str | None, duration_ms: int) -> None:
     def change(limits: Limits, now: int) -> None:
-        if not only_extend or now + duration_ms > limits.cool_until_ms:
+        if not duration_ms or now + duration_ms > limits.cool_until_ms:
             limits.cool_from_ms = now
             limits.cool_until_ms = now + duration_ms
 

@@ -33,7 +33,7 @@ from bunqueue_py.core.model.job_record import (
     dead_letter_info,
     follows_dependency,
 )
-from bunqueue_py.core.model.search import DlqSettings
+from bunqueue_py.core.model.search import KEEP_EXPIRED_MS, DlqSettings, has_expired
 
 # -- finished --------------------------------------------------------------------------------------
 # The finished jobs of one queue: `Finished` has the completed ones, and one `DeadLetters` each the
@@ -195,11 +195,13 @@ class DeadLetters:
     `add`, `arm`, `disarm` and `remove` are O(1), plus O(log n) for a deadline.
     """
 
-    __slots__ = ("records", "settings")
+    __slots__ = ("expired", "records", "settings")
 
     def __init__(self, settings: DlqSettings | None = None) -> None:
         self.settings = DlqSettings() if settings is None else settings
         self.records: OrderedDict[str, JobRecord] = OrderedDict()
+        #: how many of the records have failed because their ttl ran out
+        self.expired = 0
 
     def __len__(self) -> int:
         return len(self.records)
@@ -216,6 +218,7 @@ class DeadLetters:
         counts from when it first became a dead letter.
         """
         self.records[record.id] = record
+        self.expired += has_expired(record)
         extras = record.ensure_own_extras()
         if extras.dead_letter is None:
             extras.dead_letter = DeadLetterInfo(record.entered_ms)
@@ -225,6 +228,12 @@ class DeadLetters:
             # equal value, the assignment saves the memory of one int.
             extras.dead_letter.since_ms = record.entered_ms
         return self.arm(record, deadlines)
+
+    def discard(self, record: JobRecord) -> bool:
+        """Removes the record, and returns whether it was there. Leaves its deadlines."""
+        was_there = self.records.pop(record.id, None) is not None
+        self.expired -= was_there and has_expired(record)
+        return was_there
 
     def copy(self) -> list[JobRecord]:
         """Returns all records, oldest first."""
@@ -250,6 +259,9 @@ class DeadLetters:
         times_ms = []
         if settings.max_age_ms is not None:
             dead_letter.expires_ms = dead_letter.since_ms + settings.max_age_ms
+        elif _lapses(record) and not settings.keeps_cancelled:
+            dead_letter.expires_ms = record.entered_ms + KEEP_EXPIRED_MS
+        if dead_letter.expires_ms is not None:
             deadlines.push(dead_letter.expires_ms, DEAD_EXPIRY, record)
             times_ms.append(dead_letter.expires_ms)
         if follows_dependency(record):
@@ -286,6 +298,13 @@ class DeadLetters:
             return False
         assert record.extras is not None and record.extras.failure is not None
         return record.extras.failure.reason not in FINAL_REASONS
+
+
+def _lapses(record: JobRecord) -> bool:
+    """Whether the job has expired, and its own options do not say how long it stays."""
+    keep = record.options.remove_on_fail
+    has_own_age = not isinstance(keep, bool) and keep.age_ms is not None
+    return record.extras is not None and record.extras.lapses and not has_own_age
 
 
 # -- counters --------------------------------------------------------------------------------------

@@ -223,8 +223,13 @@ declare
   since bigint := coalesce((j.extras#>>'{letter,0}')::bigint, j.entered_ms);
   retries int := coalesce((j.extras#>>'{letter,3}')::int, 0);
   century constant bigint := 36500 * 86400000::bigint;
+  expires_at bigint := since + (dlq->>'max_age_ms')::bigint;
   retry_at bigint;
 begin
+  -- See `KEEP_EXPIRED_MS`.
+  if expires_at is null and j.extras ? 'lapses' and dlq->'keeps_cancelled' is distinct from 'true' and _retention(j)->>1 is null then
+    expires_at := j.entered_ms + 604800000;
+  end if;
   if not (dlq->'auto_retry')::boolean then
     retry_at := null;
   elsif _follows_dependency(j) then
@@ -234,7 +239,7 @@ begin
     retry_at := j.entered_ms + least((dlq->'retry_interval_ms')::numeric * 2::numeric ^ least(retries, 48), century);
   end if;
   j.extras := jsonb_set(
-    j.extras, '{letter}', jsonb_build_array(since, since + (dlq->>'max_age_ms')::bigint, retry_at, retries));
+    j.extras, '{letter}', jsonb_build_array(since, expires_at, retry_at, retries));
   return j;
 end $$;
 
@@ -269,6 +274,9 @@ declare
 begin
   -- The caller may hold only a weaker lock, under which other calls could still add dependents.
   perform from job where id = j.id for update;
+  if failure->>0 = 'ttl_expired' then
+    j.extras := j.extras || '{"lapses": true}';
+  end if;
   j := _with_letter(_enter(_add_step(_with_failure(j, failure, null), ending), ending::job_state));
   perform _save(j), _free_key(j.id, j.queue, j.terms), _note_loss(j.id, j.queue), _note('left', j.queue);
   if j.awaited then

@@ -210,7 +210,7 @@ begin
 end $$;
 
 -- Changes the settings of a lane. `changes` has columns of `lane`, with `rate_ends_ms` and
--- `cool_until_ms` relative to now. With `only_extend`, a cool-down that ends later stays.
+-- `cool_until_ms` relative to now. A cool-down that ends later stays, unless the new one is 0.
 create or replace function change_lane(queue_name text, lane_name text, changes jsonb) returns void language plpgsql as $$
 declare
   q queue := _lock_settings(queue_name);
@@ -229,7 +229,7 @@ begin
   l.rate_ends_ms := coalesce(_now() + (changes->>'rate_ends_ms')::bigint, l.rate_ends_ms);
   if changes ? 'cool_until_ms' then
     l.cool_until_ms := greatest(_now() + (changes->>'cool_until_ms')::bigint,
-      case when (changes->'only_extend')::boolean then l.cool_until_ms end);
+      case when changes->'cool_until_ms' <> '0' then l.cool_until_ms end);
   end if;
   update lane set paused = l.paused, concurrency = l.concurrency, max_starts = l.max_starts, per_ms = l.per_ms,
     rate_ends_ms = l.rate_ends_ms, cool_until_ms = l.cool_until_ms

@@ -211,7 +211,7 @@ declare
 begin
   j := _begin(j);
   j.attempts_made := j.attempts_made + 1;
-  j.extras := j.extras - 'refused' || jsonb_build_object('stalls', stalls, 'attempts', _last(
+  j.extras := j.extras - '{refused,rate_limited}'::text[] || jsonb_build_object('stalls', stalls, 'attempts', _last(
     coalesce(j.extras->'attempts', '[]') || jsonb_build_array(
       jsonb_build_array(j.attempts_made, j.started_ms, _now(), reason, failure->1, error_type, j.owner)), 50));
   final := is_superseded or reason in ('unrecoverable', 'undecodable', 'cancelled') or j.attempts_made >= _max_attempts(j)
@@ -259,12 +259,17 @@ begin
   return jsonb_build_array(refused, runs_again);
 end $$;
 
--- Requeues an active job. The run does not count as an attempt.
-create or replace function _give_back(j job, delay bigint, started boolean, lost boolean default false)
+-- Requeues an active job. The run does not count as an attempt. With `behind_at`, the job loses its
+-- place, and is due at that time.
+create or replace function _give_back(j job, delay bigint, started boolean, lost boolean default false, behind_at bigint default null)
 returns void language plpgsql as $$
 begin
+  if delay > 0 then
+    behind_at := _now() + delay;
+    j.extras := j.extras - 'rate_limited';
+  end if;
   j := _add_step(_retire(j, 'lock_lost', lost), 'released');
-  j := _make_pending(j, case when delay = 0 then j.run_at_ms else _now() + delay end, keeps_place => delay = 0);
+  j := _make_pending(j, coalesce(behind_at, j.run_at_ms), keeps_place => behind_at is null);
   if not started then
     j.started_ms := j.started_before_ms;
   end if;
@@ -295,6 +300,38 @@ begin
   end if;
   perform _give_back(_begin(j), delay, true);
   return true;
+end $$;
+
+-- `release` after `RateLimited`; see `engine/rate_limited.py`. Returns a `Place`.
+create or replace function release_rate_limited(job_id text, run_token text, cool_down bigint, long_ms bigint, long_runs int)
+returns text language plpgsql as $$
+declare
+  j job := _reported(job_id);
+  since bigint := coalesce((j.extras#>>'{rate_limited,0}')::bigint, _now());
+  runs int := coalesce((j.extras#>>'{rate_limited,1}')::int, 0) + 1;
+  outranks boolean;
+begin
+  if _judge_or_raise(j, run_token) is not null then
+    return 'ended';
+  end if;
+  j := _begin(j);
+  j.extras := j.extras || jsonb_build_object('rate_limited', jsonb_build_array(since, runs));
+  if runs < long_runs or _now() - since < long_ms then
+    perform _give_back(j, 0, true);
+    return 'kept';
+  end if;
+  j.priority := least(0, j.priority);
+  j.options := j.options - 'lifo';
+  if j.grp is null then
+    outranks := exists (select from job where queue = j.queue and state <= 'prioritized' and grp is not null)
+      or exists (select from job where queue = j.queue and state <= 'prioritized' and grp is null and not in_line
+        and rank > _rank(j.priority, j.options));
+  else
+    outranks := exists (
+      select from job where queue = j.queue and grp = j.grp and state <= 'prioritized' and rank > _rank(j.priority, j.options));
+  end if;
+  perform _give_back(j, 0, true, behind_at => _now() + case when outranks then 2 * cool_down else 0 end);
+  return 'moved';
 end $$;
 
 -- `release` for a worker that has no handler for the job. Keeps the time of the first refusal.

@@ -29,6 +29,7 @@ create or replace function _is_in_scope(j job, scope jsonb) returns boolean lang
     and not (scope->'skips' ? 'steps' and j.state <= 'active' and j.extras ? 'steps')
     and not (scope->'skips' ? 'failure_call' and j.state <= 'active' and j.extras ? 'failed_job')
     and not (scope->'skips' ? 'attempted' and j.attempts_made > 0)
+    and not (scope->'skips' ? 'expired' and j.state = 'failed' and j.extras#>>'{failure,0}' = 'ttl_expired')
     and not (scope->'skips' ? 'single_call' and j.state > 'active' and j.extras ? 'step_totals' and _has_called_once(j.id))
 $$;
 
@@ -179,10 +180,12 @@ declare
   uses_retry boolean := _follows_dependency(j) is not true;
   letter jsonb := j.extras->'letter';
   due bigint := _now() + delay;
+  ttl_from bigint := due;
 begin
-  -- Repairing a flow must not run next week's job today.
-  if failed and j.started_ms is null and j.extras#>>'{failure,0}' in ('dependency_failed', 'dependency_removed') then
-    due := greatest(due, j.run_at_ms);
+  -- A retry must not run next week's job today. The ttl of the run of a series counts from its due time.
+  if failed and j.started_ms is null and j.run_at_ms > due then
+    due := j.run_at_ms;
+    ttl_from := greatest(ttl_from, (j.extras->>'retried')::bigint);
   end if;
   j := _add_step(j, 'retried');
   if j.extras ? 'step_totals' then
@@ -195,8 +198,8 @@ begin
     -- A late ack of a run that was lost before must not replace the new run.
     j.retired := (select jsonb_agg(jsonb_set(run, '{1}', 'false')) from jsonb_array_elements(j.retired) run);
   end if;
-  j.extras := j.extras - '{stalls,lost_unstarted,refused,progress,message,failure,letter}'::text[] || jsonb_build_object(
-    'retried', _now() + delay, 'retries', coalesce((j.extras->'retries')::int, 0) + failed::int);
+  j.extras := j.extras - '{stalls,lost_unstarted,refused,rate_limited,lapses,progress,message,failure,letter}'::text[] || jsonb_build_object(
+    'retried', ttl_from, 'retries', coalesce((j.extras->'retries')::int, 0) + failed::int);
   if automatic then
     j.extras := jsonb_set(j.extras, '{letter}', jsonb_build_array(letter->0, null, null, (letter->3)::int + uses_retry::int));
   end if;
@@ -294,9 +297,16 @@ begin
   return refused;
 end $$;
 
-create or replace function change_delay(job_id text, queue_name text, delay bigint) returns boolean language sql as $$
-  select _reschedule(_find_waiting(job_id, queue_name, 'delayed', 'put off: only a job that waits can be'), delay)
-$$;
+create or replace function change_delay(job_id text, queue_name text, delay bigint) returns boolean language plpgsql as $$
+declare
+  j job := _find_waiting(job_id, queue_name, 'delayed', 'put off: only a job that waits can be');
+begin
+  if delay > 0 and _now() + delay >= _ttl_deadline(j.options, j.extras, j.created_ms, j.started_ms) then
+    perform _raise(_error('ValidationError', format('job %s would expire before it is due, because its ttl does not move '
+      'with its delay. Choose a shorter delay, or add the job again', job_id)));
+  end if;
+  return _reschedule(j, delay);
+end $$;
 
 create or replace function change_priority(job_id text, queue_name text, level int, lifo boolean)
 returns boolean language plpgsql as $$

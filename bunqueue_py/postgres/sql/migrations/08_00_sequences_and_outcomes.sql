@@ -16,3 +16,5 @@ alter table webhook
   add column error_ms bigint,
   drop column lost_ms;
 drop function if exists _count_deliveries;
+-- This function gains a parameter with a default.
+drop function if exists _give_back;
