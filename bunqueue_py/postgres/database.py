@@ -73,7 +73,8 @@ _JOB_PATH = {
     **dict.fromkeys(("add_ready_job", "add_jobs"), "added"),
     "claim": "delivered",
     **dict.fromkeys(
-        ("complete", "fail", "release", "release_rate_limited", "refuse_job", "suspend"), "finished"
+        ("complete", "fail", "release", "give_up", "release_rate_limited", "refuse_job", "suspend"),
+        "finished",
     ),
 }
 """The SQL functions whose failure is reported as a health problem, each with the word that

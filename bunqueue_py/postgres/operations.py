@@ -382,6 +382,7 @@ class PostgresOperations(JobCalls):
     release_rate_limited = sql_change(
         Operations.release_rate_limited, "release_rate_limited", LONG_STREAK_MS, LONG_STREAK_RUNS
     )
+    give_up = sql_change(Operations.give_up, "give_up")
     refuse_job = sql_change(Operations.refuse_job, "refuse_job")
     release_unstarted = if_open(runs.release_unstarted)
     release_owner = sql_change(Operations.release_owner, "release_owner")

@@ -723,6 +723,10 @@ class ChildManager:
     def _note_wait(self, job: Job, wait: Wait, begins: bool) -> None:
         self._process.send("note_wait", [job.token, wait, begins])
 
+    def _refuse_deadlock(self, job: Job) -> None:
+        with suppress(ForkedManagerError):  # A process that the handler has forked has no slot.
+            self._process.request("refuse_deadlock", [job.token])
+
     def _locked_run(self, job: Job, consequence: str) -> ChildRun:
         run = self._process.runs.get(str(job.token))
         if run is None or run.cancellation.reason in (CANCELLED, LOCK_LOST, TIMEOUT):

@@ -248,6 +248,7 @@ Notification = Literal["update_progress", "add_log", "note_wait"]
 """The calls of `RunManager` that a worker process sends to its parent without awaiting a reply."""
 Request = Literal[
     "extend_lock",
+    "refuse_deadlock",
     "update_data",
     "children_values",
     "child_result",

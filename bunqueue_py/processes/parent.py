@@ -322,6 +322,14 @@ def handle_call(engine: Engine, jobs: Mapping[str, Job], message: Message) -> Re
         CURRENT_JOB.reset(before)
 
 
+def _call_about_wait(job: Job, kind: str, arguments: list[Any]) -> Reply | None:
+    if kind == "note_wait":
+        job._manager._note_wait(job, *arguments)
+        return None
+    job._manager._refuse_deadlock(job)
+    return [True, None], NO_BLOB
+
+
 def _call_manager(
     engine: Engine, job: Job, kind: Notification | Request, arguments: list[Any], blob: bytes
 ) -> Reply | None:
@@ -335,9 +343,8 @@ def _call_manager(
             text, level = arguments
             manager.add_log(job, text, level)
             return None
-        case "note_wait":
-            manager._note_wait(job, *arguments)
-            return None
+        case "note_wait" | "refuse_deadlock":
+            return _call_about_wait(job, kind, arguments)
         case "extend_lock":
             return [True, engine.renew(job.id, job.token, arguments[0])], NO_BLOB
         case "update_data":
@@ -439,6 +446,7 @@ class ProcessExecutor(ThreadExecutor):
         self._settings = self.checked_settings(setup, handler)
         wrap: Callable[[Callable[..., Any]], Callable[..., Any]] = setup.tracing.wrap
         self._calls = {slot: wrap(partial(self._run_in_child, slot)) for slot in self.slots}
+        self._wrap_call = wrap
         self._trace_context = setup.tracing.carried
         self._close_for_error = setup.close_for_error
         self._children: dict[Slot, ChildProcess] = {}
@@ -699,6 +707,10 @@ class ProcessExecutor(ThreadExecutor):
                 self.status.problem = None
         if is_last:
             self._engine.report_problem(self.status)
+
+    def _prepare_slot(self, slot: Slot) -> None:
+        super()._prepare_slot(slot)
+        self._calls[slot] = self._wrap_call(partial(self._run_in_child, slot))
 
     def _remove_child(self, slot: Slot, child: ChildProcess) -> None:
         del self._children[slot]

@@ -604,6 +604,14 @@ class OwnerCalls:
                 self._attempt(call, link, 0)
         return call.reply
 
+    def are_locks_free(self) -> bool:
+        """Whether the calling thread holds no lock that another thread's call needs."""
+        for lock in (self._lock, self._introducing):
+            if not lock.acquire(timeout=0.5):
+                return False
+            lock.release()
+        return True
+
     def _attempt(self, call: PendingCall, link: Link, waits: float) -> None:
         """Gets this owner's reply to the call, or notes that the owner has exited."""
         try:

@@ -450,3 +450,9 @@ def unstorable(job):
 
 async def unstorable_later(job):
     return unstorable(job)
+
+
+def wait_for_own_queue(job):
+    if job.name == "ask":
+        with QueueManager(job.data, share="join") as manager:
+            manager.push(job.queue).result()

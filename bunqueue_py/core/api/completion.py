@@ -10,8 +10,8 @@ from itertools import islice
 from typing import Any, TypeVar
 
 from bunqueue_py._arguments import shown, timeout_to_ms
+from bunqueue_py.core.api.awaiting import awaiting
 from bunqueue_py.core.api.manager import Manager
-from bunqueue_py.core.api.waits import awaiting
 from bunqueue_py.core.job import Job
 from bunqueue_py.core.model.checks import FINISHED, checked_int, checked_iterable
 from bunqueue_py.core.model.events import DirectMailbox, RawEvent

@@ -13,7 +13,9 @@ from collections.abc import Callable, Iterable, Sequence
 from datetime import datetime
 from functools import cache, partial
 from importlib import import_module
+from itertools import dropwhile
 from math import inf
+from traceback import walk_stack
 from types import FrameType, TracebackType
 from typing import Any, Protocol
 
@@ -26,6 +28,7 @@ from bunqueue_py.core.api.listeners import EventHub
 from bunqueue_py.core.clock import elapsed
 from bunqueue_py.core.engine.base import HOST
 from bunqueue_py.core.engine.interface import Engine
+from bunqueue_py.core.job import Job
 from bunqueue_py.core.model.events import CLOSE_TIMEOUT, EventMailbox, Inbox
 from bunqueue_py.core.model.figures import HealthReport, TaskRuns, WorkerInfo
 from bunqueue_py.core.util import cpython, forks
@@ -56,12 +59,14 @@ class WorkersClosing(Protocol):
     def begin(self) -> None: ...
     def stop_lingering(self) -> None: ...
     def finish(self) -> bool: ...
+    def wait_in_signal_handler(self, closer: threading.Thread) -> bool: ...
 
 
 class ClosingWorker(Protocol):
     @property
     def is_closed(self) -> bool: ...
     def _closing_with_manager(self, timeout_ms: int | None, *, at_exit: bool) -> WorkersClosing: ...
+    def _refuse_deadlock(self, job: Job) -> None: ...
 
 
 # -- interrupted calls -----------------------------------------------------------------------------
@@ -93,7 +98,7 @@ def interrupts_locked_call(handler_package: str | None) -> bool:
     unchecked: list[FrameType] = []
     frame: FrameType | None = sys._getframe(2)
     while frame is not None:
-        module = str(frame.f_globals.get("__name__"))
+        module = _module_of(frame)
         if module.startswith(_LOCKING_PACKAGES):
             return True
         if handler_package is not None and module.startswith(handler_package):
@@ -107,6 +112,22 @@ def interrupts_locked_call(handler_package: str | None) -> bool:
             unchecked.clear()
         frame = frame.f_back
     return False
+
+
+def may_wait_for_close(engine: Engine, closing: WorkersClosing) -> bool:
+    """Whether a caller for which `interrupts_locked_call` is true can wait while another thread
+    closes. That holds for a signal handler in a connected process, unless it has interrupted the
+    code of a worker, such as another close."""
+    frames = (frame for frame, _ in walk_stack(sys._getframe()))
+    for frame in dropwhile(lambda each: _module_of(each).startswith("bunqueue_py."), frames):
+        is_locked = _module_of(frame).startswith((*_LOCKING_PACKAGES, "bunqueue_py.core.workers."))
+        if is_locked or frame.f_code.co_name == "__del__":
+            return False
+    return not closing.waits_for_caller(with_lifespans=True) and engine.serves_other_threads()
+
+
+def _module_of(frame: FrameType) -> str:
+    return str(frame.f_globals.get("__name__"))
 
 
 def _has_interrupted(frame: FrameType, module: str) -> bool:
@@ -436,6 +457,11 @@ class Manager(BaseManager):
         super().__init__(engine)
         self._events = EventHub(self)
 
+    def _refuse_deadlock(self, job: Job) -> None:
+        if self._engine.runs_threads:
+            for worker in list(self._open_workers.copy())[:1]:
+                worker._refuse_deadlock(job)
+
     def __repr__(self) -> str:
         return f"<QueueManager {self._engine!r}, {'open' if self._closed is None else 'closed'}>"
 
@@ -490,8 +516,8 @@ class Manager(BaseManager):
 
         A caller that the close would wait for only starts it, and gets False: a handler, a
         lifespan, the event loop of either, or a signal handler that has interrupted a call of the
-        library. The next `close()`, or else the program's exit, waits for the end, and raises the
-        `StorageError` if changes could not be saved.
+        library, except in a connected process. The next `close()`, or else the program's exit,
+        waits for the end, and raises the `StorageError` if changes could not be saved.
         """
         timeout_ms = timeout_to_ms(timeout)
         self._engine.check_not_forked()
@@ -499,8 +525,7 @@ class Manager(BaseManager):
             return self.close(timeout)
         if interrupts_locked_call(self._handler_package):
             # This thread may hold a lock that even the first steps need.
-            spawn("closer", partial(self._close_for_signal_handler, timeout_ms))
-            return False
+            return self._close_for_signal_handler(timeout_ms)
         closing = self._closing_of_workers(timeout_ms)
         if closing is not None and closing.waits_for_caller(with_lifespans=True):
             self._only_start_close(closing, timeout_ms)
@@ -555,10 +580,21 @@ class Manager(BaseManager):
                 closing.stop_lingering()
                 raise
 
-    def _close_for_signal_handler(self, timeout_ms: int | None) -> None:
-        closing = self._closing_of_workers(timeout_ms)
-        if self._is_first_to_close():
-            self._close_workers_and_engine(closing, timeout_ms, keeps_error=True)
+    def _close_for_signal_handler(self, timeout_ms: int | None) -> bool:
+        """Closes on another thread, and waits for it if that is safe."""
+        has_ended = []
+
+        def close() -> None:
+            closing = self._closing_of_workers(timeout_ms)
+            if self._is_first_to_close():
+                ended = self._close_workers_and_engine(closing, timeout_ms, keeps_error=True)
+                has_ended.append(ended and self._close_error is None)
+
+        workers = self._closing_of_workers(timeout_ms) if self._closed is None else None
+        if workers is not None and not may_wait_for_close(self._engine, workers):
+            workers = None
+        closer = spawn("closer", close)
+        return workers is not None and workers.wait_in_signal_handler(closer) and any(has_ended)
 
     def _wait_for_first_close(self, timeout_ms: int | None) -> bool:
         closed = self._closed

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from datetime import datetime
+from functools import partial
 from types import EllipsisType
 from typing import TYPE_CHECKING, Any, Generic, Literal, Protocol, cast, get_origin, overload
 
@@ -23,8 +24,9 @@ from bunqueue_py.core.api.arguments import (
     checked_states,
     matching_jobs,
 )
+from bunqueue_py.core.api.awaiting import awaiting, wait_in_parts
 from bunqueue_py.core.api.schedulers import QueueSchedulers
-from bunqueue_py.core.api.waits import DueSchedulers, awaiting
+from bunqueue_py.core.api.waits import DueSchedulers
 from bunqueue_py.core.engine.operations import CLEANABLE
 from bunqueue_py.core.job import DlqEntry, Job, SearchResult, dlq_entry, id_of_job
 from bunqueue_py.core.model.checks import (
@@ -967,7 +969,8 @@ class Queue(Generic[Data, Result]):
         First waits up to 5 s until the queue's schedulers that are due have added their jobs."""
         left_ms = DueSchedulers(self._engine, self._name, timeout_to_ms(timeout)).wait()
         with awaiting(queue=self._name), self._manager._missing_worker.naming_file():
-            self._engine.wait_until_empty(self._name, left_ms)
+            engine = self._engine
+            wait_in_parts(engine, partial(engine.wait_until_empty, self._name), left_ms)
 
 
 def queue_without_creating(name: Queue | str, manager: lazy_types.BaseManager) -> Queue:

@@ -4,18 +4,19 @@ from __future__ import annotations
 
 import threading
 from collections.abc import Awaitable, Callable, Container, Iterable, Iterator
-from contextlib import AbstractContextManager, contextmanager, nullcontext, suppress
+from contextlib import contextmanager, suppress
 from itertools import islice
 from threading import Lock, get_ident
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from bunqueue_py._arguments import shown
+from bunqueue_py.core.api.awaiting import check_for_deadlock
 from bunqueue_py.core.job import Job, id_of_job, not_found_error
 from bunqueue_py.core.model.checks import FINISHED, NO_WORKER
 from bunqueue_py.core.model.failure import JobTraceback
 from bunqueue_py.core.model.links import MET
 from bunqueue_py.core.model.rows import CURRENT_JOB, edges_of, retried_error
-from bunqueue_py.core.model.run import Wait, fail_fast
+from bunqueue_py.core.model.run import fail_fast
 from bunqueue_py.core.model.search import batches
 from bunqueue_py.core.model.steps import StepRow, read_failure, value_of
 from bunqueue_py.core.util.logs import get_logger
@@ -69,37 +70,8 @@ async def poll_async(is_over: Callable[[], Awaitable[bool]], timeout_ms: int | N
         # A test may have replaced `asyncio.sleep` by a mock, which lets no worker run. Such a
         # patch leaves `asyncio.tasks.sleep` intact.
         await asyncio.tasks.sleep(0)
+        check_for_deadlock()
     return True
-
-
-# -- awaited jobs ----------------------------------------------------------------------------------
-# Records which jobs a handler waits for, so that a closing worker still starts those jobs.
-
-
-MAX_IDS = 256
-"""How many jobs of one wait are recorded. The wait records later ones as these finish."""
-
-_OUTSIDE_OF_HANDLERS = nullcontext()
-
-
-def awaiting(
-    job_ids: Iterable[str] = (), *, queue: str | None = None
-) -> AbstractContextManager[None]:
-    """Returns a context manager for the time in which the caller waits for these jobs, or for all
-    jobs of the queue."""
-    job = CURRENT_JOB.get()
-    if not isinstance(job, Job) or not job._run.is_in_handler:
-        return _OUTSIDE_OF_HANDLERS
-    return _recorded(job, queue or list(islice(job_ids, MAX_IDS)))
-
-
-@contextmanager
-def _recorded(job: Job, wait: Wait) -> Iterator[None]:
-    job._manager._note_wait(job, wait, True)
-    try:
-        yield
-    finally:
-        job._manager._note_wait(job, wait, False)
 
 
 # -- due schedulers --------------------------------------------------------------------------------
@@ -200,6 +172,7 @@ class StepWait:
             pause_ms := next_pause_ms(clock.timeline_ms() - began, self.timeout_ms)
         ):
             clock.wait(never_released, pause_ms)
+            check_for_deadlock()
         return self.outcome()
 
     def is_over(self) -> bool:

@@ -537,6 +537,12 @@ class Operations(Queries):
         """Requeues an active job without using an attempt: at its old position, or to run after
         `delay_ms`. Returns False if the run had ended. Raises `LockError` like `ack`."""
 
+    @ends_run(if_ended=True)
+    @abstractmethod
+    def give_up(self, job_id: str, token: str | None, /) -> bool:
+        """Like `release`, for a run whose handler a close has stopped waiting for. The run becomes
+        an overrun; see `end_overruns`."""
+
     @ends_run(if_ended="kept")
     @abstractmethod
     def release_rate_limited(self, job_id: str, token: str | None, cool_down_ms: int, /) -> Place:
@@ -576,10 +582,13 @@ class Operations(Queries):
     @repeatable
     @abstractmethod
     def end_overruns(self, queue: str, tokens: list[str], /) -> None:
-        """Reports that the handlers of these runs have returned. After a timeout or a cancellation,
-        a worker's run keeps its place in the concurrency limits until this call, or for one more
-        lease. Meanwhile no job with its id, custom id or deduplication key starts. Other tokens are
-        ignored."""
+        """Reports that the handlers of these runs have returned. After a timeout, a cancellation or
+        `give_up`, a worker's run is an overrun: it keeps its place in the concurrency limits until
+        this call, or for one more lease. Meanwhile no job with its id, custom id or deduplication
+        key starts. Other tokens are ignored.
+
+        The overrun of a process that has died ends sooner. On PostgreSQL it ends with the run's
+        lock, unless `renew_batch` gets its token."""
 
     @repeatable
     @abstractmethod

@@ -149,6 +149,7 @@ class MemoryOperations(JobCalls, OutboxOperations):
     wait_for_children = with_state(flows.wait_for_children)
     release = with_state(workers.release)
     release_rate_limited = with_state(rate_limited.release_rate_limited)
+    give_up = with_state(workers.give_up)
     refuse_job = with_state(workers.refuse_job)
     release_unstarted = with_state(workers.release_unstarted)
     release_owner = with_state(workers.release_owner)

@@ -11,19 +11,20 @@ from typing import TYPE_CHECKING, Any, NamedTuple, cast
 from weakref import WeakKeyDictionary
 
 from bunqueue_py._arguments import timeout_to_ms
+from bunqueue_py.core.api.awaiting import MAX_IDS
 from bunqueue_py.core.api.listeners import check_process
-from bunqueue_py.core.api.manager import interrupts_locked_call
-from bunqueue_py.core.api.waits import MAX_IDS
+from bunqueue_py.core.api.manager import interrupts_locked_call, may_wait_for_close
 from bunqueue_py.core.clock import elapsed
 from bunqueue_py.core.engine.runs import needs_isolation
 from bunqueue_py.core.job import Job, current_job
-from bunqueue_py.core.model.checks import FINISHED, READY
+from bunqueue_py.core.model.checks import READY
 from bunqueue_py.core.model.run import Wait, fail_fast
 from bunqueue_py.core.model.search import ALL_JOBS, Load, Order, Scope, Window
 from bunqueue_py.core.util.display import counted, time_span
 from bunqueue_py.core.util.logs import get_logger
 from bunqueue_py.core.util.signals import StopRequests, stop_requests, unlock_killed_pools
 from bunqueue_py.core.util.threads import join_thread, spawn
+from bunqueue_py.core.workers.waiting_handlers import waits_of, with_dependencies
 from bunqueue_py.errors import BunqueueError
 from bunqueue_py.types import Duration, JobState
 
@@ -46,6 +47,8 @@ if TYPE_CHECKING:
 
 POLL_S = 0.005
 """How often a close looks at the running handlers."""
+AFTER_DEADLINE_MS = 5_000
+"""How long beyond its deadline a signal handler waits for a close."""
 LAST_STEP_MS = 1_000
 """How long a worker gets to end its threads if it has lingered beyond its own deadline, or if a
 handler that it has given up may keep them from ever ending."""
@@ -60,9 +63,12 @@ def close_together(workers: Sequence[Worker], timeout: Duration | None, force: b
     if engine.is_forked or (engine.runs_threads and interrupts_locked_call(None)):
         for worker in workers:
             worker._stopping = True
-        if not engine.is_forked:
-            Closing(workers, timeout_ms, force=force).finish_in_background()
-        return engine.is_forked
+        if engine.is_forked:
+            return True
+        closing = Closing(workers, timeout_ms, force=force)
+        may_wait = may_wait_for_close(engine, closing)
+        closer = closing.finish_in_background()
+        return may_wait and closing.wait_in_signal_handler(closer) and closing._has_succeeded
     return Closing(workers, timeout_ms, force=force).run()
 
 
@@ -184,6 +190,12 @@ class Closing:
             if join_thread(closer, POLL_S):
                 return self._has_succeeded
         return False
+
+    def wait_in_signal_handler(self, closer: threading.Thread) -> bool:
+        """Waits for the thread that closes, and returns whether it has ended. The wait has a limit,
+        because the interrupted code may hold a lock after all, such as that of a log handler."""
+        left_ms = self._latest_deadline() + AFTER_DEADLINE_MS - self._now()
+        return join_thread(closer, None if left_ms == inf else left_ms / 1000)
 
     def _close_idle_workers(self) -> bool:
         """Closes workers that run no handler. Those on the caller's event loop end by themselves,
@@ -355,7 +367,8 @@ class Closing:
         with suppress(BunqueueError):  # After an outage, the next search tries again.
             for handler in filter(self._has_time, handlers):
                 deadline = self._deadline_of(handler)
-                for job in self._with_dependencies(self._ids_of(_awaited_by(handler))):
+                awaited = self._ids_of(_awaited_by(handler))
+                for job in with_dependencies(self._engine, awaited, self._finished_ids):
                     self._extended[job.id] = max(deadline, self._extended.get(job.id, deadline))
                     # A job that must run alone cannot start while the waiting handler runs.
                     is_ready = job.state in (JobState.WAITING, JobState.PRIORITIZED)
@@ -381,30 +394,13 @@ class Closing:
         window = Window(Order.OLDEST, Load.IDS, limit=MAX_IDS)
         return self._engine.select(Scope(queue, states), ALL_JOBS, window).ids
 
-    def _with_dependencies(self, job_ids: Iterable[str]) -> Iterator[Job]:
-        """Yields those of the jobs that have not finished, and all that they still depend on."""
-        to_read = list(dict.fromkeys(job_ids))
-        seen = set(to_read)
-        for job_id in to_read:
-            job = None if job_id in self._finished_ids else self._engine.get_job(job_id)
-            if job is None:
-                continue
-            if job.state is JobState.COMPLETED:
-                self._finished_ids.add(job_id)
-            if job.state not in FINISHED:
-                yield job
-            if job.state is JobState.WAITING_CHILDREN:
-                others = [each for each in job.depends_on + job.children_ids if each not in seen]
-                seen.update(others)
-                to_read += others
-
 
 def _awaited_by(handler: _Handler) -> list[Wait]:
     """Returns what the handler waits for, unless its own run has ended."""
     executor = handler.worker._executor
     if all(map(executor.was_ended, handler.jobs)):
         return []
-    return [wait for job in handler.jobs for wait in tuple(job._run.awaited or ())]
+    return waits_of(handler.jobs)
 
 
 def _worker_of_caller() -> Worker | None:

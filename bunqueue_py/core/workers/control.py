@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from math import inf
 from typing import TYPE_CHECKING, NamedTuple, cast
 
-from bunqueue_py.core.workers.hung import HUNG_AFTER_MS
+from bunqueue_py.core.workers.hung import replacement_of
 from bunqueue_py.errors import StorageError
 
 if TYPE_CHECKING:
@@ -110,14 +110,15 @@ class WorkerControl:
         `HungHandlers`, this works without the heartbeat thread."""
         status = self.worker._executor.status
         now = self.worker._engine.clock.timeline_ms()
+        most, after_ms = replacement_of(self.options)
         hanging = [
             run
             for run in status.running()
             if run.started_ms is not None
             and run.timeout_ms is not None
-            and now > run.started_ms + run.timeout_ms + HUNG_AFTER_MS
+            and now > run.started_ms + run.timeout_ms + after_ms
         ]
-        slots = status.concurrency + (self.options.max_hung or 0)
+        slots = status.concurrency + most
         return len(hanging) >= max(1, slots, len(status.running()))
 
     # -- its end -------------------------------------------------------------------------------

@@ -117,14 +117,32 @@ def stack_lines(stack: Stack) -> list[str]:
 
 
 # -- hung ------------------------------------------------------------------------------------------
-# Finds the handlers that still run after their jobs' timeouts. Up to `max_hung` of them stop
-# counting against `concurrency`, so that other jobs can run in their place.
+# Finds the handlers that still run after their jobs' timeouts. Some of them stop counting against
+# `concurrency`, so that other jobs can run in their place; see `Replacement`.
 
 
 _log = get_logger("bunqueue_py.worker")
 
 HUNG_AFTER_MS = 1_000
 """A handler hangs if it still runs this long after its job's timeout."""
+DEFAULT_MAX_HUNG = 8
+
+
+class Replacement(NamedTuple):
+    """How many hung handlers at a time give up their slots, and how long after their timeouts."""
+
+    most: int
+    after_ms: int
+
+
+def replacement_of(options: WorkerOptions) -> Replacement:
+    """By default, a handler keeps its slot for as long as its job's retry waits for it. A worker
+    may have few slots because its handlers must not overlap, and a slow call is not yet a hung one.
+    A worker process is killed at its timeout, so it needs no replacement."""
+    if options.max_hung is not None:
+        return Replacement(options.max_hung, HUNG_AFTER_MS)
+    most = 0 if options.executor == "process" else DEFAULT_MAX_HUNG
+    return Replacement(most, max(HUNG_AFTER_MS, options.lease_ms))
 
 
 class StuckWorkerError(BunqueueError):
@@ -165,6 +183,7 @@ class HungHandlers:
     ) -> None:
         self._queue = queue
         self._options = options
+        self._replacement = replacement_of(options)
         self._ended_tokens = ended_tokens
         self._on_stuck = on_stuck
         #: from when a handler counts as hung, by the token of its first job
@@ -176,11 +195,13 @@ class HungHandlers:
         self.runs: dict[str | None, bool] = {}
         #: whether hung handlers kept the worker from starting any job at the last `check`
         self.is_stuck = False
+        #: whether it is stuck, and only a restart of the process can be expected to help
+        self.needs_restart = False
 
     def check(self, runners: Runners, now: int) -> int | None:
-        """Finds the hung handlers, frees up to `max_hung` of their slots, and calls `on_stuck` once
-        all slots hang. Returns when the next handler will count as hung, or `None`. Only the
-        heartbeat thread calls this."""
+        """Finds the hung handlers, frees some of their slots, and calls `on_stuck` once only a
+        restart can help. Returns when to check again, or `None`. Only the heartbeat thread calls
+        this."""
         running = runners.handlers_that_may_hang()
         self._note_ended_runs(running, now)
         hung = {
@@ -189,10 +210,16 @@ class HungHandlers:
             if self._hung_from_ms.get(jobs[0].token, now + 1) <= now
         }
         self._replaced &= {job.token for job in hung.values()}
-        max_hung = self._options.max_hung or 0
+        most, after_ms = self._replacement
+        wait_ms = after_ms - HUNG_AFTER_MS
+        replaceable = {
+            runner: job
+            for runner, job in hung.items()
+            if self._hung_from_ms[job.token] + wait_ms <= now
+        }
         is_blocked = any(map(runners.blocks_all_slots, hung))
-        for runner, job in hung.items():
-            has_room = len(self._replaced) < max_hung and not is_blocked
+        for runner, job in replaceable.items():
+            has_room = len(self._replaced) < most and not is_blocked
             if has_room and job.token not in self._replaced and runners.free_slot_of(runner):
                 self._replaced.add(job.token)
                 self._log_replacement(job)
@@ -201,12 +228,17 @@ class HungHandlers:
             for runner, first in hung.items()
             for job in running[runner]
         }
-        was_stuck = self.is_stuck
-        self.is_stuck = is_blocked or len(hung) >= self._options.concurrency + max_hung
+        was_stuck, needed_restart = self.is_stuck, self.needs_restart
+        is_used_up = len(replaceable) >= self._options.concurrency + most
+        self.is_stuck = is_blocked or is_used_up
+        # A blocked event loop may only be in one slow call, so by default it gets no restart.
+        self.needs_restart = is_used_up or (is_blocked and self._options.max_hung is not None)
         if self.is_stuck and not was_stuck:
             self._log_stuck(is_blocked)
+        if self.needs_restart and not needed_restart:
             self._on_stuck()
-        return min((ms for ms in self._hung_from_ms.values() if ms > now), default=None)
+        times_ms = [ms + later for ms in self._hung_from_ms.values() for later in (0, wait_ms)]
+        return min((ms for ms in times_ms if ms > now), default=None)
 
     @property
     def is_watching(self) -> bool:
@@ -241,27 +273,23 @@ class HungHandlers:
             job.name,
             job.id,
             len(self._replaced),
-            self._options.max_hung,
+            self._replacement.most,
             extra={"queue": self._queue, "job_id": job.id},
         )
 
     def _log_stuck(self, is_blocked: bool) -> None:
         if is_blocked:
-            advice = (
-                "A handler blocks the event loop: make it a plain function, and set max_hung "
-                "(--max-hung)"
-            )
-        elif self._options.max_hung is None:
-            advice = 'Set max_hung (--max-hung) to replace hung threads, or use executor="process"'
+            advice = "A handler blocks the event loop: make it a plain function"
         else:
-            advice = f"max_hung={self._options.max_hung} is used up, so the process needs a restart"
+            advice = f"max_hung={self._replacement.most} is used up, so the process needs a restart"
         text = "queue %r: all slots of a worker hang after their timeouts, and it starts no job. %s"
         _log.error(text, self._queue, advice)
 
 
 # -- overruns --------------------------------------------------------------------------------------
-# Tells the engine when a handler has returned whose run had timed out or was cancelled. Until then
-# the run is an overrun, which keeps other jobs waiting; see `Operations.end_overruns`.
+# Tells the engine when a handler has returned whose run had timed out, was cancelled or was given
+# up by a close. Until then the run is an overrun, which keeps other jobs waiting; see
+# `Operations.end_overruns`.
 
 
 POLL_MS = 50
@@ -303,6 +331,10 @@ class Overruns:
         arrives_ms = now if has_arrived else now + ARRIVAL_MS
         self.by_token[token] = _Overrun(job_id, arrives_ms, now + self._lease_ms)
 
+    def runs(self) -> list[tuple[str, str]]:
+        """Returns the job's id and the token of each overrun."""
+        return [(each.job_id, token) for token, each in self.by_token.copy().items()]
+
     def report(self, now: int, *, is_last: bool = False) -> int | None:
         """Reports the handlers that have returned or are given up. Returns when the next of the
         others is given up, or `None` if there are none. `is_last`: the worker starts no more
@@ -330,8 +362,8 @@ class Overruns:
 
     def _log_given_up(self, job_id: str) -> None:
         _log.error(
-            "queue %r: the handler of job %s still runs %g s (lock_duration) after its timeout or "
-            "cancellation. Its retry, and the jobs that have waited for it, may now run beside it",
+            "queue %r: the handler of job %s still runs %g s (lock_duration) after its run has "
+            "ended. Its retry, and the jobs that have waited for it, may now run beside it",
             self._queue,
             job_id,
             self._lease_ms / 1000,

@@ -13,6 +13,7 @@ import pytest
 from bunqueue_py import BatchOptions, BunqueueError, Deduplication, JobFailedError, Worker
 from bunqueue_py.testing import Harness, hang
 from tests.support.process_handlers import spin
+from tests.support.waiting import TIMEOUT, Gate
 
 KEY = Deduplication("k")
 #: For each reason to wait: the options of the first job, and those of a job that is added later.
@@ -267,3 +268,37 @@ def test_random_calls_start_no_job_beside_its_rival_on_threads(queue, seed):
         queue.wait_until_empty(timeout=30)
     assert overlaps.found == []
     assert queue.counts().completed
+
+
+@pytest.mark.threads
+@pytest.mark.parametrize("kind", ["thread", "batch", "beside coroutines"])
+def test_a_job_that_a_close_gives_up_keeps_its_place_until_its_handler_returns(queue, kind):
+    async def other(job): ...
+
+    gate = Gate()
+    options = {
+        "thread": {"handler": gate},
+        "batch": {"handler": lambda jobs: [gate(jobs[0])], "batch": BatchOptions(1)},
+        "beside coroutines": {"handler": {"*": gate, "other": other}},
+    }
+    queue.groups["acme"].set_concurrency(1)
+    first, _ = (queue.add("deposit", group="acme") for _ in range(2))
+    worker = Worker(queue, lock_duration=3_600, **options[kind]).start()
+    try:
+        gate.await_begun()
+        assert not worker.close(timeout=0)
+        assert (first.refresh().state, queue.manager.pull(queue)) == ("waiting", None)
+    finally:
+        gate.open.set()
+    assert queue.manager.pull(queue, timeout=TIMEOUT) == first
+
+
+def test_a_job_that_a_close_gives_up_waits_for_one_lock_at_most(h):
+    worker = h.worker("q", lambda job: h.hang())
+    job = h.queue("q").add("n")
+    h.run_until_idle()
+    worker.close()
+    h.advance(seconds=29)
+    assert h.manager.pull("q") is None
+    h.advance(seconds=1)
+    assert h.manager.pull("q") == job

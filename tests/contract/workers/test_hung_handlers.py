@@ -8,7 +8,7 @@ from bunqueue_py import BatchOptions, Queue, QueueManager, ValidationError, Work
 from bunqueue_py.core.workers import hung
 from bunqueue_py.processes import parent as processes
 from tests.support import hanging_handlers as handlers
-from tests.support.waiting import TIMEOUT, until
+from tests.support.waiting import TIMEOUT, Gate, until
 
 STUCK = "all slots of a worker hang"
 WORKERS = {
@@ -29,8 +29,41 @@ def hanging_worker(h, **options):
     return queue
 
 
-def test_without_the_option_a_hung_handler_keeps_its_slot_and_one_error_says_so(h, caplog):
-    queue = hanging_worker(h, concurrency=2)
+@pytest.mark.parametrize("batch", [None, BatchOptions(1)], ids=["single", "batch"])
+def test_by_default_eight_hung_handlers_are_replaced_a_lock_after_their_timeouts(h, caplog, batch):
+    def work(jobs):
+        return h.hang() if (jobs[0] if batch else jobs).name == "hang" else None
+
+    queue = h.queue("q")
+    h.worker(queue, work, lock_duration=20, batch=batch)
+    for _ in range(8):
+        queue.add("hang", timeout=5, attempts=1)
+        later = queue.add("quick")
+        h.advance(seconds=24.9)
+        assert later.refresh().state == "waiting"
+        h.advance(seconds=0.1)
+        assert later.refresh().state == "completed"
+    assert STUCK not in caplog.text
+    queue.add("hang", timeout=5, attempts=1)
+    later = queue.add("quick")
+    h.advance(minutes=2)
+    assert later.refresh().state == "waiting"
+    assert "max_hung=8 is used up" in caplog.text
+
+
+def test_by_default_a_cancelled_handler_keeps_its_slot_until_its_timeout_is_long_over(h):
+    queue = hanging_worker(h)
+    first, later = queue.add("hang", timeout=600), queue.add("quick")
+    h.run_until_idle()
+    first.cancel()
+    h.advance(seconds=629)
+    assert later.refresh().state == "waiting"
+    h.advance(seconds=1)
+    assert later.refresh().state == "completed"
+
+
+def test_with_max_hung_0_a_hung_handler_keeps_its_slot_and_one_error_says_so(h, caplog):
+    queue = hanging_worker(h, concurrency=2, max_hung=0)
     queue.add("hang", timeout=5, attempts=2, backoff=0)
     h.advance(seconds=40.9)  # two timeouts, and the lease for which the retry waits
     assert STUCK not in caplog.text
@@ -158,3 +191,20 @@ def test_a_handler_that_blocks_the_event_loop_makes_all_slots_hang(start, reply,
     _, queue = start("blocked loop", concurrency=5, max_hung=5)
     queue.add("hang", str(reply), timeout=0.5)
     until(lambda: "blocks the event loop" in caplog.text, "all slots hang")
+
+
+@pytest.mark.threads
+@pytest.mark.parametrize("has_coroutines", [False, True])
+def test_a_real_worker_replaces_a_hung_thread_by_default(queue, has_coroutines):
+    async def other(job): ...
+
+    gate = Gate()
+    by_name = {"hang": gate, "quick": lambda job: "done"} | (
+        {"other": other} if has_coroutines else {}
+    )
+    queue.add("hang", timeout=0.05, attempts=1)
+    with Worker(queue, by_name, lock_duration=1):
+        try:
+            assert queue.add("quick").result(TIMEOUT) == "done"
+        finally:
+            gate.open.set()

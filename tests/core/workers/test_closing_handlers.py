@@ -396,3 +396,35 @@ def test_a_connected_manager_closes_beside_threads_that_keep_adding(path):
             each.result(TIMEOUT)
         # No call was cut off: each has either returned its job, or added none.
         assert owner.counts("q").waiting == len(added)
+
+
+@pytest.mark.posix
+@pytest.mark.parametrize("closes", ["manager", "worker"])
+def test_a_signal_handler_in_a_connected_process_waits_for_running_jobs(path, monkeypatch, closes):
+    def interrupted(*arguments):
+        if threading.current_thread() is threading.main_thread():
+            monkeypatch.undo()
+            signal.raise_signal(signal.SIGUSR1)
+        return attempt(*arguments)
+
+    def on_signal(*_):
+        results.append((manager if closes == "manager" else worker).close())
+        results.append(owner.get_state(job))
+
+    results = []
+    with QueueManager(path, share=True) as owner, QueueManager(path, share="join") as manager:
+        job = manager.push("mail")
+        worker = Worker(
+            "mail", lambda job: job.update_progress(1) or await_stop(job), manager=manager
+        )
+        worker.start()
+        until(lambda: job.refresh().progress, "the handler has begun")
+        attempt = manager.backend.calls._attempt
+        monkeypatch.setattr(manager.backend.calls, "_attempt", interrupted)
+        before = signal.signal(signal.SIGUSR1, on_signal)
+        try:
+            with suppress(ManagerClosedError):
+                manager.push("q")
+        finally:
+            signal.signal(signal.SIGUSR1, before)
+    assert results == [True, "completed"]

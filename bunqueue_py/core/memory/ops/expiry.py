@@ -18,7 +18,7 @@ from bunqueue_py.core.memory.ops.outcomes import (
     requeue_run,
     wait_before_retry,
 )
-from bunqueue_py.core.memory.ops.rebuild import ttl_due
+from bunqueue_py.core.memory.ops.rebuild import is_expired, ttl_due
 from bunqueue_py.core.memory.shard.deadlines import (
     LEASE,
     RETENTION,
@@ -203,13 +203,6 @@ def expire(state: State, queue: QueueState, record: JobRecord, now: int) -> bool
     text = f"not started within its ttl of {record.options.ttl_ms / 1000:g} s"
     fail_permanently(state, queue, record, Failure(FailureReason.TTL_EXPIRED, text), now)
     return True
-
-
-def is_expired(record: JobRecord, now: int) -> bool:
-    """Whether the job has a ttl that ran out before its first start."""
-    if record.options.ttl_ms is None or record.started_ms is not None:
-        return False
-    return now >= ttl_due(record)
 
 
 def apply_due_deadlines(state: State, shard: Shard) -> tuple[int, bool]:

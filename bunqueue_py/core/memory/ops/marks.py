@@ -39,6 +39,7 @@ from bunqueue_py.core.model.options import DedupPolicy, is_held
 from bunqueue_py.core.model.rows import DEDUP, EXTRAS, INLINE_BYTES, Marks, row_of, stored_row
 from bunqueue_py.core.model.run import (
     CANCELLED,
+    CLOSING,
     LOCK_LOST,
     STALLED,
     TIMEOUT,
@@ -529,6 +530,8 @@ _REASONS = {
     FailureReason.TIMEOUT: TIMEOUT,
     FailureReason.STALLED: STALLED,
 }
+_OVERRUNS = (TIMEOUT, CANCELLED, CLOSING)
+"""The reasons for ending a run whose handler is known to go on."""
 
 
 def emit(
@@ -557,7 +560,7 @@ def begin_overrun(record: JobRecord, reason: str, now: int) -> None:
     """Called under the shard's lock before the job's run is ended for `reason`. A pulled job leaves
     no overrun, because nobody would report its end."""
     run = record.delivery
-    if reason not in (TIMEOUT, CANCELLED) or run is None or not isinstance(run.owner, Holder):
+    if reason not in _OVERRUNS or run is None or not isinstance(run.owner, Holder):
         return
     # A worker of another process reports its starts late.
     if run.begun or run.owner.number is not None:

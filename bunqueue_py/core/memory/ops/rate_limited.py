@@ -6,8 +6,8 @@ from bunqueue_py.core.engine.operations import Place
 from bunqueue_py.core.engine.rate_limited import LONG_STREAK_MS, LONG_STREAK_RUNS
 from bunqueue_py.core.memory.ops.locking import ENDS_RUN
 from bunqueue_py.core.memory.ops.outcomes import change_run, requeue_run
-from bunqueue_py.core.memory.state import State
 from bunqueue_py.core.memory.shard.ready_queue import JobRecord
+from bunqueue_py.core.memory.state import State
 
 
 def release_rate_limited(state: State, job_id: str, token: str | None, cool_down_ms: int) -> Place:

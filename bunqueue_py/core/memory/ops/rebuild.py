@@ -489,6 +489,13 @@ def _admission(record: JobRecord) -> int:
     return 0 if seq is None else seq
 
 
+def is_expired(record: JobRecord, now: int) -> bool:
+    """Whether the job has a ttl that ran out before its first start."""
+    if record.options.ttl_ms is None or record.started_ms is not None:
+        return False
+    return now >= ttl_due(record)
+
+
 def ttl_due(record: JobRecord) -> int:
     """Returns when the job's ttl runs out. The ttl counts from the job's creation, or from its last
     retry if the job had finished and was then retried."""

@@ -7,7 +7,6 @@ from bunqueue_py.core.engine.operations import NOT_ISSUED
 from bunqueue_py.core.job import not_found_error
 from bunqueue_py.core.memory.ops import look_up as archive
 from bunqueue_py.core.memory.ops.admit import grow_backlog
-from bunqueue_py.core.memory.ops.expiry import is_expired
 from bunqueue_py.core.memory.ops.locking import (
     ENDS_RUN,
     check_open,
@@ -27,6 +26,7 @@ from bunqueue_py.core.memory.ops.outcomes import (
     wake_for_job,
 )
 from bunqueue_py.core.memory.ops.payloads import payload_of
+from bunqueue_py.core.memory.ops.rebuild import is_expired
 from bunqueue_py.core.memory.shard.queue_state import QueueState
 from bunqueue_py.core.memory.shard.ready_queue import JobRecord
 from bunqueue_py.core.memory.state import State

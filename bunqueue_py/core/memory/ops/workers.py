@@ -31,6 +31,7 @@ from bunqueue_py.core.memory.ops.locking import (
 )
 from bunqueue_py.core.memory.ops.look_up import load_job, load_pages, obliterate_job, tail_view
 from bunqueue_py.core.memory.ops.marks import (
+    begin_overrun,
     cancel_reason,
     delete_log_lines,
     emit,
@@ -139,6 +140,14 @@ def release_unstarted(state: State, items: Sequence[tuple[str, str | None]]) -> 
 def release(state: State, job_id: str, token: str | None, delay_ms: int) -> bool:
     def requeue(record: JobRecord, now: int) -> None:
         requeue_run(state, record.queue, record, now, delay_ms, started=True)
+
+    return change_run(state, job_id, token, requeue, ENDS_RUN).applied
+
+
+def give_up(state: State, job_id: str, token: str | None) -> bool:
+    def requeue(record: JobRecord, now: int) -> None:
+        begin_overrun(record, CLOSING, now)
+        requeue_run(state, record.queue, record, now, 0, started=True)
 
     return change_run(state, job_id, token, requeue, ENDS_RUN).applied
 

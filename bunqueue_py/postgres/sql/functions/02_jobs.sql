@@ -158,16 +158,26 @@ begin
   return j;
 end $$;
 
+-- Lets the run of a worker keep its place while its handler goes on. The worker may have been killed,
+-- so the overrun ends with the run's lock, unless a heartbeat extends it in `renew_runs`.
+create or replace function _begin_overrun(j job) returns void language plpgsql as $$
+begin
+  if j.by_worker then
+    insert into overrun values (
+      j.queue, j.token, j.id, j.grp, j.custom_id, j.terms->>0, least(j.beat_ms, _now()) + j.lease_ms, _now() + j.lease_ms);
+    -- Claims that wait must learn when the overrun expires.
+    perform _note('ready', j.queue);
+  end if;
+end $$;
+
 -- Ends the current run, and notifies its handler. `why` is a reason from `model/cancel.py`.
 create or replace function _retire(j job, why text, lost boolean default false) returns job language plpgsql as $$
 begin
   j.retired := _last(coalesce(j.retired, '[]') || jsonb_build_array(jsonb_build_array(j.token, lost, why)), 8);
   if j.state = 'active' then
     perform _note('ended', why || ' ' || j.token), _wake_sharing(j.queue, j.terms->>0);
-    if j.by_worker and why in ('timeout', 'cancelled') then
-      insert into overrun values (j.queue, j.token, j.id, j.grp, j.custom_id, j.terms->>0, _now() + j.lease_ms);
-      -- Claims that wait must learn when the overrun expires.
-      perform _note('ready', j.queue);
+    if why in ('timeout', 'cancelled') then
+      perform _begin_overrun(j);
     end if;
   end if;
   if j.extras ? 'steps' then

@@ -302,6 +302,17 @@ begin
   return true;
 end $$;
 
+create or replace function give_up(job_id text, run_token text) returns boolean language plpgsql as $$
+declare
+  j job := _reported(job_id);
+begin
+  if _judge_or_raise(j, run_token) is not null then
+    return false;
+  end if;
+  perform _begin_overrun(j), _give_back(_begin(j), 0, true);
+  return true;
+end $$;
+
 -- `release` after `RateLimited`; see `engine/rate_limited.py`. Returns a `Place`.
 create or replace function release_rate_limited(job_id text, run_token text, cool_down bigint, long_ms bigint, long_runs int)
 returns text language plpgsql as $$
@@ -416,7 +427,13 @@ begin
   return case when _judge_or_raise(j, run_token) is null then _renew(j, lease) is not null else false end;
 end $$;
 
+create or replace function _extend_overruns(runs jsonb) returns void language sql as $$
+  update overrun set until_ms = latest_ms
+  where job = any(array(select jsonb_object_keys(runs))) and token = runs->>job and until_ms < latest_ms
+$$;
+
 create or replace function _renew_at_once(runs jsonb) returns text[] language sql set lock_timeout = 250 as $$
+  select _extend_overruns(runs);
   select array(select _renew(j, null) from _lasting(runs) j)
 $$;
 
@@ -432,6 +449,7 @@ exception when lock_not_available then
   ending := array(
     select id from job where id = any(ids) and state = 'active' and coalesce(token = runs->>id, lease_ms is null)
     except select * from (select id from job where id = any(ids) for key share skip locked) free);
+  perform _extend_overruns(runs);
   return ending || array(select _renew(j, null) from _lasting(runs - ending) j);
 end $$;
 

@@ -18,3 +18,6 @@ alter table webhook
 drop function if exists _count_deliveries;
 -- This function gains a parameter with a default.
 drop function if exists _give_back;
+
+-- The time to which a heartbeat extends `until_ms`.
+alter table overrun add column latest_ms bigint;
