@@ -30,7 +30,7 @@ from bunqueue_py.cli.location import (
     tasks_by_queue,
 )
 from bunqueue_py.cli.output import EXIT_OK, command_line, print_json, print_lines, say
-from bunqueue_py.core.api.arguments import with_failure_tag
+from bunqueue_py.core.api.on_failure import with_failure_tag
 from bunqueue_py.core.job import Job
 from bunqueue_py.core.model.failure import describe
 from bunqueue_py.core.model.functions import Names, annotations_of, classes_in, parts_of

@@ -12,6 +12,7 @@ from itertools import islice
 from typing import TYPE_CHECKING
 
 from bunqueue_py.core.clock import Clock
+from bunqueue_py.core.engine.explain import STARVED_AFTER_MS
 from bunqueue_py.core.engine.loop import DueTime, MaintenanceTask, PassResult
 from bunqueue_py.core.engine.runs import MAX_EXTENSIONS, MIN_LEFT_MS
 from bunqueue_py.core.engine.schedules import LATE_MS
@@ -86,6 +87,7 @@ class Maintenance:
         self._pulse_due = self._add("pulse", self._pulse)
         self.deadlines_due = self._add("deadlines", self._apply_deadlines)
         self.schedules_due = self._add("schedules", self._fire_schedules)
+        self._next_group_check = 0
         self._workers_due = self._add("workers", self._check_workers)
         self._cleanup_due = self._add("clean-up", self._clean_up)
         self._add(
@@ -267,6 +269,9 @@ class Maintenance:
                 self._db.repeatable(
                     "check_workers", periods.worker_stale_after, periods.dead_worker_removed_after
                 )
+                if self._context.now() >= self._next_group_check:
+                    self._next_group_check = self._context.now() + periods.check_interval
+                    self._db.repeatable("note_passed_over_groups", STARVED_AFTER_MS)
         return PassResult(0, None)
 
     def _clean_up(self) -> PassResult:

@@ -383,6 +383,7 @@ def _outcomes(state: State, file: _Copy, now: int) -> Iterator[Row]:
             "queue": tombstone.queue,
             "deleted_ms": now,
             "failure": tombstone.failure,
+            "name": tombstone.name,
             "result": _bytea(state.results.pinned.get(job_id, file.result_of(job_id))),
         }
 

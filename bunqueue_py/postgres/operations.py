@@ -423,6 +423,7 @@ class PostgresOperations(JobCalls):
 
     # dependencies
     dependency_results = if_open(query.dependency_results)
+    names_of_deleted = if_open(query.names_of_deleted)
     failed_dependencies = if_open(query.failed_dependencies)
     ignored_failures = if_open(query.ignored_failures)
     unprocessed_children = if_open(query.unprocessed_children)

@@ -604,6 +604,11 @@ class OwnerCalls:
                 self._attempt(call, link, 0)
         return call.reply
 
+    @property
+    def has_link(self) -> bool:
+        link = self._link
+        return link is not None and not link.has_ended
+
     def are_locks_free(self) -> bool:
         """Whether the calling thread holds no lock that another thread's call needs."""
         for lock in (self._lock, self._introducing):

@@ -463,6 +463,10 @@ class SharedEngine(ForwardedOperations, EngineThreads):
             self._close_error = StorageError(str(error), accepted=True)
         return False
 
+    @property
+    def is_connected(self) -> bool:
+        return self.calls.has_link
+
     def serves_other_threads(self) -> bool:
         # Each call has a connection of its own, and holds no lock while it waits for the owner.
         return self.calls.are_locks_free()

@@ -296,7 +296,7 @@ class ReadonlyEngine(Queries):
 
     def completed_before_deletion(self, job_ids: Sequence[str]) -> list[str]:
         def has_completed(key: str, body: Any) -> tuple[str, bool]:
-            _, _, _, failure, _ = body
+            _, _, _, failure, *_ = body
             return key, failure is None
 
         def read(connection: Connection) -> list[tuple[Any, Any]]:

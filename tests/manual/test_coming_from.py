@@ -157,11 +157,11 @@ def test_only_an_ordinary_exception_limits_how_often_a_job_is_postponed(h, app, 
 
 
 @pytest.mark.parametrize("app", ["huey"], indirect=True)
-def test_a_restored_job_does_not_keep_its_time(app):
+def test_a_restored_job_keeps_its_time(app):
     job = app.work.after(timedelta(days=1))
     app.tasks.manager.cancel(job)
     job.retry()
-    assert job.refresh().state == "waiting"
+    assert job.refresh().state == "delayed"
 
 
 @pytest.mark.parametrize("app", ["procrastinate"], indirect=True)

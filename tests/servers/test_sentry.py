@@ -204,7 +204,7 @@ def test_other_errors_of_the_library_are_still_reported(init):
         queue = h.queue("q")
         h.worker(queue, lambda job: h.hang())
         queue.add("a", attempts=2, timeout=1)
-        h.advance(seconds=30)
+        h.advance(seconds=31)
     assert [event["logger"] for event in events] == ["bunqueue_py.worker"]
 
 

@@ -163,7 +163,7 @@ def test_a_dead_letter_with_an_invalid_entry_time_uses_its_failure_time(
         assert entry.entered_at == entry.job.finished_at
 
 
-def test_a_start_time_in_the_future_does_not_block_a_rate_limit(tmp_path: Path) -> None:
+def test_a_start_time_in_the_future_blocks_a_rate_limit_for_one_period(tmp_path: Path) -> None:
     path = tmp_path / "jobs.db"
     clock = VirtualClock()
     with manager_of(path, clock) as manager:
@@ -181,10 +181,12 @@ def test_a_start_time_in_the_future_does_not_block_a_rate_limit(tmp_path: Path) 
         head, options, created, _, *rest = json.loads(meta)
         meta = json.dumps([head, options, created, ahead, *rest])
         connection.execute("UPDATE jobs SET meta = ? WHERE id = ?", (meta, done.id))
+        connection.execute("UPDATE rest SET body = ? WHERE kind = 'start'", (f"[{ahead}]",))
     with manager_of(path, clock) as manager:
         check(manager)
         assert manager.get_state(failed) == "failed"
-        assert len(manager.pull_batch("q", 5)) == 1
+        clock.advance(seconds=10)
+        assert len(manager.pull_batch("q", 5)) == 2
         check(manager)
 
 

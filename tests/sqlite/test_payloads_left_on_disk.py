@@ -23,7 +23,7 @@ from bunqueue_py import (
     StorageError,
 )
 from bunqueue_py.core.memory import state as payloads
-from bunqueue_py.core.memory.ops import finish
+from bunqueue_py.core.memory.ops import failure_calls
 from bunqueue_py.core.memory.ops import payloads as payload_ops
 from bunqueue_py.core.model.failure import ON_FAILURE_TAG
 from bunqueue_py.core.model.run import without_waiting
@@ -394,7 +394,7 @@ def test_an_interrupted_failure_call_has_its_data_after_a_restart(path):
     with Harness(path) as h:
         job = h.manager.push("q", A, **REPORTED)
         with (
-            patch.object(finish, "mark_new", side_effect=KeyboardInterrupt),
+            patch.object(failure_calls, "mark_new", side_effect=KeyboardInterrupt),
             pytest.raises(KeyboardInterrupt),
         ):
             h.manager.cancel(job)

@@ -323,7 +323,7 @@ def progress_and_tags(app: RestartableApp) -> None:
     job = app.pull()
     job.update_progress(41.5, "nearly")
     app.manager.fail(job, "boom")
-    app.queue.add("job", 2, tags=["ä"], ttl=40, delay=5).change_delay(45)
+    app.queue.add("job", 2, tags=["ä"], ttl=40, delay=5).change_delay(39)
     app.queue.discard(app.queue.add("job", 3))
 
 

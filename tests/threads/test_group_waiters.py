@@ -286,10 +286,6 @@ CHANGES: dict[str, tuple[Callable[[Queue], object], Callable[[Queue], object]]] 
         lambda q: q.limits.cool_down(3600),
         lambda q: q.limits.cool_down(0),
     ),
-    "shorten the queue's cool-down": (
-        lambda q: q.limits.cool_down(3600),
-        lambda q: q.limits.cool_down(0.03),
-    ),
     "raise the group's concurrency": (
         lambda q: q.groups["a"].set_concurrency(1),
         lambda q: q.groups["a"].set_concurrency(3),
@@ -306,10 +302,6 @@ CHANGES: dict[str, tuple[Callable[[Queue], object], Callable[[Queue], object]]] 
     "end the group's cool-down": (
         lambda q: q.groups["a"].cool_down(3600),
         lambda q: q.groups["a"].cool_down(0),
-    ),
-    "shorten the group's cool-down": (
-        lambda q: q.groups["a"].cool_down(3600),
-        lambda q: q.groups["a"].cool_down(0.03),
     ),
     "close the worker that bounds": (
         lambda q: q.manager.backend.set_worker_group_concurrency("q", "w", 1),

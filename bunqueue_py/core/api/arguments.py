@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import inspect
-import json
 import re
-from collections.abc import Callable, Iterable, Iterator, Sequence
-from typing import TYPE_CHECKING, Any, overload
+from collections.abc import Iterable, Iterator, Sequence
+from typing import TYPE_CHECKING, overload
 
 from bunqueue_py._arguments import ms_to_datetime, shown, to_ms
 from bunqueue_py.core.job import Job, SearchResult
@@ -15,12 +13,9 @@ from bunqueue_py.core.model.checks import (
     QueueObject,
     checked_int,
     checked_iterable,
-    is_function,
     name_of_queue,
 )
-from bunqueue_py.core.model.failure import CANCELLED_REASONS, ON_FAILURE_TAG
 from bunqueue_py.core.model.handler_options import MAX_PER_WINDOW
-from bunqueue_py.core.model.rows import DATA
 from bunqueue_py.core.model.search import (
     ALL_JOBS,
     CauseCount,
@@ -31,8 +26,7 @@ from bunqueue_py.core.model.search import (
     Scope,
     Window,
 )
-from bunqueue_py.core.util.objects import signature_of
-from bunqueue_py.errors import UnrecoverableError, ValidationError
+from bunqueue_py.errors import ValidationError
 from bunqueue_py.types import DlqCause, Duration, JobState, StateName
 
 if TYPE_CHECKING:
@@ -176,66 +170,3 @@ def causes_of(groups: Iterable[CauseCount]) -> list[DlqCause]:
         )
         for group in groups
     ]
-
-
-# -- on failure ------------------------------------------------------------------------------------
-# The option `on_failure` of a task or a worker: its checks, and the job that the function gets. See
-# `core/model/failure.py` for the mechanism.
-
-
-OnFailure = Callable[[Job], object]
-
-
-def check_on_failure(fn: Any) -> None:
-    """Raises `ValidationError` unless `fn` is a plain or async function that can take one `Job`.
-    The mistake would otherwise show only at the first failure, perhaps months later."""
-    generators = inspect.isgeneratorfunction, inspect.isasyncgenfunction
-    if not callable(fn) or any(is_function(is_kind, fn) for is_kind in generators):
-        raise ValidationError(
-            f"on_failure needs a plain or async function that takes a Job, not {shown(fn)}"
-        )
-    try:
-        signature = signature_of(fn)
-    except ValueError:
-        return  # A built-in function may have no signature.
-    try:
-        signature.bind(None)
-    except TypeError:
-        raise ValidationError(
-            f"on_failure calls {shown(fn)} with one argument, the failed Job, but its parameters "
-            f"are {signature}"
-        ) from None
-
-
-def is_async_function(fn: Callable[..., object]) -> bool:
-    """Whether `fn` is an async function, or a plain wrapper around one, such as an async task."""
-    return any(is_function(inspect.iscoroutinefunction, each) for each in (fn, inspect.unwrap(fn)))
-
-
-def with_failure_tag(options: dict[str, Any]) -> dict[str, Any]:
-    """Returns the options for a job whose failure must be reported."""
-    if options.get("remove_on_fail") is True:
-        raise ValidationError(
-            "on_failure runs for dead letters, and a job with remove_on_fail=True never becomes "
-            "one: set remove_on_fail=False, or keep fewer dead letters with KeepJobs"
-        )
-    tags = options.get("tags", ())
-    if isinstance(tags, str) or not isinstance(tags, Sequence):
-        return options  # The check of the options refuses these tags.
-    if ON_FAILURE_TAG in tags:
-        return options
-    return {**options, "tags": [*tags, ON_FAILURE_TAG]}
-
-
-def failed_job_of(call: Job) -> Job:
-    """Returns the job whose failure this job reports, as that job was when it failed."""
-    from bunqueue_py.core.model.codec import row_from_parts
-
-    text = None if call._extras is None else call._extras.failed_job
-    if text is None:
-        raise UnrecoverableError(f"only the queue itself can add a job named {call.name!r}")
-    row = row_from_parts(json.loads(text), call._row[DATA], call._options.max_timeline)
-    job = Job.of(call._manager, row, JobState.FAILED)
-    if job.failed_reason in CANCELLED_REASONS:
-        job._state = JobState.CANCELLED
-    return job

@@ -11,14 +11,16 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 from contextvars import copy_context
 from functools import partial
 from itertools import islice
-from typing import TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 from bunqueue_py.core.clock import elapsed
-from bunqueue_py.core.engine.interface import Engine
 from bunqueue_py.core.job import Job
 from bunqueue_py.core.model.rows import CURRENT_JOB
 from bunqueue_py.core.model.run import Wait
 from bunqueue_py.errors import StorageError, WaitTimeoutError
+
+if TYPE_CHECKING:
+    from bunqueue_py.core.engine.interface import Engine
 
 T = TypeVar("T")
 

@@ -59,7 +59,7 @@ class WorkersClosing(Protocol):
     def begin(self) -> None: ...
     def stop_lingering(self) -> None: ...
     def finish(self) -> bool: ...
-    def wait_in_signal_handler(self, closer: threading.Thread) -> bool: ...
+    def seconds_for_signal_handler(self) -> float | None: ...
 
 
 class ClosingWorker(Protocol):
@@ -516,8 +516,9 @@ class Manager(BaseManager):
 
         A caller that the close would wait for only starts it, and gets False: a handler, a
         lifespan, the event loop of either, or a signal handler that has interrupted a call of the
-        library, except in a connected process. The next `close()`, or else the program's exit,
-        waits for the end, and raises the `StorageError` if changes could not be saved.
+        library. In a connected process, that signal handler first waits for the running jobs. The
+        next `close()`, or else the program's exit, waits for the end, and raises the
+        `StorageError` if changes could not be saved.
         """
         timeout_ms = timeout_to_ms(timeout)
         self._engine.check_not_forked()
@@ -525,7 +526,8 @@ class Manager(BaseManager):
             return self.close(timeout)
         if interrupts_locked_call(self._handler_package):
             # This thread may hold a lock that even the first steps need.
-            return self._close_for_signal_handler(timeout_ms)
+            self._close_for_signal_handler(timeout_ms)
+            return False
         closing = self._closing_of_workers(timeout_ms)
         if closing is not None and closing.waits_for_caller(with_lifespans=True):
             self._only_start_close(closing, timeout_ms)
@@ -580,21 +582,27 @@ class Manager(BaseManager):
                 closing.stop_lingering()
                 raise
 
-    def _close_for_signal_handler(self, timeout_ms: int | None) -> bool:
-        """Closes on another thread, and waits for it if that is safe."""
-        has_ended = []
+    def _close_for_signal_handler(self, timeout_ms: int | None) -> None:
+        """Closes on another thread, and waits for the workers if that is safe. It cannot wait for
+        the engine, whose close needs the interrupted call to end."""
+        workers_ended = threading.Event()
 
         def close() -> None:
             closing = self._closing_of_workers(timeout_ms)
-            if self._is_first_to_close():
-                ended = self._close_workers_and_engine(closing, timeout_ms, keeps_error=True)
-                has_ended.append(ended and self._close_error is None)
+            is_first = self._is_first_to_close()
+            try:
+                if is_first and closing is not None and may_wait:
+                    closing.finish()
+            finally:
+                workers_ended.set()
+                if is_first:
+                    self._close_workers_and_engine(closing, timeout_ms, keeps_error=True)
 
         workers = self._closing_of_workers(timeout_ms) if self._closed is None else None
-        if workers is not None and not may_wait_for_close(self._engine, workers):
-            workers = None
-        closer = spawn("closer", close)
-        return workers is not None and workers.wait_in_signal_handler(closer) and any(has_ended)
+        may_wait = workers is not None and may_wait_for_close(self._engine, workers)
+        spawn("closer", close)
+        if workers is not None and may_wait:
+            wait_for_event(workers_ended, workers.seconds_for_signal_handler())
 
     def _wait_for_first_close(self, timeout_ms: int | None) -> bool:
         closed = self._closed

@@ -410,14 +410,13 @@ def result_by_name(manager: BaseManager, job: Job | str, name: str) -> Any:
         raise not_found_error(job_id)
     ids = [other for other, _ in edges_of(parent)]
     names = {each.id: each.name for page in batches(ids) for each in manager._engine.get_many(page)}
+    for page in batches([other for other in ids if other not in names]):
+        names |= manager._engine.names_of_deleted(page)
     places = [place for place, other in enumerate(ids) if names.get(other) == name]
     if len(places) > 1:
         raise FlowError(f"job {job_id} has {len(places)} children named {name!r}: {_BY_ID}")
     if len(names) < len(ids):
-        raise FlowError(
-            f"a child of job {job_id} was deleted, as by remove_on_complete, so the names of its "
-            f"children are unknown: {_BY_ID}"
-        )
+        raise FlowError(f"a child of job {job_id} was removed, and its name is unknown: {_BY_ID}")
     if not places:
         known = shown(sorted(set(names.values())))
         raise FlowError(f"job {job_id} has no child named {name!r}, but {known}")

@@ -783,6 +783,12 @@ class Operations(Queries):
 
     @repeatable
     @abstractmethod
+    def names_of_deleted(self, job_ids: Sequence[str], /) -> dict[str, str]:
+        """The names of those of the deleted jobs that had finished, by id. An engine knows them at
+        least while a job that has not completed depends on them."""
+
+    @repeatable
+    @abstractmethod
     def failed_dependencies(self, job_id: str, /) -> dict[str, str]:
         """The errors of the dependencies that failed permanently and were not ignored, by id."""
 

@@ -192,6 +192,7 @@ class MemoryOperations(JobCalls, OutboxOperations):
 
     # dependencies
     dependency_results = with_state(flows.dependency_results)
+    names_of_deleted = if_open(query.names_of_deleted)
     failed_dependencies = with_state(flows.failed_dependencies)
     ignored_failures = with_state(flows.ignored_failures)
     unprocessed_children = with_state(flows.unprocessed_children)

@@ -153,15 +153,16 @@ class ResultStore:
 
 class Tombstone(NamedTuple):
     """What is remembered of a finished job that was deleted. `failure` is `None` if it
-    completed."""
+    completed. `name` is `None` if an earlier release has stored the tombstone."""
 
     queue: str
     finished_ms: int
     has_result: bool
     failure: Failure | None
+    name: str | None = None
 
 
-TombstoneFields = tuple[str, int, bool, Failure | None]
+TombstoneFields = tuple[str, int, bool, Failure | None, str | None]
 """The fields of a `Tombstone`, which may be in a plain tuple. A plain tuple is faster to create,
 and the garbage collector can skip it."""
 

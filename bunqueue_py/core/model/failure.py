@@ -503,6 +503,9 @@ def cancellation(why: str | None) -> Failure:
 # call, has the data of the failed job and a copy of its row. That is why the function gets the job
 # as it was when it failed, even if the dead letter has been retried or deleted since.
 #
+# The call is named `<name>.on_failure`, and inherits the job's `remove_on_fail`. While the job's
+# handler still runs, the call is delayed; the end of that overrun makes it ready.
+#
 # A worker's `on_failure` gets its calls from a queue of their own, so that no handler or pull of
 # the failed job's queue can take them. The worker gives that queue the setting
 # `takes_failure_calls`, and from then on each job that fails permanently causes a call, however and

@@ -24,6 +24,7 @@ from bunqueue_py.core.util.display import counted, time_span
 from bunqueue_py.core.util.logs import get_logger
 from bunqueue_py.core.util.signals import StopRequests, stop_requests, unlock_killed_pools
 from bunqueue_py.core.util.threads import join_thread, spawn
+from bunqueue_py.core.workers.failure_calls import CallsAtClose, with_failure_workers
 from bunqueue_py.core.workers.waiting_handlers import waits_of, with_dependencies
 from bunqueue_py.errors import BunqueueError
 from bunqueue_py.types import Duration, JobState
@@ -54,7 +55,9 @@ LAST_STEP_MS = 1_000
 handler that it has given up may keep them from ever ending."""
 
 
-def close_together(workers: Sequence[Worker], timeout: Duration | None, force: bool) -> bool:
+def close_together(
+    workers: Sequence[Worker], timeout: Duration | None, force: bool, *, after_signal: bool = False
+) -> bool:
     """Closes several workers of one manager; see `Worker.close`."""
     timeout_ms = timeout_to_ms(timeout)
     engine = workers[0]._engine
@@ -68,17 +71,9 @@ def close_together(workers: Sequence[Worker], timeout: Duration | None, force: b
         closing = Closing(workers, timeout_ms, force=force)
         may_wait = may_wait_for_close(engine, closing)
         closer = closing.finish_in_background()
-        return may_wait and closing.wait_in_signal_handler(closer) and closing._has_succeeded
-    return Closing(workers, timeout_ms, force=force).run()
-
-
-def with_failure_workers(workers: Sequence[Worker]) -> list[Worker]:
-    """Returns the workers, and those that run the calls of their `on_failure`."""
-    return list(dict.fromkeys([*workers, *_failure_workers_of(workers)]))
-
-
-def _failure_workers_of(workers: Sequence[Worker]) -> list[Worker]:
-    return [each._failures.worker for each in workers if each._failures]
+        has_ended = may_wait and join_thread(closer, closing.seconds_for_signal_handler())
+        return has_ended and closing._has_succeeded
+    return Closing(workers, timeout_ms, force=force, after_signal=after_signal).run()
 
 
 class _Handler(NamedTuple):
@@ -97,6 +92,7 @@ class Closing:
     - `waits_again`: whether to wait for handlers that an earlier close has given up.
     - `at_exit`: keeps the deadline of an earlier close, and does not wait for a handler whose job
       has timed out or was cancelled.
+    - `after_signal`: a stop signal has caused the close, so a process manager may soon kill it.
     """
 
     def __init__(
@@ -107,10 +103,9 @@ class Closing:
         force: bool = False,
         waits_again: bool = True,
         at_exit: bool = False,
+        after_signal: bool = False,
     ) -> None:
         self._workers = workers = with_failure_workers(workers)
-        self._failure_workers = _failure_workers_of(workers)
-        self._offered_calls: set[str] = set()
         self._engine = workers[0]._engine
         self._now = self._engine.clock.timeline_ms
         self._force = force
@@ -119,6 +114,7 @@ class Closing:
             worker: self._deadline_for(worker, 0 if force else timeout_ms, waits_again)
             for worker in workers
         }
+        self._calls = CallsAtClose(self._deadlines, after_signal=after_signal)
         #: The jobs that may run beyond their worker's deadline, each with a deadline of its own. A
         #: job that a handler waits for has the deadline of that handler.
         self._extended: dict[str, float] = {}
@@ -191,11 +187,11 @@ class Closing:
                 return self._has_succeeded
         return False
 
-    def wait_in_signal_handler(self, closer: threading.Thread) -> bool:
-        """Waits for the thread that closes, and returns whether it has ended. The wait has a limit,
-        because the interrupted code may hold a lock after all, such as that of a log handler."""
+    def seconds_for_signal_handler(self) -> float | None:
+        """How long a signal handler may wait for this close. The wait has a limit, because the
+        interrupted code may hold a lock after all, such as that of a log handler."""
         left_ms = self._latest_deadline() + AFTER_DEADLINE_MS - self._now()
-        return join_thread(closer, None if left_ms == inf else left_ms / 1000)
+        return None if left_ms == inf else left_ms / 1000
 
     def _close_idle_workers(self) -> bool:
         """Closes workers that run no handler. Those on the caller's event loop end by themselves,
@@ -265,10 +261,10 @@ class Closing:
         """The second step, for the event loop that the handlers run on."""
         import asyncio
 
-        while (handlers := list(self._handlers(self._workers))) or self._failure_workers:
+        while (handlers := list(self._handlers(self._workers))) or self._calls:
             # Only `on_failure`, an awaited job or a passed deadline needs calls to the engine,
             # which may block.
-            is_quiet = not self._failure_workers and all(
+            is_quiet = not self._calls and all(
                 self._has_time(each) and not _awaited_by(each) for each in handlers
             )
             if not (is_quiet or await self._engine.off_loop_if_possible(self._must_wait)):
@@ -322,7 +318,7 @@ class Closing:
             worker._log_given_up()  # The close of the other workers may take much longer.
         # Check the claims first. If one ends during this pass, its call of `on_failure` then shows
         # up below: among the handlers, or back in its queue.
-        claiming = [worker for worker in self._failure_workers if worker._executor.may_hold_claim]
+        claiming = self._calls.claiming()
         handlers = list(self._handlers(self._workers))
         overdue = [each for each in handlers if each.jobs and not self._has_time(each)]
         if overdue or elapsed.monotonic() >= self._next_search:
@@ -335,31 +331,9 @@ class Closing:
         # A handler whose time has run out since `overdue` was listed needs another pass.
         has_unlisted = sum(bool(each.jobs) for each in handlers) > len(overdue)
         has_handlers = has_unlisted or any(map(self._has_time, handlers))
-        return has_handlers or self._has_failure_calls(claiming)
-
-    def _has_failure_calls(self, claiming: Sequence[Worker]) -> bool:
-        """Whether a call of `on_failure` may be about to be added, is ready, or is being claimed.
-        A call is active shortly before its worker lists it among its handlers."""
-        is_storing = any(worker._executor.is_storing_outcome for worker in self._workers)
-        with suppress(BunqueueError):  # The calls stay in their queue.
-            for worker in self._workers_of_calls():
-                queue = worker._queue
-                if is_storing or worker in claiming or self._oldest_ids(queue, READY):
-                    return True
-                if self._offered_calls.intersection(self._oldest_ids(queue, [JobState.ACTIVE])):
-                    return True
-        return False
-
-    def _workers_of_calls(self) -> list[Worker]:
-        """Returns the workers that can still start calls of `on_failure` during this close."""
-        return [
-            worker
-            for worker in self._failure_workers
-            if worker._executor.lingers
-            and not worker._ended.is_set()
-            and self._now() < self._deadlines[worker]
-            and not self._engine.is_paused(worker._queue)
-        ]
+        if has_handlers:
+            self._calls.note_handler()
+        return has_handlers or self._calls.are_due(claiming)
 
     def _offer_awaited_jobs(self, handlers: Sequence[_Handler]) -> None:
         began = elapsed.monotonic()
@@ -374,9 +348,8 @@ class Closing:
                     is_ready = job.state in (JobState.WAITING, JobState.PRIORITIZED)
                     if is_ready and not needs_isolation(job._extras):
                         ready.setdefault(job.queue, {})[job.id] = None
-            for queue in {worker._queue for worker in self._workers_of_calls()}:
-                ready[queue] = dict.fromkeys(self._oldest_ids(queue, READY))
-                self._offered_calls.update(ready[queue])
+            for queue, call_ids in self._calls.to_offer().items():
+                ready.setdefault(queue, {}).update(dict.fromkeys(call_ids))
         for worker in self._workers:
             worker._executor.offer(ready.get(worker._queue, ()))
         # The search of a large flow must leave the engine most of the time for its jobs.
@@ -575,7 +548,7 @@ class _Supervisor:
 
     def _close(self) -> None:
         try:
-            close_together(self._workers, None, False)
+            close_together(self._workers, None, False, after_signal=bool(self._requests.received))
         except BunqueueError:
             pass  # The manager is closed, and has closed the workers.
         finally:

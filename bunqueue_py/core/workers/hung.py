@@ -308,8 +308,8 @@ class _Overrun(NamedTuple):
 class Overruns:
     """The overruns of one worker. Any thread may call the methods.
 
-    - `running_tokens`: returns the tokens of the jobs whose handlers run or are about to start,
-      except for those whose threads `max_hung` has replaced.
+    - `running_tokens`: returns the tokens of the jobs whose handlers run or are about to start.
+    - `is_replaced`: whether the handler with that token has hung, and has given up its slot.
     - `send`: reports tokens to the engine.
     """
 
@@ -318,11 +318,13 @@ class Overruns:
         queue: str,
         lease_ms: int,
         running_tokens: Callable[[], Container[str | None]],
+        is_replaced: Callable[[str], object],
         send: Callable[[list[str]], None],
     ) -> None:
         self._queue = queue
         self._lease_ms = lease_ms
         self._running_tokens = running_tokens
+        self._is_replaced = is_replaced
         self._send = send
         self.by_token: dict[str, _Overrun] = {}
 
@@ -350,7 +352,9 @@ class Overruns:
                     self._log_given_up(overrun.job_id)
                 # The engine would wait longer if the handler has called `extend_lock`.
                 ended.append(token)
-            elif token not in running and (is_last or now >= overrun.arrives_ms):
+            elif self._is_replaced(token) or (
+                token not in running and (is_last or now >= overrun.arrives_ms)
+            ):
                 ended.append(token)
         if ended:
             # After an error, the next call sends the tokens again, unless they were given up.

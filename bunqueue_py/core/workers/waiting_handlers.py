@@ -105,7 +105,7 @@ def _waiting_handlers(workers: Sequence[Worker]) -> list[Sequence[Job]]:
     handlers: list[Sequence[Job]] = []
     for worker in workers:
         executor = worker._executor
-        running = executor.handlers_that_may_hang().values()
+        running = filter(None, executor.busy_runners().values())
         in_slots = [jobs for jobs in running if not executor.hung.runs.get(jobs[0].token)]
         if len(in_slots) < worker._options.concurrency or not all(map(waits_of, in_slots)):
             return []

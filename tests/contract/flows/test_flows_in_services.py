@@ -251,9 +251,9 @@ def test_a_name_must_identify_one_completed_job(h, flows):
         top.child_result("c")
 
 
-def test_a_deleted_child_might_have_had_the_name(h, flows):
+def test_a_deleted_child_still_has_its_name(h, flows):
     top = flows.add(node("top", node("a", remove_on_complete=True), node("a"))).job
     h.worker("q", lambda job: 1)
     h.drain()
-    with pytest.raises(FlowError, match="was deleted"):
+    with pytest.raises(FlowError, match="2 children named"):
         top.child_result("a")

@@ -70,11 +70,13 @@ def test_a_repaired_job_keeps_its_due_time(h, press, repair, due):
     assert press.published == ["text"]
 
 
-def test_a_cancelled_job_runs_now_after_a_retry(h, press):
+def test_a_cancelled_job_keeps_its_time_after_a_retry(h, press):
     job = press.publish.after(WEEK, press.render.result_of())
     job.flow().cancel()
     job.flow().retry(include_cancelled=True)
     h.run_until_idle()
+    assert press.published == []
+    h.advance(days=7)
     assert press.published == ["text"]
 
 

@@ -199,6 +199,7 @@ def test_in_eager_mode_on_failure_and_retried_jobs_run_at_once(is_async):
         flow = later.after(60).flow()
         assert (asyncio.run(flow.aio.cancel()) if is_async else flow.cancel()) == 1
         assert calls == ["cancelled"]
+        h.advance(seconds=60)
         if is_async:
             asyncio.run(flow.aio.retry(include_cancelled=True))
         else:

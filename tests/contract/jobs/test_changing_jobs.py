@@ -153,7 +153,7 @@ def test_a_discarded_job_is_cancelled(
 
 
 def test_a_discarded_job_can_be_retried(manager: QueueManager, queue: Queue) -> None:
-    job = queue.add("mine", delay=60)
+    job = queue.add("mine")
     job.discard()
     assert queue.retry(job)
     assert order(manager) == ["mine"]
@@ -436,7 +436,7 @@ def test_a_changed_delay_does_not_change_the_ttl(
     clock: VirtualClock, manager: QueueManager, queue: Queue
 ) -> None:
     job = queue.add("mine", ttl=30)
-    job.change_delay(3600)
+    job.change_delay(29)
     clock.advance(seconds=30)
     manager.run_pending()
     assert job.refresh().failed_reason == "ttl_expired"

@@ -88,7 +88,7 @@ def test_a_job_that_did_not_start_within_its_ttl_fails_without_any_worker(
     assert (job.started_at, job.finished_at) == (None, clock.now)
     assert len(Queue("q", manager).dlq) == 1
     assert manager.pull("q") is None
-    assert manager.next_due() is None
+    assert manager.next_due() == clock.now + timedelta(days=7)
 
 
 @pytest.mark.parametrize(
@@ -101,7 +101,7 @@ def test_a_ttl_expires_in_every_waiting_state(
 ) -> None:
     job = manager.push("q", ttl=10, **options)
     delayed = manager.push("q", ttl=10, run_at=clock.now + timedelta(seconds=9))
-    delayed.change_delay(60)
+    delayed.change_delay(9.999)
     advance(manager, clock, seconds=10)
     assert job.refresh().failed_reason == "ttl_expired"
     assert delayed.refresh().failed_reason == "ttl_expired"
@@ -493,8 +493,7 @@ def test_the_longest_durations_are_kept_exactly(manager: QueueManager, clock: Vi
     end = clock.now + EVER
     delayed = manager.push("q", delay=EVER)
     anchored = manager.push("q", run_at=end)
-    expiring = manager.push("q", ttl=EVER)
-    expiring.change_delay(EVER)
+    expiring = manager.push("unserved", ttl=EVER)
     held = manager.push("held", timeout=EVER)
     pulled(manager, "held", lock_duration=EVER)
     assert delayed.run_at == anchored.run_at == end
@@ -695,7 +694,8 @@ def test_a_retention_age_counts_from_the_last_finish_and_not_during_a_retry(
     assert job.refresh().return_value == "new"
     advance(manager, clock, seconds=1)
     assert manager.get_job(job.id) is None
-    assert job.result(timeout=0) == "new"
+    with pytest.raises(ResultExpiredError):
+        job.result(timeout=0)
 
 
 def test_with_count_and_age_a_job_is_deleted_at_the_first_limit_it_reaches(

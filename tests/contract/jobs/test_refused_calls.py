@@ -149,7 +149,7 @@ def test_rate_limited_only_extends_a_cool_down(h, group):
     assert len(started) == 1
     h.advance(minutes=31)
     assert len(started) == 2
-    limits.cool_down(1)  # An explicit call still replaces the cool-down.
+    limits.cool_down(0)
     h.advance(seconds=2)
     assert len(started) == 3
 

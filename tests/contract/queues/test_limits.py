@@ -338,7 +338,9 @@ def test_no_job_starts_during_a_cool_down(
     assert len(take(queue, 1)) == 1
     part(queue).cool_down(9)
     part(queue).cool_down(2)
-    clock.advance(seconds=2)
+    clock.advance(seconds=8)
+    assert take(queue) == []
+    clock.advance(seconds=1)
     assert len(take(queue)) == 1
 
 

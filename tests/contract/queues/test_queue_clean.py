@@ -154,9 +154,9 @@ def test_a_bad_age_is_refused(queue: Queue, age: Any) -> None:
 
 
 @pytest.mark.engine_independent
-def test_a_clean_limit_above_the_batch_maximum_is_refused(queue: Queue) -> None:
-    with pytest.raises(ValidationError, match="limit must be an int from 0 to 100,000"):
-        queue.clean(0, state="failed", limit=100_001)
+def test_a_negative_clean_limit_is_refused(queue: Queue) -> None:
+    with pytest.raises(ValidationError, match="limit must be an int from 0 to"):
+        queue.clean(0, state="failed", limit=-1)
 
 
 def test_clean_has_no_limit_by_default(queue):

@@ -61,7 +61,7 @@ def test_a_retry_keeps_the_due_time_of_a_job_that_never_started(h, end):
     started = queue.add("n")
     h.manager.release(h.manager.pull(queue), delay=600)
     for job in (later, timed, started):
-        getattr(queue, end)(job)
+        getattr(h.manager, end)(job)
     h.advance(seconds=60)
     assert queue.retry_all("cancelled") == 3
     assert h.manager.pull_batch(queue, 3) == [started]

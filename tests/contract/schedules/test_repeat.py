@@ -420,6 +420,7 @@ def test_a_cancelled_run_that_is_retried_after_its_predecessor_starts_no_second_
     cancelled.cancel()
     for run in (runs[-1], cancelled):
         queue.retry(run.id)
+        queue.promote(run.id)
         h.run_until_idle()
         assert len(queue) == 1
 

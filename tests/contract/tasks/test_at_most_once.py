@@ -88,7 +88,7 @@ def test_a_job_that_a_forced_stop_requeues_is_not_called_again(h, tasks, pay, ca
         h.run_until_idle()
         workers.close(0)
     with tasks.workers():
-        h.run_until_idle(raise_errors=False)
+        h.advance(seconds=30, raise_errors=False)  # The job first waits for its old handler.
     h.assert_failed(job)
     assert calls == ["hangs"]
     assert "interrupted by a shutdown or a crash" in failed[0].error

@@ -75,8 +75,8 @@ def test_a_timeout_and_a_lost_worker_are_reported(h, tasks, export, failed):
         lost = export.delay("hangs")
         h.advance(seconds=6)
         h.expire_lock(lost)
-        h.run_until_idle()
-    assert reasons(failed) == ["timeout", "stalled"]
+        h.advance(seconds=30)  # The first call waits for its hung handler.
+    assert reasons(failed) == ["stalled", "timeout"]
 
 
 def test_the_jobs_of_flows_batches_and_schedules_are_reported(h, tasks, export, failed):
@@ -182,23 +182,11 @@ def test_combinations_that_cannot_work_are_refused(h, tasks, export):
     def generator(job):
         yield
 
-    def drop(spec):
-        spec.options["remove_on_fail"] = True
-
     for wrong in ("mark", generator, lambda: None, lambda error, task_id, args: None):
         with pytest.raises(ValidationError, match="on_failure"):
             tasks.task(on_failure=wrong)(work)
     with pytest.raises(ValidationError, match="on_failure"):
         tasks.task(on_failure=print, name="n" * 256)(work)
-    tasks.enqueuing(drop)
-    for wrong in (
-        lambda: tasks.task(on_failure=print, remove_on_fail=True)(work),
-        lambda: Tasks(h.manager, remove_on_fail=True).periodic(every=5, on_failure=print)(work),
-        lambda: export.using(remove_on_fail=True),
-        export.delay,
-    ):
-        with pytest.raises(ValidationError, match="remove_on_fail"):
-            wrong()
     tasks.task(name="export.on_failure")(work)
     with pytest.raises(ValidationError, match="another name"):
         tasks.workers()

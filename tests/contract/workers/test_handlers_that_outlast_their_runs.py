@@ -278,7 +278,7 @@ def test_a_job_that_a_close_gives_up_keeps_its_place_until_its_handler_returns(q
     gate = Gate()
     options = {
         "thread": {"handler": gate},
-        "batch": {"handler": lambda jobs: [gate(jobs[0])], "batch": BatchOptions(1)},
+        "batch": {"handler": lambda jobs: [gate(jobs[0])], "batch": BatchOptions(2)},
         "beside coroutines": {"handler": {"*": gate, "other": other}},
     }
     queue.groups["acme"].set_concurrency(1)

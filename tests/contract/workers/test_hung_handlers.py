@@ -29,7 +29,7 @@ def hanging_worker(h, **options):
     return queue
 
 
-@pytest.mark.parametrize("batch", [None, BatchOptions(1)], ids=["single", "batch"])
+@pytest.mark.parametrize("batch", [None, BatchOptions(2)], ids=["single", "batch"])
 def test_by_default_eight_hung_handlers_are_replaced_a_lock_after_their_timeouts(h, caplog, batch):
     def work(jobs):
         return h.hang() if (jobs[0] if batch else jobs).name == "hang" else None
@@ -38,6 +38,7 @@ def test_by_default_eight_hung_handlers_are_replaced_a_lock_after_their_timeouts
     h.worker(queue, work, lock_duration=20, batch=batch)
     for _ in range(8):
         queue.add("hang", timeout=5, attempts=1)
+        h.run_until_idle()
         later = queue.add("quick")
         h.advance(seconds=24.9)
         assert later.refresh().state == "waiting"
@@ -45,6 +46,7 @@ def test_by_default_eight_hung_handlers_are_replaced_a_lock_after_their_timeouts
         assert later.refresh().state == "completed"
     assert STUCK not in caplog.text
     queue.add("hang", timeout=5, attempts=1)
+    h.run_until_idle()
     later = queue.add("quick")
     h.advance(minutes=2)
     assert later.refresh().state == "waiting"

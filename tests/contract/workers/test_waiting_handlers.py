@@ -73,9 +73,10 @@ def test_one_wait_raises_once_all_slots_wait(queue, kind):
     options = {
         "thread": {"handler": work},
         "async": {"handler": work_async},
-        "batch": {"handler": lambda jobs: [work(jobs[0])], "batch": BatchOptions(1)},
+        "batch": {"handler": lambda jobs: [work(jobs[0])] * len(jobs), "batch": BatchOptions(2)},
     }
-    jobs = [queue.add("ask") for _ in range(3)]
+    size = 2 if kind == "batch" else 1
+    jobs = [queue.add("ask") for _ in range(3 * size)][::size]
     with Worker(queue, concurrency=3, **options[kind]):
         assert sorted(str(job.result(TIMEOUT)) for job in jobs) == ["3", "3", "raised"]
 

@@ -108,7 +108,9 @@ def test_a_job_retried_promoted_or_delayed_no_longer_depends_on_its_run_at(
     clock.set_wall_clock(clock.now - timedelta(days=1))
     if how == "retry":
         job.discard()
+        clock.advance(days=3)
         job.retry()
+        clock.set_wall_clock(clock.now - timedelta(days=9))
     elif how == "promote":
         job.promote()
     else:

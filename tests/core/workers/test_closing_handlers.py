@@ -427,4 +427,4 @@ def test_a_signal_handler_in_a_connected_process_waits_for_running_jobs(path, mo
                 manager.push("q")
         finally:
             signal.signal(signal.SIGUSR1, before)
-    assert results == [True, "completed"]
+    assert results == [closes == "worker", "completed"]

@@ -29,6 +29,7 @@ from bunqueue_py.core.memory.shard.deadlines import (
     stall_deadline,
     watch_for_stall,
 )
+from bunqueue_py.core.memory.shard.finished import retained_from_ms
 from bunqueue_py.core.memory.shard.queue_state import QueueState
 from bunqueue_py.core.memory.shard.ready_queue import Delivery, JobRecord
 from bunqueue_py.core.memory.shard.shard import Shard
@@ -361,7 +362,7 @@ def _delete_if_too_old(state: State, record: JobRecord, now: int) -> None:
         return
     if isinstance(keep, bool) or keep.age_ms is None:
         return
-    due = record.entered_ms + keep.age_ms
+    due = retained_from_ms(record) + keep.age_ms
     if due > now:
         record.queue.shard.deadlines.push(due, RETENTION, record)
     else:

@@ -3,7 +3,6 @@ lock."""
 
 from __future__ import annotations
 
-import json
 from binascii import b2a_base64
 from collections.abc import Sequence
 from functools import partial
@@ -11,6 +10,7 @@ from typing import Any
 
 from bunqueue_py.core.engine.context import note_run
 from bunqueue_py.core.engine.job_calls import trimmed_text
+from bunqueue_py.core.memory.ops.failure_calls import add_failure_calls, planned_failure_calls
 from bunqueue_py.core.memory.ops.marks import (
     begin_overrun,
     cancel_reason,
@@ -21,14 +21,13 @@ from bunqueue_py.core.memory.ops.marks import (
     mark,
     mark_deleted,
     mark_history,
-    mark_new,
     record_minute,
     stays_in_file,
     unblock_schedule,
 )
 from bunqueue_py.core.memory.results import Tombstone
 from bunqueue_py.core.memory.shard.deadlines import RETENTION
-from bunqueue_py.core.memory.shard.finished import DeadLetters, pack_history
+from bunqueue_py.core.memory.shard.finished import DeadLetters, pack_history, retained_from_ms
 from bunqueue_py.core.memory.shard.queue_state import (
     QueueState,
     dead_letter_size,
@@ -38,14 +37,7 @@ from bunqueue_py.core.memory.shard.queue_state import (
 from bunqueue_py.core.memory.shard.ready_queue import Delivery, JobRecord, seq_of, unqueued_key
 from bunqueue_py.core.memory.shard.shard import Shard
 from bunqueue_py.core.memory.state import DEAD, DONE, FREED, GONE, Effect, State
-from bunqueue_py.core.model.codec import encode, row_parts
-from bunqueue_py.core.model.failure import (
-    ON_FAILURE_TAG,
-    Failure,
-    name_of_failure_call,
-    queue_of_failure_calls,
-    trimmed,
-)
+from bunqueue_py.core.model.failure import Failure, trimmed
 from bunqueue_py.core.model.job_record import (
     ACTIVE,
     BLOCKED,
@@ -57,7 +49,6 @@ from bunqueue_py.core.model.job_record import (
     STATE_NAMES,
     UNSUCCESSFUL,
     AttemptRow,
-    OnDisk,
     dead_letter_info,
     follows_dependency,
     links_of,
@@ -71,79 +62,10 @@ from bunqueue_py.core.model.links import (
     Links,
     edges_name,
 )
-from bunqueue_py.core.model.options import MAX_PRIORITY, Keep
-from bunqueue_py.core.model.rows import STARTED, row_of
+from bunqueue_py.core.model.options import Keep
 from bunqueue_py.core.model.run import LOCK_LOST
 from bunqueue_py.core.storage import longest_in_json
 from bunqueue_py.types import JobState
-
-# -- failure calls ---------------------------------------------------------------------------------
-# Adds the jobs that call `on_failure` functions; see `core/model/failure.py`.
-
-
-def planned_failure_calls(state: State, record: JobRecord) -> dict[str, QueueState]:
-    """Returns the ids and queues of the calls that the job's permanent failure will cause."""
-    calls = {}
-    if record.extras and ON_FAILURE_TAG in record.extras.tags:
-        calls[state.new_id()] = record.queue
-    of_workers = state.queues.get(queue_of_failure_calls(record.queue.name))
-    if of_workers is not None and of_workers.takes_failure_calls:
-        calls[state.new_id()] = of_workers
-    return calls
-
-
-def add_failure_calls(
-    state: State, failed: JobRecord, calls: dict[str, QueueState], now: int
-) -> None:
-    """Adds those of the planned calls that do not exist yet. `failed` has just failed permanently.
-    Called under the shard's lock."""
-    for call_id, queue in calls.items():
-        if call_id not in state.index:
-            _add_failure_call(state, failed, call_id, queue, now)
-
-
-def _add_failure_call(
-    state: State, failed: JobRecord, call_id: str, queue: QueueState, now: int
-) -> None:
-    options, *_ = state.options.resolve({"remove_on_complete": True}, state.wall)
-    name = name_of_failure_call(failed.name) if queue is failed.queue else failed.name
-    # The highest priority keeps the `on_failure` call from waiting behind the queue's other jobs.
-    call = JobRecord(call_id, queue, name, options, MAX_PRIORITY, failed.data)
-    if isinstance(failed.data, OnDisk):
-        call.data = state.reader.copy_later(failed.id, call.id, len(failed.data))
-    its_extras = failed.extras
-    assert its_extras is not None
-    extras = call.ensure_own_extras()
-    extras.failed_job = "".join(encode(row_parts(row_of(failed, 0)), 0))
-    extras.tags = tuple(tag for tag in its_extras.tags if tag != ON_FAILURE_TAG)
-    extras.trace = its_extras.trace
-    admit_own_job(state, queue, call, now)
-    emit(state, queue, "pushed", call.id, now, {"state": str(JobState.PRIORITIZED)})
-    if not queue.paused:
-        queue.wake(1, now)
-
-
-def skips_rate_limit(record: JobRecord) -> bool:
-    """Whether the job's start is not counted against the queue's rate limit. This is true of a job
-    that calls `on_failure` for a job that never started, for example because its ttl ran out.
-
-    The call still waits for the rate limit like any job. But if the call used up a start, one more
-    waiting job would expire and cause another call, until only `on_failure` calls ran.
-    """
-    failed_job = None if record.extras is None else record.extras.failed_job
-    return failed_job is not None and json.loads(failed_job)[STARTED] is None
-
-
-def admit_own_job(state: State, queue: QueueState, record: JobRecord, now: int) -> None:
-    """Adds a job that the engine itself has created, such as an `on_failure` call, to the queue's
-    ready jobs. Checks no limits, because the job must not be refused."""
-    record.created_ms = record.run_at_ms = record.entered_ms = now
-    queue.admitted += 1
-    queue.shard.backlog_bytes += unfinished_size(record)
-    state.index[record.id] = record
-    queue.place(record, now)
-    mark_new(queue, record)
-
 
 # -- dependents ------------------------------------------------------------------------------------
 # The effects of a job's end on its dependents. They are recorded under the shard's lock, and
@@ -247,7 +169,7 @@ def keep_outcome(
         state,
         queue.shard,
         job_id,
-        Tombstone(queue.name, record.entered_ms, record.result_size >= 0, failure),
+        Tombstone(queue.name, record.entered_ms, record.result_size >= 0, failure, record.name),
     )
 
 
@@ -313,7 +235,8 @@ def pin_tombstone(state: State, shard: Shard, job_id: str, tombstone: Tombstone)
 def tombstone_body(tombstone: Tombstone, result: bytes | None) -> list[Any]:
     """A tombstone in a form that JSON can hold."""
     text = None if result is None else b2a_base64(result, newline=False).decode()
-    return [tombstone.queue, tombstone.finished_ms, tombstone.has_result, tombstone.failure, text]
+    queue, finished_ms, has_result, failure, name = tombstone
+    return [queue, finished_ms, has_result, failure, text, name]
 
 
 def unpin_tombstone(state: State, shard: Shard, job_id: str) -> None:
@@ -696,7 +619,8 @@ def delete_record(
     """Deletes the job from all indexes.
 
     - `remember`: for a finished job, keeps a tombstone, which records the outcome.
-    - `erase`: also deletes the result, as soon as no dependent needs it.
+    - `erase`: also deletes the result, as soon as no dependent needs it. A job with an age limit
+      always loses its result, or a count could delete the job early and leave the result for long.
     - `on_file`: only evicts the job from memory, and leaves it in the database file.
     """
     job_id = record.id
@@ -719,7 +643,7 @@ def delete_record(
         # This step has no function of its own, because it runs for nearly every job.
         failure = extras.failure if was != COMPLETED and extras is not None else None
         state.tombstones.put(
-            job_id, (queue.name, record.entered_ms, record.result_size >= 0, failure)
+            job_id, (queue.name, record.entered_ms, record.result_size >= 0, failure, record.name)
         )
     if job_id in state.logs.jobs:
         delete_log(state, shard, job_id)
@@ -735,7 +659,8 @@ def delete_record(
     if job_id in dependents:
         _tell_dependents_of_deletion(state, queue, record, was, on_file=on_file)
     if record.result_size >= 0:
-        if erase:
+        keep = record.options.remove_on_complete
+        if erase or (keep.__class__ is Keep and keep.age_ms is not None):
             state.results.erase(job_id)
         elif job_id in state.results.held:
             state.results.release(job_id)
@@ -887,7 +812,9 @@ def _apply_retention(
     and deletes the oldest counted jobs in its state until at most `keep.count` are left."""
     assert isinstance(keep, Keep)
     if keep.age_ms is not None:
-        add_deadline(state, queue, now + keep.age_ms, RETENTION, record)
+        add_deadline(
+            state, queue, max(now, retained_from_ms(record) + keep.age_ms), RETENTION, record
+        )
     if keep.count is not None:
         counted = queue.counted[record.state]
         counted[record.id] = record

@@ -566,7 +566,7 @@ def begin_overrun(record: JobRecord, reason: str, now: int) -> None:
     if run.begun or run.owner.number is not None:
         group = None if record.extras is None else record.extras.group
         lease_ms = run.lease_ms or 0
-        overrun = Overrun(names_of(record), group, now + lease_ms, run.process)
+        overrun = Overrun(names_of(record), group, now + lease_ms, run.process, [])
         queue = record.queue
         queue.watch_handlers()
         queue.overruns.add(run.token, overrun)

@@ -18,6 +18,7 @@ from bunqueue_py.core.memory.ops.dependencies import (
     settle_waiting,
     skip_dependencies,
 )
+from bunqueue_py.core.memory.ops.failure_calls import start_held_calls
 from bunqueue_py.core.memory.ops.finish import complete, fail_permanently, log_failure
 from bunqueue_py.core.memory.ops.locking import (
     DEFER,
@@ -304,9 +305,13 @@ def end_overruns(state: State, queue_name: str, tokens: Sequence[str]) -> None:
     if queue is None:
         check_open(state)
         return
-    transact(
-        state, queue.shard, lambda now: queue.wake(queue.end_overruns(tokens, now), now), NO_WAIT
-    )
+
+    def end(now: int) -> None:
+        for overrun in filter(None, map(queue.overruns.by_token.get, tokens)):
+            start_held_calls(state, overrun.calls, now)
+        queue.wake(queue.end_overruns(tokens, now), now)
+
+    transact(state, queue.shard, end, NO_WAIT)
 
 
 def end_overruns_of(state: State, process: int) -> None:

@@ -32,6 +32,7 @@ from bunqueue_py.core.memory.shard.deadlines import (
     Deadlines,
     watch_for_stall,
 )
+from bunqueue_py.core.memory.shard.finished import retained_from_ms
 from bunqueue_py.core.memory.shard.queue_state import QueueState, finished_size, unfinished_size
 from bunqueue_py.core.memory.shard.ready_queue import LIMIT, JobRecord, seq_of, unqueued_key
 from bunqueue_py.core.memory.shard.shard import OldestCompleted, Shard
@@ -298,7 +299,7 @@ def _rebuild_retention(state: State, queue: QueueState, record: JobRecord) -> No
         delete_record(state, queue, record, remember=True)
     elif isinstance(keep, Keep):
         if keep.age_ms is not None:
-            queue.shard.deadlines.push(record.entered_ms + keep.age_ms, RETENTION, record)
+            queue.shard.deadlines.push(retained_from_ms(record) + keep.age_ms, RETENTION, record)
         if keep.count is not None:
             queue.counted[record.state][record.id] = record
 

@@ -12,12 +12,8 @@ from typing import Any, NamedTuple
 from bunqueue_py.core.engine.schedules import LATE_MS, first_progress, template_of
 from bunqueue_py.core.memory.ops.cleanup import trim_completed
 from bunqueue_py.core.memory.ops.dependencies import apply_effects, review_all
-from bunqueue_py.core.memory.ops.finish import (
-    admit_own_job,
-    fail_permanently,
-    mark_edges,
-    skips_rate_limit,
-)
+from bunqueue_py.core.memory.ops.failure_calls import admit_own_job, skips_rate_limit
+from bunqueue_py.core.memory.ops.finish import fail_permanently, mark_edges
 from bunqueue_py.core.memory.ops.locking import DEFER, hold, transact
 from bunqueue_py.core.memory.ops.look_up import pin_results
 from bunqueue_py.core.memory.ops.marks import (
@@ -47,11 +43,13 @@ from bunqueue_py.core.memory.ops.stored_runs import (
     settle_overruns,
     settle_runs,
 )
+from bunqueue_py.core.memory.ops.stored_starts import StoredStarts, store_start
 from bunqueue_py.core.memory.results import Tombstone
 from bunqueue_py.core.memory.schedules import Schedule
 from bunqueue_py.core.memory.shard.dirty import (
     GROUP_KIND,
     HELD_KEY_KIND,
+    START_KIND,
     Dirty,
     held_key_name,
     moved_metadata,
@@ -282,7 +280,7 @@ def restore(state: State, recovered: Recovered) -> Callable[[], None]:
     # The next steps may delete completed jobs, so first pin the results that their dependents need.
     inputs = filter(None, map(state.index.get, state.dependencies.dependents))
     pin_results(state, (record.id for record in inputs if not stays_in_file(state, record)))
-    _remember_starts(state, parts, now)
+    _remember_starts(state, parts, deferred.starts, now)
     for shard in state.shards.shards:
         transact(state, shard, partial(_index_shard, state, shard, parts), DEFER)
     held = active + restore_unstarted(state, locks, deferred.prefetched)
@@ -406,6 +404,7 @@ class _DeferredRows:
         self.logs: dict[str, list[LogLine]] = {}
         self.unlogged: list[dict[str, Any]] = []
         self.prefetch_keys: list[str] = []
+        self.starts = StoredStarts()
         self.prefetched: list[Prefetched] = []
         self.steps: dict[str, list[tuple[int, StepRow]]] = {}
         self.schedules: dict[str, dict[str, Any]] = {kind: {} for kind in SCHEDULE_KINDS}
@@ -419,6 +418,8 @@ class _DeferredRows:
             self.held_keys.append((key, body))
         elif kind == OVERRUN_KIND:
             self.overruns.append((key, body))
+        elif kind == START_KIND:
+            self.starts.read(key, body)
         elif kind == TOMBSTONE_KIND:
             self.tombstones[key] = _read_tombstone(body)
         elif kind == EDGES_KIND:
@@ -493,19 +494,20 @@ def _delete_row(dirty: Dirty | None, kind: str, key: str) -> None:
 
 
 def _read_tombstone(body: Any) -> tuple[Tombstone, bytes | None]:
-    queue, finished_ms, has_result, failure, text = body
+    queue, finished_ms, has_result, failure, text, name = [*body, None][:6]  # 0.20 has no name
     if not (
         isinstance(queue, str)
         and finished_ms.__class__ is int
         and has_result.__class__ is bool
         and (text is None or isinstance(text, str))
+        and (name is None or isinstance(name, str))
     ):
         raise ValueError("a tombstone has a queue, a timestamp, a result and a failure")
     if failure is not None:
         reason, error, stack = failure
         failure = Failure(FailureReason(reason), str(error), tuple(map(str, stack)))
     result = None if text is None else a2b_base64(text)
-    return Tombstone(queue, finished_ms, has_result, failure), result
+    return Tombstone(queue, finished_ms, has_result, failure, name), result
 
 
 def _index_shard(state: State, shard: Shard, parts: dict[str, RestoredQueue], _: int) -> None:
@@ -682,22 +684,32 @@ def _restore_schedules(state: State, bodies: dict[str, dict[str, Any]], *, clean
                     schedules.note_job(schedule, job_id, added_ms, end)
 
 
-def _remember_starts(state: State, parts: dict[str, RestoredQueue], now: int) -> None:
-    """Refills the windows of rate limits from the start times of the restored jobs."""
+def _remember_starts(
+    state: State, parts: dict[str, RestoredQueue], stored: StoredStarts, now: int
+) -> None:
+    """Refills the windows of rate limits. A file of 0.20 or before has no stored starts, so those
+    are taken from the start times of its jobs."""
     for queue in state.queues.values():
-        for _, limits in _limits_of(queue):
+        lacking: dict[str | None, Limits] = {}
+        for group, limits in _limits_of(queue):
             settle_limits(limits, now)
-        windows = {group: limits.window for group, limits in _limits_of(queue) if limits.window}
-        if not windows:
+            if limits.window and not stored.restore(queue, group, limits, now):
+                lacking[group] = limits
+        if not lacking:
             continue
         records = parts[queue.name].others if queue.name in parts else []
-        by_group: dict[str | None, list[JobRecord]] = {group: [] for group in windows}
+        by_group: dict[str | None, list[JobRecord]] = {group: [] for group in lacking}
         for record in records:
             if record.extras is not None and record.extras.group in by_group:
                 by_group[record.extras.group].append(record)
         by_group[None] = [record for record in records if not skips_rate_limit(record)]
-        for group, window in windows.items():
-            _refill_window(window, by_group[group], now)
+        for group, limits in lacking.items():
+            assert limits.window is not None
+            _refill_window(limits.window, by_group[group], now)
+            for at_ms in limits.window.starts:
+                store_start(queue, group, limits, at_ms)
+    for key in stored.unused_keys():
+        _delete_row(state.shards.shards[0].dirty, START_KIND, key)
 
 
 def _refill_window(window: RateWindow, records: list[JobRecord], now: int) -> None:

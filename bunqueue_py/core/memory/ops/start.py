@@ -9,7 +9,8 @@ from heapq import heappush
 from bunqueue_py.core.engine.runs import needs_isolation, was_lost
 from bunqueue_py.core.job import Job
 from bunqueue_py.core.memory.ops.dependencies import follow_dependencies, has_retried_dependency
-from bunqueue_py.core.memory.ops.finish import add_deadline, fail_permanently, skips_rate_limit
+from bunqueue_py.core.memory.ops.failure_calls import skips_rate_limit
+from bunqueue_py.core.memory.ops.finish import add_deadline, fail_permanently
 from bunqueue_py.core.memory.ops.locking import (
     DEFER,
     NO_WAIT,
@@ -27,7 +28,9 @@ from bunqueue_py.core.memory.ops.outcomes import (
     requeue_unstarted,
 )
 from bunqueue_py.core.memory.ops.payloads import payload_of, read_for_pull, take_prefetched
+from bunqueue_py.core.memory.ops.stored_starts import store_start
 from bunqueue_py.core.memory.shard.deadlines import LEASE, TIMEOUT, watch_for_stall
+from bunqueue_py.core.memory.shard.groups import Groups
 from bunqueue_py.core.memory.shard.queue_state import QueueState
 from bunqueue_py.core.memory.shard.ready_queue import Delivery, JobRecord
 from bunqueue_py.core.memory.shard.shard import OPEN
@@ -62,8 +65,9 @@ def start_run(state: State, queue: QueueState, delivery: Delivery, now: int) -> 
     # Count the start first, so that an exception cannot leave a run that the rate limit missed.
     if queue.limits is not None and not skips_rate_limit(record):
         queue.limits.started(now)
-    if queue.groups is not None and record.extras is not None and record.extras.group is not None:
-        queue.groups.start(record, record.extras.group, now)
+        store_start(queue, None, queue.limits, now)
+    if queue.groups is not None:
+        _count_in_groups(queue, queue.groups, record, now)
     record.start(delivery, now)
     queue.started_ms = now
     queue.active[record.id] = record
@@ -347,3 +351,13 @@ def mark_begun(state: State, job_id: str, token: str | None) -> None:
             mark(queue, record)
 
     transact(state, queue.shard, mark_start, DEFER)
+
+
+def _count_in_groups(queue: QueueState, groups: Groups, record: JobRecord, now: int) -> None:
+    name = None if record.extras is None else record.extras.group
+    if name is None:
+        groups.pass_over(now)
+        return
+    groups.start(record, name, now)
+    if groups.limited_groups and (limits := groups.by_name[name].limits) is not None:
+        store_start(queue, name, limits, now)

@@ -111,7 +111,7 @@ def read_overrun(body: Any, now: int) -> Overrun:
     reports that. Raises `ValueError` and the like for a malformed row."""
     names, group, lease_ms, process = body
     pairs = [(str(kind), str(name)) for kind, name in names]
-    return Overrun(pairs, group and str(group), now + int(lease_ms), int(process))
+    return Overrun(pairs, group and str(group), now + int(lease_ms), int(process), [])
 
 
 def settle_overruns(state: State, overruns: Iterable[tuple[QueueState, str, Overrun]]) -> None:

@@ -16,7 +16,8 @@ from bunqueue_py.core.engine.job_calls import (
 from bunqueue_py.core.engine.operations import GroupView, LimitsView
 from bunqueue_py.core.engine.runs import WorkerEntry
 from bunqueue_py.core.memory.ops.cleanup import purge_from_file, request_cleanup, request_cleanup_at
-from bunqueue_py.core.memory.ops.finish import plan_queue_deletion, skips_rate_limit
+from bunqueue_py.core.memory.ops.failure_calls import skips_rate_limit
+from bunqueue_py.core.memory.ops.finish import plan_queue_deletion
 from bunqueue_py.core.memory.ops.locking import (
     DEFER,
     ENDS_RUN,
@@ -50,6 +51,7 @@ from bunqueue_py.core.memory.ops.outcomes import (
     requeue_unstarted,
     take_back_all,
 )
+from bunqueue_py.core.memory.ops.stored_starts import delete_start, delete_starts
 from bunqueue_py.core.memory.shard.groups import Group
 from bunqueue_py.core.memory.shard.queue_state import QueueState
 from bunqueue_py.core.memory.shard.ready_queue import Delivery, JobRecord
@@ -168,9 +170,11 @@ def _forget_start(record: JobRecord) -> None:
     queue = record.queue
     name = None if record.extras is None else record.extras.group
     of_group = None if name is None else queue.ensure_groups().by_name[name].limits
-    for limits in None if skips_rate_limit(record) else queue.limits, of_group:
+    of_queue = None if skips_rate_limit(record) else queue.limits
+    for group, limits in (None, of_queue), (name, of_group):
         if limits is not None and record.started_ms is not None:
             limits.forget_start(record.started_ms)
+            delete_start(queue, group, limits, record.started_ms)
 
 
 def _set_progress(
@@ -517,7 +521,11 @@ def set_rate(
 
 
 def clear_rate(state: State, queue_name: str, group: str | None) -> None:
-    _change_limits(state, queue_name, group, lambda limits, now: limits.clear_window())
+    def change(limits: Limits, now: int) -> None:
+        limits.clear_window()
+        delete_starts(state.queues[queue_name], group, limits)
+
+    _change_limits(state, queue_name, group, change)
 
 
 def cool_down(state: State, queue_name: str, group: str | None, duration_ms: int) -> None:

@@ -33,9 +33,10 @@ from bunqueue_py.core.model.steps import STEP_KIND
 QUEUE_KIND = "queue"
 GROUP_KIND = "group"
 HELD_KEY_KIND = "held_key"
+START_KIND = "start"
 
 _HOUR_MS = 3_600_000
-_PLACE_OF_TIME = {HELD_KEY_KIND: 3, LOG_KIND: 2, STEP_KIND: 2, TOMBSTONE_KIND: 1}
+_PLACE_OF_TIME = {HELD_KEY_KIND: 3, LOG_KIND: 2, START_KIND: 0, STEP_KIND: 2, TOMBSTONE_KIND: 1}
 _TIMES_OF_SETTINGS = ("paused_at", "cool_from", "cool_until", "ends", "set_at", "oldest")
 
 

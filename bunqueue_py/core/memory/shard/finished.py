@@ -300,6 +300,13 @@ class DeadLetters:
         return record.extras.failure.reason not in FINAL_REASONS
 
 
+def retained_from_ms(record: JobRecord) -> int:
+    """The time from which the age of a finished job's `KeepJobs` counts. For a call of
+    `on_failure`, that is the failure of the job whose data it has."""
+    is_call = record.extras is not None and record.extras.failed_job is not None
+    return record.created_ms if is_call else record.entered_ms
+
+
 def _lapses(record: JobRecord) -> bool:
     """Whether the job has expired, and its own options do not say how long it stays."""
     keep = record.options.remove_on_fail

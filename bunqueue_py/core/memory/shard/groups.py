@@ -10,6 +10,7 @@ from heapq import heappop, heappush
 from itertools import count
 from typing import NamedTuple
 
+from bunqueue_py.core.engine.explain import STARVED_AFTER_MS
 from bunqueue_py.core.memory.shard.ready_queue import (
     Arrivals,
     JobRecord,
@@ -40,6 +41,9 @@ class Overrun(NamedTuple):
     until_ms: int
     #: the number of the connected process that runs the handler, or 0
     process: int
+    #: the ids of the calls of `on_failure` that wait for it. Not stored, since they are delayed
+    #: only until `until_ms` anyway
+    calls: list[str]
 
 
 def names_of(record: JobRecord) -> list[Name]:
@@ -93,6 +97,13 @@ class Overruns:
         times_ms = [overrun.until_ms for overrun in self.by_token.values()]
         self.next_ms = min([ms for ms in times_ms if ms > now], default=now)
         return [token for token, overrun in self.by_token.items() if overrun.until_ms <= now]
+
+    def of_job(self, job_id: str) -> Overrun | None:
+        """Returns the job's overrun, if it has one."""
+        name = ("id", job_id)
+        # The job's own overrun has usually just been added.
+        overruns = reversed(self.by_token.values()) if name in self.names else ()
+        return next((each for each in overruns if name in each.names), None)
 
     def hold_back(self, record: JobRecord) -> bool:
         """Whether the job must wait for an overrun, whatever the limits allow."""
@@ -223,6 +234,9 @@ class Groups:
         #: For each worker that sets one, its default limit on the running jobs of a group.
         self.defaults: dict[object, int] = {}
         self._numbers = count(1)
+        #: since when only jobs without a group have started, although a group could have
+        self.passed_over_ms: int | None = None
+        self._last_pass_ms = 0
         self.clear_jobs()
 
     def clear_jobs(self) -> None:
@@ -421,6 +435,7 @@ class Groups:
         # Remove the record from `order`. Most are in `order.lane`, and trying that first is faster.
         if not self.order.lane.pop(record, False):
             self.order.remove(record)
+        self.passed_over_ms = None
         group = self.by_name[name]
         group.active += 1
         if group.limits is not None:
@@ -434,6 +449,15 @@ class Groups:
                 self.line.pop(name, None)
             return
         self.update(group, now)
+
+    def pass_over(self, now: int) -> None:
+        """Notes that a job without a group starts. After a long time without starts, as in a pause,
+        it was not such jobs that kept the groups waiting."""
+        if self.passed_over_ms is None or now - self._last_pass_ms > STARVED_AFTER_MS:
+            self.passed_over_ms = now
+        if not self.line:
+            self.passed_over_ms = None
+        self._last_pass_ms = now
 
     def ended(self, name: str, now: int) -> None:
         """Records that a job of the group `name` has stopped running. Deletes the group if it has

@@ -10,6 +10,7 @@ from operator import attrgetter
 from typing import TYPE_CHECKING, Any
 
 from bunqueue_py._arguments import MAX_DURATION_MS
+from bunqueue_py.core.engine.explain import STARVED_AFTER_MS
 from bunqueue_py.core.engine.runs import Waiter, Waiters
 from bunqueue_py.core.memory.shard.deadlines import DelayedIndex
 from bunqueue_py.core.memory.shard.dirty import GROUP_KIND, HELD_KEY_KIND, group_name, held_key_name
@@ -359,6 +360,14 @@ class QueueState:
             if overrun.group in groups.by_name:
                 groups.update(groups.by_name[overrun.group], now)
         return len(ended)
+
+    def passed_over_ms(self, now: int) -> int | None:
+        """See `QueueFacts.passed_over_ms`. A queue that starts nothing at all is only idle."""
+        groups = self.groups
+        if groups is None or not (groups.line and len(self.ready)) or self.paused:
+            return None
+        is_working = self.active or now - self.started_ms < STARVED_AFTER_MS
+        return groups.passed_over_ms if is_working else None
 
     def watch_handlers(self) -> None:
         """Makes pulls check `awaits_handler` from now on, and makes the end of a run wake them.

@@ -56,10 +56,11 @@ create or replace function _kept_count(retention jsonb) returns int language sql
   select (nullif(retention, 'true')->>0)::int
 $$;
 
--- When a finished job is to be deleted. For a dead letter, `extras.letter` is [dead since, expires
+-- When a finished job is to be deleted; see `retained_from_ms`. For a dead letter, `extras.letter` is [dead since, expires
 -- at, next automatic retry at, number of automatic retries].
 create or replace function _deletion_time(j job) returns bigint language sql immutable as $$
-  select least(j.entered_ms + (_retention(j)->>1)::bigint, (j.extras#>>'{letter,1}')::bigint)
+  select least(
+    case when j.extras ? 'failed_job' then j.created_ms else j.entered_ms end + (_retention(j)->>1)::bigint, (j.extras#>>'{letter,1}')::bigint)
 $$;
 
 create or replace function _next_deadline(j job) returns bigint language plpgsql as $$
@@ -176,6 +177,7 @@ begin
   j.retired := _last(coalesce(j.retired, '[]') || jsonb_build_array(jsonb_build_array(j.token, lost, why)), 8);
   if j.state = 'active' then
     perform _note('ended', why || ' ' || j.token), _wake_sharing(j.queue, j.terms->>0);
+    insert into tally select j.queue, _now(), 0, 0, 0, true where j.begun;
     if why in ('timeout', 'cancelled') then
       perform _begin_overrun(j);
     end if;
@@ -253,10 +255,10 @@ begin
   return j;
 end $$;
 
--- Adds the job that calls the `on_failure` function of a task or a worker; see `model/failure_calls.py`.
+-- Adds the job that calls the `on_failure` function of a task or a worker; see `model/failure.py`.
 -- `failed_job` has the form of `row_parts` in `model/codec.py`, where 4 is the state `failed`.
 -- With `free_start`, the call does not count against the rate limit.
-create or replace function _add_failure_call(j job, queue_name text, call_name text) returns void language plpgsql as $$
+create or replace function _add_failure_call(j job, queue_name text) returns void language plpgsql as $$
 declare
   millis text := lpad(to_hex(_now()), 12, '0');
   uuid7 text := millis || '7' || right(replace(gen_random_uuid()::text, '-', ''), 19);
@@ -264,10 +266,18 @@ declare
     j.id, j.queue, 0, 4, j.priority, j.run_at_ms, j.entered_ms, j.created_ms, j.started_ms, j.attempts_made,
     j.name, j.options::text, j.custom_id, j.terms,
     case when j.has_edges then jsonb_set(j.extras, '{links,2}', _edges(j.id)) else j.extras end, -1);
+  due bigint;
 begin
+  -- While the job's handler still runs, the call is delayed until its overrun ends at the latest.
+  with running as (
+    update overrun set calls = calls || uuid7::uuid::text where job = j.id and until_ms > _now() returning latest_ms)
+  select greatest(_now(), max(latest_ms)) into due from running;
   perform _insert(jsonb_build_object(
-    'queue', queue_name, 'priority', 1000000, 'max_timeline', j.max_timeline, 'options', '{"remove_on_complete": true}',
-    'jobs', jsonb_build_array(jsonb_build_array(uuid7::uuid, call_name, 1, octet_length(j.data))),
+    'queue', queue_name, 'priority', 1000000, 'max_timeline', j.max_timeline, 'run_at', due,
+    'options', (
+      '{"remove_on_complete": true}' || case when j.options ? 'remove_on_fail'
+        then jsonb_build_object('remove_on_fail', j.options->'remove_on_fail') else '{}' end)::text,
+    'jobs', jsonb_build_array(jsonb_build_array(uuid7::uuid, j.name || '.on_failure', 1, octet_length(j.data))),
     'extras', jsonb_strip_nulls(jsonb_build_object(
       'failed_job', failed_job::text, 'tags', (j.extras->'tags') - 'bunqueue:on_failure', 'trace', j.extras->'trace',
       'free_start', case when j.started_ms is null then true end))
@@ -301,9 +311,9 @@ begin
   end if;
   perform _emit(j.queue, ending, j.id, details);
   if j.extras->'tags' ? 'bunqueue:on_failure' then
-    perform _add_failure_call(j, j.queue, j.name || '.on_failure');
+    perform _add_failure_call(j, j.queue);
   end if;
-  perform _add_failure_call(j, name, j.name) from queue where name = j.queue || ':on_failure' and takes_failure_calls;
+  perform _add_failure_call(j, name) from queue where name = j.queue || ':on_failure' and takes_failure_calls;
   if _retention(j) = 'true' then
     perform _delete(array[j.id], true);
     return;
@@ -348,8 +358,13 @@ create or replace function _delete(ids text[], remember boolean) returns void la
 declare
   j record;
 begin
-  insert into outcome (id, queue, deleted_ms, failure, result)
-  select id, queue, _now(), case when state >= 'failed' then extras->'failure' end, result from job
+  -- An age limit erases the result with the job. A caller that waits for it gets a few seconds to read it.
+  insert into outcome (id, queue, name, deleted_ms, failure, result, is_erased, readable_until_ms)
+  select id, queue, name, _now(), case when state >= 'failed' then extras->'failure' end,
+    case when not has_age then result when until_ms > _now() or _is_needed(id) then result end, has_age, until_ms
+  from job, lateral (
+    select result is not null and options#>>'{remove_on_complete,1}' is not null has_age,
+      case when awaited then entered_ms + 5000 end until_ms) erasure
   where id = any(ids) and state > 'active' and (remember or _is_needed(id));
   update scheduled_job s set ended = (select state from job where id = s.job and state > 'active')
   where s.job = any(ids);

@@ -136,7 +136,9 @@ begin
   union all
   select job_id, case when is_gone then 'erased' when failure is null then 'completed' else 'failed' end,
     case when not is_gone then result end, failure::text
-  from outcome, lateral (select is_erased and (result is null or not _is_needed(id)) is_gone) erasure where id = job_id;
+  from outcome, lateral (
+    select is_erased and (result is null or ((readable_until_ms > _now()) is not true and not _is_needed(id))) is_gone
+  ) erasure where id = job_id;
 end $$;
 
 -- Like `get_outcome`, but also marks an unfinished job as awaited, so that its end sends a

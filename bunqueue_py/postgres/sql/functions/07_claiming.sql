@@ -252,6 +252,11 @@ begin
   return c;
 end $$;
 
+-- Passes over a row that is locked, since the next claim or check will try again.
+create or replace function _set_passed_over(queue_name text, since bigint) returns void language sql as $$
+  update queue set passed_over_ms = since where name = (select name from queue where name = queue_name for no key update skip locked)
+$$;
+
 -- Starts jobs of the groups, round-robin, until the claim has enough or no group may start a job.
 -- With `only_group`, it starts jobs of that group only.
 create or replace function _claim_grouped(q queue, c claim_state, only_group text)
@@ -265,6 +270,9 @@ declare
   started_before int;
 begin
   perform _lock_lanes(q);
+  if q.passed_over_ms is not null and _still_wanted(c) > 0 then
+    perform _set_passed_over(q.name, null);
+  end if;
   while _still_wanted(c) > 0 loop
     next_groups := _next_groups(q.name, only_group, busy_groups, _still_wanted(c));
     if next_groups = '{}' then

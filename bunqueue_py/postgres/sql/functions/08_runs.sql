@@ -467,6 +467,8 @@ begin
       (select grp from job where id = o.job),
       (select grp from job where queue = queue_name and custom_id = o.custom_id),
       (select grp from job where id = key_owner(queue_name, o.key))]::text[], null));
+    perform _reschedule(j, 0) from (
+      select job j from job where id = any(o.calls) and state::text = 'delayed' and started_ms is null for update) held;
   end loop;
 end $$;
 

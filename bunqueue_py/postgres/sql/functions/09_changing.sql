@@ -89,7 +89,7 @@ end $$;
 -- Erases the results of deleted jobs. `delete_expired` later erases those that a dependent needs now.
 create or replace function _erase_results(ids text[]) returns void language plpgsql as $$
 begin
-  update outcome set is_erased = true, result = case when _is_needed(id) then result end
+  update outcome set is_erased = true, readable_until_ms = null, result = case when _is_needed(id) then result end
   where id = any(array(select id from outcome where id = any(ids) and result is not null order by id for update));
 end $$;
 

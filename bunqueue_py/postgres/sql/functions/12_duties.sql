@@ -236,3 +236,36 @@ begin
   end loop;
   perform _remove_worker(id, 'silent') from worker where seen_ms <= _now() - removed_after;
 end $$;
+
+-- Notes since when jobs without a group have kept the groups of a queue from starting a job. The leader samples
+-- that, so that claims of such jobs pay nothing. A start of a grouped job clears the time.
+create or replace function note_passed_over_groups(idle_after bigint) returns void language plpgsql as $$
+declare
+  q queue;
+  since bigint;
+begin
+  perform _commit_lazily();
+  for q in
+    select * from queue
+    where passed_over_ms is not null or exists (select from job where queue = queue.name and state <= 'prioritized' and grp is not null)
+    order by name
+  loop
+    since := q.passed_over_ms;
+    if exists (select from job where queue = q.name and in_line)
+        or exists (select from job where queue = q.name and state <= 'prioritized' and grp is null and not in_line) then
+      -- No claim may have looked at the groups since their last change.
+      perform pg_advisory_xact_lock_shared(_lock_id('settings', q.name)), _lock_lanes(q);
+      since := coalesce(since, _now());
+    end if;
+    continue when since is null;
+    if q.paused_ms is not null or not exists (select from lane where queue = q.name and turn is not null)
+        or not (exists (select from listed where queue = q.name and state = 'active')
+          or coalesce(q.worked_ms, 0) > _now() - idle_after
+          or exists (select from tally where queue = q.name and (completed > 0 or ran) and at_ms > _now() - idle_after)) then
+      since := null;
+    end if;
+    if since is distinct from q.passed_over_ms then
+      perform _set_passed_over(q.name, since);
+    end if;
+  end loop;
+end $$;

@@ -58,7 +58,8 @@ begin
   delete from replaced where job = any(array(
     select job from replaced where (_standing(job)).kind <> 'live' for update skip locked));
   perform _erase_results(array(
-    select id from outcome where is_erased and result is not null and not _is_needed(id) limit most for update skip locked));
+    select id from outcome where is_erased and result is not null and (readable_until_ms > now) is not true and not _is_needed(id)
+    limit most for update skip locked));
   with outcomes as (
     delete from outcome where id = any(array(
       select id from outcome where number <= (select max(number) from outcome) - kept_outcomes
@@ -95,11 +96,11 @@ begin
     where completed + failed > 0 and kept_days > 0 group by 1, 2
     on conflict (queue, at_ms) do update set completed = m.completed + excluded.completed, failed = m.failed + excluded.failed)
   -- This insert also recreates a queue that was deleted while a job was being added to it.
-  insert into queue as q (name, unused_since_ms, added, completed, failed)
-  select queue, max(at_ms), sum(added), sum(completed), sum(failed) from old group by 1 order by 1
+  insert into queue as q (name, unused_since_ms, added, completed, failed, worked_ms)
+  select queue, max(at_ms), sum(added), sum(completed), sum(failed), max(at_ms) filter (where completed > 0 or ran) from old group by 1 order by 1
   on conflict (name) do update set
     unused_since_ms = case when q.unused_since_ms is not null then greatest(q.unused_since_ms, excluded.unused_since_ms) end,
-    added = q.added + excluded.added,
+    added = q.added + excluded.added, worked_ms = greatest(q.worked_ms, excluded.worked_ms),
     completed = q.completed + excluded.completed, failed = q.failed + excluded.failed;
 end $$;
 

@@ -16,8 +16,18 @@ alter table webhook
   add column error_ms bigint,
   drop column lost_ms;
 drop function if exists _count_deliveries;
+
 -- This function gains a parameter with a default.
 drop function if exists _give_back;
 
--- The time to which a heartbeat extends `until_ms`.
-alter table overrun add column latest_ms bigint;
+-- The time to which a heartbeat extends `until_ms`, and the calls of `on_failure` that wait for the overrun.
+alter table overrun add column latest_ms bigint, add column calls text[];
+drop function if exists _add_failure_call;
+
+-- The job's name, for `child_result`, and until when a waiting caller may read an erased result.
+alter table outcome add column name text, add column readable_until_ms bigint;
+
+-- A row of `tally` with `ran` only notes that a run has ended without completing its job. `worked_ms` is the time of
+-- the last run among the rows that were summed. `passed_over_ms`: see `note_passed_over_groups`.
+alter table tally add column ran boolean;
+alter table queue add column worked_ms bigint, add column passed_over_ms bigint;

@@ -1,0 +1,158 @@
+"""The rules that the `on_failure` of a worker and that of a task share."""
+
+import signal
+import threading
+
+import pytest
+
+from bunqueue_py import KeepJobs, Queue, QueueManager, Tasks, Worker, current_job
+from bunqueue_py.core.model.search import ALL_JOBS
+from bunqueue_py.core.workers import failure_calls
+from bunqueue_py.testing import Harness, hang
+from tests.support.waiting import Gate, until
+
+
+@pytest.fixture
+def h():
+    with Harness(raise_errors=False) as harness:
+        yield harness
+
+
+@pytest.fixture(params=["worker", "task"])
+def serve(request):
+    """Returns a function that makes a worker, and a function that adds a job named `export`."""
+
+    def serve(manager, handler, on_failure, **options):
+        if request.param == "worker":
+            queue = Queue("default", manager)
+            worker = Worker(queue, handler, on_failure=on_failure, **options)
+            return worker, lambda **options: queue.add("export", **options)
+        tasks = Tasks(manager)
+
+        @tasks.task(name="export", on_failure=on_failure)
+        def export():
+            return handler(current_job())
+
+        return tasks.workers(**options), lambda **options: export.using(**options).delay()
+
+    return serve
+
+
+def broken(job):
+    raise ConnectionError("down")
+
+
+@pytest.mark.threads
+@pytest.mark.parametrize("end", ["cancel", "timeout", "cancelled retry"])
+def test_the_call_starts_when_the_handler_returns(manager, serve, end):
+    gate, called = Gate(), threading.Event()
+    worker, add = serve(manager, gate, lambda job: called.set(), concurrency=2, lock_duration=3_600)
+    with worker:
+        try:
+            timeout = None if end == "cancel" else 0.2
+            job = add(timeout=timeout, attempts=1 if end == "timeout" else 2)
+            gate.await_begun()
+            until(lambda: end == "cancel" or job.refresh().attempts_made, "the timeout")
+            job.cancel()
+            assert manager.counts().delayed == 1
+            assert not called.is_set()
+        finally:
+            gate.open.set()
+    assert called.is_set()  # The close has waited for it.
+
+
+def test_the_call_waits_for_a_hung_handler_for_one_lock(h, serve):
+    called = []
+    worker, add = serve(h.manager, lambda job: hang(), called.append, concurrency=2)
+    worker.start()
+    job = add(timeout=5, attempts=1)
+    h.advance(seconds=34.9)
+    assert called == []
+    h.advance(seconds=0.1)
+    assert called == [job]
+
+
+@pytest.mark.threads
+@pytest.mark.engine_independent
+def test_a_short_close_of_a_queue_in_memory_loses_no_call_of_a_hung_handler(serve):
+    gate, called = Gate(), []
+    with QueueManager() as manager:
+        worker, add = serve(manager, gate, called.append, concurrency=2, close_timeout=1)
+        try:
+            with worker:
+                job = add()
+                gate.await_begun()
+                job.cancel()
+            assert called == [job]
+        finally:
+            gate.open.set()
+
+
+@pytest.mark.parametrize(
+    ("keep", "left"),
+    [(False, [2, 2]), (True, [0, 0]), (KeepJobs(age=3_600), [2, 0])],
+    ids=["default", "removed", "an hour"],
+)
+def test_a_failed_call_keeps_the_data_no_longer_than_its_job(h, serve, keep, left):
+    worker, add = serve(h.manager, broken, broken)
+    worker.start()
+    add(attempts=1, remove_on_fail=keep)
+    h.advance(seconds=3_599)
+    assert h.manager.counts().total == left[0]
+    h.advance(seconds=1)
+    assert h.manager.counts().total == left[1]
+
+
+def test_nothing_reports_the_failed_jobs_name_as_completed(h, serve):
+    names = []
+    worker, add = serve(h.manager, broken, lambda job: names.append((job.name, current_job().name)))
+    worker.start()
+    add(attempts=1)
+    h.run_until_idle()
+    assert names == [("export", "export.on_failure")]
+
+
+@pytest.mark.threads
+def test_a_close_runs_all_ready_calls(manager, serve):
+    called = []
+    worker, add = serve(manager, broken, called.append)
+    with worker:
+        jobs = [add(delay=3_600) for _ in range(20)]
+        manager.backend.cancel_matching("default", ALL_JOBS, None)
+    assert sorted(job.id for job in called) == sorted(job.id for job in jobs)
+
+
+@pytest.mark.threads
+def test_a_close_does_not_wait_for_calls_that_cannot_start(manager, serve, monkeypatch):
+    monkeypatch.setattr(failure_calls, "PATIENCE_S", 0.3)
+    worker, add = serve(manager, broken, print, close_timeout=None)
+    with worker:
+        for name in manager.queues():
+            Queue(name, manager).limits.cool_down(3_600)
+        add().cancel()
+    assert manager.counts().prioritized == 1
+
+
+@pytest.mark.posix
+@pytest.mark.threads
+@pytest.mark.engine_independent
+@pytest.mark.parametrize("is_stored", [False, True])
+def test_after_a_stop_signal_only_a_queue_in_memory_runs_all_calls(
+    path, serve, monkeypatch, is_stored
+):
+    def alert(job):
+        called.append(job)
+        if len(called) == 1:
+            signal.pthread_kill(threading.main_thread().ident, signal.SIGTERM)
+            until(lambda: current_job().cancelled.reason, "the close has begun")
+
+    monkeypatch.setattr(failure_calls, "AFTER_SIGNAL_MS", 0)
+    called = []
+    with QueueManager(path if is_stored else None) as manager:
+        worker, add = serve(manager, broken, alert, prefetch=1)
+        if isinstance(worker, Worker):  # The worker itself does this only as it starts.
+            manager.backend.take_failure_calls("default:on_failure")
+        for _ in range(5):
+            add().cancel()
+        worker.run()
+        assert (len(called), manager.counts().prioritized) == ((1, 4) if is_stored else (5, 0))
