@@ -105,7 +105,7 @@ class QueueControlRules(Base):
         old = [job for job in sure if job.since(now, wall) <= bound]
         assert set(gone) <= {*old, *(set(there) - set(sure))}, "a job was deleted too young"
         assert len(gone) == limit or set(old) <= set(gone), "an old job was not deleted"
-        assert len(gone) <= limit
+        assert limit is None or len(gone) <= limit
         stay = [job.since(now, wall) for job in set(old) - set(gone)]
         went = [job.since(now, wall) for job in set(old) & set(gone)]
         assert max(went, default=0) <= min(stay, default=now), "the oldest jobs must go first"

@@ -156,3 +156,17 @@ def test_after_a_stop_signal_only_a_queue_in_memory_runs_all_calls(
             add().cancel()
         worker.run()
         assert (len(called), manager.counts().prioritized) == ((1, 4) if is_stored else (5, 0))
+
+
+@pytest.mark.threads
+@pytest.mark.engine_independent
+def test_a_close_without_a_signal_runs_all_stored_calls(path, serve, monkeypatch):
+    monkeypatch.setattr(failure_calls, "AFTER_SIGNAL_MS", 0)
+    called = []
+    with QueueManager(path) as manager:
+        worker, add = serve(manager, broken, called.append)
+        with worker:
+            for _ in range(20):
+                add(delay=3_600)
+            manager.backend.cancel_matching("default", ALL_JOBS, None)
+    assert len(called) == 20
