@@ -14,7 +14,15 @@ from typing import Any, Final, NoReturn, Protocol, TypeVar, cast, runtime_checka
 
 from bunqueue_py._arguments import shown
 from bunqueue_py.core.util import cpython
-from bunqueue_py.core.util.json_tags import MAX_DEPTH, Mode, Tags, brief, own_advice, type_text
+from bunqueue_py.core.util.json_tags import (
+    MAX_DEPTH,
+    Mode,
+    Tags,
+    brief,
+    has_classes,
+    own_advice,
+    type_text,
+)
 from bunqueue_py.core.util.numpy_pandas import is_array
 from bunqueue_py.core.util.pydantic_models import is_model
 from bunqueue_py.errors import SerializationError, ValidationError
@@ -370,6 +378,14 @@ def _check_registrable(cls: object) -> None:
 def has_json_dumps(serializer: Serializer) -> bool:
     """Whether this is a `JsonSerializer` whose `dumps` is not overridden."""
     return getattr(serializer.dumps, "__func__", None) is JsonSerializer.dumps
+
+
+def may_have_classes(serializer: Serializer, data: bytes) -> bool:
+    """Whether decoding the data may need a class of the application. That is unknown for the
+    application's own serializer, whose data counts as having none."""
+    if isinstance(serializer, PickleSerializer):
+        return pickle.STACK_GLOBAL in data
+    return isinstance(serializer, JsonSerializer) and has_classes(data)
 
 
 def bounded_dumps(

@@ -67,6 +67,7 @@ from bunqueue_py.core.workers.outcomes import (
     with_hooks,
     with_interruptions,
 )
+from bunqueue_py.core.workers.unreadable_jobs import ReadCheck
 from bunqueue_py.default_manager import files_of_parent
 from bunqueue_py.django.connections import set_up_django
 from bunqueue_py.errors import (
@@ -236,6 +237,8 @@ class ProcessSettings(NamedTuple):
     retry_rules_by_name: Sequence[tuple[str, PackedRules | None]] = ()
     #: the classes in the types of the parent's queues; see `pack_declared_classes`
     declared_classes: Sequence[bytes] = ()
+    #: whether other processes use the worker's storage
+    is_shared: bool = False
 
 
 def run_process(pipe: Connection, settings: ProcessSettings) -> None:
@@ -358,7 +361,7 @@ def _import_handler(
         handler = import_object(paths)
     else:
         handler = {name: import_object(path) for name, path in paths}
-    checked_handler(handler)
+    checked = checked_handler(handler)
     check_no_generator(handler, serializer)
     functions = handler.values() if isinstance(handler, dict) else [handler]
     tasks = list(filter(None, map(task_of, functions)))
@@ -371,7 +374,8 @@ def _import_handler(
     ).call
     if settings.instrument is not None:
         call = import_object(settings.instrument)(call)
-    return call, tasks
+    check = ReadCheck(checked.call, serializer, lambda: settings.is_shared)
+    return check.wrap(call, takes_batches=settings.takes_batches, is_async=checked.is_async), tasks
 
 
 def _import_retry_rules(settings: ProcessSettings) -> dict[str | None, RetryRules | None]:

@@ -31,6 +31,7 @@ from bunqueue_py.core.model.failure import (
     remote_of,
     retry_answer_of,
     undecodable_of,
+    unreadable_of,
 )
 from bunqueue_py.core.model.functions import import_object, import_path, is_out_of_reach
 from bunqueue_py.core.model.job_record import ExtrasRow
@@ -69,6 +70,7 @@ class _Packed(NamedTuple):
     attribute: Any
     arguments: list[Any] | None
     undecodable: str | None
+    unreadable: str | None
     redo: Any
     notes: list[str]
     frames: list[tuple[str, str, str, int]]
@@ -111,6 +113,7 @@ def _pack(error: BaseException, depth: int) -> _Packed:
         attribute=_library_attribute(error),
         arguments=_builtin_arguments(error),
         undecodable=undecodable_of(error),
+        unreadable=unreadable_of(error),
         redo=steps_to_redo(error),
         notes=[bounded(note) for note in notes if type(note) is str],
         frames=frames,
@@ -167,6 +170,7 @@ def unpack_error(values: Sequence[Any], blob: bytes, serializer: Serializer) -> 
         assign(error, "__context__", unpack_error(packed.context, b"", serializer))
     remote_of(error, RemoteError(packed.text, tuple(packed.stack), tuple(packed.classes)))
     undecodable_of(error, packed.undecodable)
+    unreadable_of(error, packed.unreadable)
     members_of(error, [unpack_error(member, b"", serializer) for member in packed.members])
     if packed.redo:
         steps_to_redo(error, list(map(read_key, packed.redo)))

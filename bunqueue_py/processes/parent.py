@@ -601,6 +601,7 @@ class ProcessExecutor(ThreadExecutor):
             test_databases=databases_of_test(),
             test_storages=suite and suite.storages,
             modules=self._extensions().modules,
+            is_shared=self._engine.is_shared,
         )
         # Start the process in the folder in which the worker was started. A handler on a thread may
         # have called `os.chdir` since then, which affects the whole program.

@@ -38,6 +38,7 @@ from bunqueue_py.core.serializers import (
 )
 from bunqueue_py.core.util import numpy_pandas, pydantic_models
 from bunqueue_py.core.util.display import counted
+from bunqueue_py.core.util.json_tags import for_digest
 from bunqueue_py.core.util.objects import signature_of
 from bunqueue_py.core.util.pydantic_models import is_model
 from bunqueue_py.errors import SerializationError, ValidationError
@@ -99,7 +100,8 @@ class Digests:
             # Only a model's own JSON can store some of its values, such as a URL.
             with suppress(SerializationError, RecursionError):
                 return b"\0" + json.dumps(self._canonical(self._is_custom, value)).encode()
-            return _LEVEL_NAME.sub(rb"\1", encoded)
+            with for_digest():
+                return _LEVEL_NAME.sub(rb"\1", self._dumps_row(value))
         return encoded
 
     def _canonical(self, is_custom: bool, value: Any) -> Any:

@@ -22,7 +22,7 @@ from bunqueue_py.core.model.search import Scope, batches
 from bunqueue_py.core.util.display import counted
 from bunqueue_py.core.util.locks import unranked_lock
 from bunqueue_py.core.util.logs import get_logger
-from bunqueue_py.core.workers.unknown_jobs import (
+from bunqueue_py.core.workers.map_rows import (
     PARKED_MS,
     note_use,
     open_checkpoints,

@@ -400,6 +400,16 @@ def undecodable_of(error: BaseException | str, job_id: str | None = None) -> str
     return plain_attribute(error, "_bunqueue_undecodable")  # type: ignore[no-any-return]
 
 
+def unreadable_of(error: BaseException | str, job_id: str | None = None) -> str | None:
+    """Returns the id of the job that `ReadCheck` has refused with this error, or `None`.
+
+    If `job_id` is given, first stores it on `error`.
+    """
+    if job_id is not None:
+        object.__setattr__(error, "_bunqueue_unreadable", job_id)
+    return plain_attribute(error, "_bunqueue_unreadable")  # type: ignore[no-any-return]
+
+
 def bounded(text: str, limit: int = MAX_ERROR_CHARACTERS) -> str:
     """Cuts the text to `limit` characters, and escapes characters that UTF-8 cannot encode."""
     if len(text) > limit:

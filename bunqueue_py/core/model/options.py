@@ -356,7 +356,7 @@ class Options:
     #: in the job of a scheduler: its scheduled time, so such jobs do not share their options
     planned_ms: int | None = None
     #: in a row of a map: the process whose workers must run it, and the job prefix of the map's
-    #: checkpoint, if any; see `core/workers/unknown_jobs.py`
+    #: checkpoint, if any; see `core/workers/map_rows.py`
     map_process: str | None = None
     map_checkpoint: str | None = None
     #: in the job of a task: the import name of the task's module, or "" if any task with the job's

@@ -12,6 +12,7 @@ from __future__ import annotations
 import dataclasses
 import json
 import os
+import re
 import sys
 from base64 import b64decode, b64encode
 from collections import Counter, OrderedDict, defaultdict
@@ -21,7 +22,7 @@ from contextvars import ContextVar
 from datetime import date, datetime, time, timedelta, timezone, tzinfo
 from decimal import Decimal
 from enum import Enum, Flag
-from functools import cached_property, partial
+from functools import cached_property, lru_cache, partial
 from inspect import getattr_static, getmodulename
 from itertools import repeat
 from math import isfinite
@@ -30,14 +31,31 @@ from typing import Any, Literal, NoReturn
 from uuid import UUID
 
 from bunqueue_py._arguments import find_zone, from_numpy, zone_key
-from bunqueue_py.core.util import numpy_pandas, pydantic_models
+from bunqueue_py.core.util import model_values, numpy_pandas, pydantic_models
+from bunqueue_py.core.util.changed_models import (
+    Fields,
+    Unread,
+    converted_model,
+    unread_in,
+    unread_model,
+)
 from bunqueue_py.core.util.display import (
     PATH_MODULES,
     has_private_parts,
     private_fields,
     public_json,
 )
+from bunqueue_py.core.util.dropped_values import refuse_dropped_from_json
 from bunqueue_py.core.util.logs import get_logger
+from bunqueue_py.core.util.model_shapes import (
+    Shape,
+    declared_fields,
+    has_shape,
+    is_default,
+    read_shapes,
+    shape_of,
+)
+from bunqueue_py.core.util.reloaded_classes import version_for_handler
 from bunqueue_py.errors import SerializationError, ValidationError
 
 _log = get_logger("bunqueue_py.storage")
@@ -45,24 +63,30 @@ _log = get_logger("bunqueue_py.storage")
 MAX_DEPTH = 500
 """How deeply the containers of a value may be nested."""
 
-Mode = Literal["exact", "data", "result"]
-"""What the encoder accepts. Each mode accepts more than the one before, and writes the same bytes
-for the values that both accept.
+Mode = Literal["exact", "data", "result", "model"]
+"""What the encoder accepts. Each of the first three modes accepts more than the one before, and
+writes the same bytes for the values that both accept.
 
 - `exact` is for the parts of a model that the reader could otherwise compute, with their own types.
 - `data` also converts numpy's scalars and the standard subclasses of `dict` to their base types.
 - `result` also keeps integer keys, NaN, infinity and `numpy_pandas`, because a refusal would lose
   finished work. The rows of a map use it too.
+- `model` is for the values of a model. It converts nothing, and keeps any keys, NaN and infinity.
 """
+
+Shapes = dict[type, int]
+"""The models in the value that is being encoded, each with its number."""
 
 _DICTS = frozenset({dict, Counter, OrderedDict, defaultdict})
 _MICROSECOND = timedelta(microseconds=1)
 _SEQUENCES: dict[type, str] = {list: "list", tuple: "tuple", set: "set", frozenset: "frozenset"}
 _KINDS = {"enum": "an enum", "dataclass": "a dataclass", "model": "a model", "fields": "a model"}
 """The tags of the application's classes. A model is stored as its own JSON, or by its fields."""
+_WITH_CLASS = re.compile(rb'\["(?:enum|dataclass|defaulted|model|fields|values)",')
 _SCRIPTS = ("__main__", "__mp_main__")
 _OMITTED = ContextVar[list[Any] | None]("bunqueue_py decodes for display", default=None)
 """Within `for_display`, the private fields that were met so far."""
+_IS_FOR_DIGEST = ContextVar("bunqueue_py encodes for a digest", default=False)
 _COPYABLE = (int, float, dict, list, tuple, set, frozenset, bytes, Decimal)
 _PANDAS_ADVICE = {
     "DataFrame": 'Convert it with its method to_dict("records").',
@@ -113,15 +137,27 @@ class _OpenContainer:
         return _path_step_to_key(self.key)
 
 
+class _Decoding:
+    """The state of one `Tags.decode`. `shapes` has the name and the shape of each model."""
+
+    __slots__ = ("has_unread", "shapes")
+
+    def __init__(self, shapes: list[tuple[str, Shape]]) -> None:
+        self.shapes = shapes
+        self.has_unread = False
+
+
 class Tags:
     """Encodes and decodes tagged JSON. Knows the classes that were registered with a serializer."""
 
-    __slots__ = ("_classes", "_names", "_reported", "finders")
+    __slots__ = ("_classes", "_names", "_replaced", "_reported", "finders")
 
     def __init__(self) -> None:
         self._classes: dict[str, type] = {}
         self._names: dict[type, str] = {}
         self._reported: set[str] = set()
+        #: the names of the classes that have had several versions
+        self._replaced: set[str] = set()
         #: for each declaration of a queue's types, a function that returns the classes in them
         self.finders: dict[str, Callable[[], list[type]]] = {}
 
@@ -131,7 +167,7 @@ class Tags:
         `cls` under that name, as after a reload."""
         name = f"{cls.__module__}.{cls.__qualname__}"
         if may_replace and _loaded_class(cls.__module__, cls.__qualname__) is cls:
-            self._classes[name] = cls
+            self._replace(name, cls)
         if self._classes.setdefault(name, cls) is not cls:
             raise ValidationError(
                 f"Another class is registered as {name}; stored data could not tell the two "
@@ -144,8 +180,13 @@ class Tags:
         replaces the earlier class. `declare` alone would refuse the new class, because a decorator
         sees it while the module still has the old one."""
         if isinstance(_loaded_class(cls.__module__, cls.__qualname__), type):
-            self._classes[f"{cls.__module__}.{cls.__qualname__}"] = cls
+            self._replace(f"{cls.__module__}.{cls.__qualname__}", cls)
         self.declare(cls, may_replace=True)
+
+    def _replace(self, name: str, cls: type) -> None:
+        if self._classes.get(name, cls) is not cls:
+            self._replaced.add(name)
+        self._classes[name] = cls
 
     def classes_of_queues(self) -> list[type]:
         """Returns the classes that the types of queues name at this time."""
@@ -168,13 +209,20 @@ class Tags:
     def encode(self, value: object, mode: Mode) -> Any:
         """Returns a copy of `value` that consists of JSON types. Raises `SerializationError` if a
         part of it cannot be stored."""
+        shapes: Shapes = {}
+        tree = self._encode(value, mode, shapes)
+        if not shapes:
+            return tree
+        return ["shapes", _shapes_text(*((self._names[cls], cls) for cls in shapes)), tree]
+
+    def _encode(self, value: object, mode: Mode, shapes: Shapes) -> Any:
         out: list[Any] = []
         stack = [_OpenContainer([value], iter([(0, value)]), out)]
         inside: set[int] = set()
         while stack:
             top = stack[-1]
             try:
-                opened = self._advance(top, mode)
+                opened = self._advance(top, mode, shapes)
                 if opened is None:
                     inside.discard(id(top.source))
                     stack.pop()
@@ -204,76 +252,142 @@ class Tags:
     def decode(self, tree: Any) -> Any:
         """Returns the value that `encode` has converted into `tree`, and changes `tree` on the way.
         Raises `SerializationError` for an unknown tag or class."""
+        decoding = _Decoding([])
+        if type(tree) is list and len(tree) == 3 and tree[0] == "shapes":
+            with _malformed_as("shapes"):
+                decoding.shapes, tree = read_shapes(tree[1]), tree[2]
         holder = [tree]
-        arrays: list[tuple[Any, Any]] = []
-        pending: list[tuple[Any, Any]] = [(holder, 0)]
+        # The last item of each entry says whether the node is inside a model.
+        arrays: list[tuple[Any, Any, bool]] = []
+        pending: list[tuple[Any, Any, bool]] = [(holder, 0, False)]
         while pending:
-            parent, key = pending.pop()
+            parent, key, is_inside = entry = pending.pop()
             node = parent[key]
             if type(node) is dict:
-                pending.extend((node, k) for k, v in node.items() if type(v) in (dict, list))
+                parts = node.items()
             elif type(node) is list:
-                arrays.append((parent, key))
-                pending.extend((node, i) for i, v in enumerate(node) if type(v) in (dict, list))
-        for parent, key in reversed(arrays):  # inner arrays first
-            parent[key] = self._build(parent[key])
+                arrays.append(entry)
+                is_inside = is_inside or node[:1] == ["values"]
+                parts = enumerate(node)  # type: ignore[assignment]
+            else:
+                continue
+            pending.extend((node, k, is_inside) for k, v in parts if type(v) in (dict, list))
+        for parent, key, is_inside in reversed(arrays):  # inner arrays first
+            parent[key] = self._build(parent[key], decoding, is_inside)
         return holder[0]
 
-    def _advance(self, top: _OpenContainer, mode: Mode) -> _OpenContainer | None:
+    def _advance(self, top: _OpenContainer, mode: Mode, shapes: Shapes) -> _OpenContainer | None:
         """Encodes the items of `top` up to the next container, and returns that; `None` at the
         end."""
-        leaves = _RESULT_LEAVES if mode == "result" else _LEAVES
+        leaves = _RESULT_LEAVES if mode in ("result", "model") else _LEAVES
+        converts = mode in ("data", "result")
         has_keys = type(top.source) in _DICTS
         for key, child in top.items:
             top.key = key  # The path in an error needs the key, even if the key is refused.
-            if has_keys:
+            if has_keys and mode == "model" and type(key) is not str:
+                top.key = self._encode(key, mode, shapes)
+            elif has_keys:
                 top.key = _checked_key(key, mode)
             kind = type(child)
             leaf = leaves.get(kind)
             if leaf is not None:
                 top.put(leaf(child))
-            elif kind is dict or (kind in _DICTS and mode != "exact"):
-                as_pairs = mode == "result" and _has_integer_key(child)
-                return _OpenContainer(child, iter(child.items()), ["dict"] if as_pairs else {})
+            elif kind is dict or (kind in _DICTS and converts):
+                out = ["dict"] if _needs_pairs(child, mode) else {}
+                return _OpenContainer(child, iter(child.items()), out)
             elif kind is list or kind is tuple:
                 return _OpenContainer(child, enumerate(child), [_SEQUENCES[kind]])
             elif kind is set or kind is frozenset:
                 return _OpenContainer(child, zip(repeat(None), child), [_SEQUENCES[kind]])
-            elif mode != "exact" and (plain := from_numpy(child)) is not child:
+            elif converts and (plain := from_numpy(child)) is not child:
                 top.put(leaves[type(plain)](plain))
             elif mode == "result" and (split := numpy_pandas.split(child)):
                 return _OpenContainer(child, iter(split[1].items()), [split[0]])
-            elif (opened := self._encode_instance(top, child)) is not None:
+            elif (opened := self._encode_instance(top, child, mode, shapes)) is not None:
                 return opened
         return None
 
-    def _encode_instance(self, top: _OpenContainer, child: Any) -> _OpenContainer | None:
+    def _encode_instance(
+        self, top: _OpenContainer, child: Any, mode: Mode, shapes: Shapes
+    ) -> _OpenContainer | None:
         """Encodes an item of `top` whose type is not builtin, or returns it as a container."""
         kind = type(child)
         if kind.__module__ in PATH_MODULES and isinstance(child, os.PathLike):
             top.put(_path(child))
-        elif _is_rendered_text(kind):
+        elif _is_rendered_text(kind) and mode != "model":
             top.put(_text(str.__str__(child)))  # `str()` would return the same object.
         elif kind not in self._names and not self._declare_if_implied(kind):
-            if (base := _base_of(kind)) is None:
+            # The type of a model's field can restore a subclass of `datetime`.
+            if mode == "model" or (base := _base_of(kind)) is None:
                 raise _Refusal(
                     f"a value of {type_text(kind)} would not come back as it is. {_advice(kind)}"
                 )
             top.put(_LEAVES[base](_as_base(child, base)))
         elif issubclass(kind, Enum):
-            top.put(["enum", self._names[kind], _member_key(child)])
-        elif pydantic_models.is_model(kind):
-            if (dumped := pydantic_models.dump(child)) is None:
-                return self._open_model(child)
-            top.put(self._encode_model(child, *dumped))
+            member = ["enum", self._names[kind], _member_key(child)]
+            # A model can take the value if the class or the member's name has changed.
+            has_value = mode == "model" and type(child.value) in (str, int)
+            top.put([*member, _LEAVES[type(child.value)](child.value)] if has_value else member)
+        elif not pydantic_models.is_model(kind):
+            return _OpenContainer(child, _stored_fields(child), self._dataclass_head(child))
+        elif (node := self._encode_values(child, mode, shapes)) is not None:
+            top.put(node)
+        elif (dumped := pydantic_models.dump(child)) is not None:
+            top.put(self._encode_model(child, *dumped, shapes))
+        elif mode == "model":
+            raise _Refusal(
+                "the model has a value without a tag."
+            )  # The outermost model says which.
         else:
-            head: list[Any] = ["dataclass", self._names[kind]]
-            if private := private_fields(kind):
-                head.append(["list", *private])
-            return _OpenContainer(child, _stored_fields(child), head)
+            return self._open_model(child)
         return None
 
-    def _encode_model(self, model: Any, text: str, unset: pydantic_models.Unset) -> Any:
+    def _dataclass_head(self, value: Any) -> list[Any]:
+        """With the tag `defaulted`, a mask says which fields have their defaults."""
+        kind = type(value)
+        mask = 0
+        for place, (name, field) in enumerate(declared_fields(kind).items()):
+            mask |= is_default(getattr(value, name), field) << place
+        head: list[Any] = ["dataclass", self._names[kind]]
+        if mask and not _IS_FOR_DIGEST.get():
+            head = ["defaulted", self._names[kind], mask]
+        if private := private_fields(kind):
+            head.append(["list", *private])
+        return head
+
+    def _encode_values(self, model: Any, mode: Mode, shapes: Shapes) -> list[Any] | None:
+        """Encodes a model as its shape and its values. Returns `None` if only pydantic can store
+        one of them, or if the model cannot be stored."""
+        if _IS_FOR_DIGEST.get() or not has_shape(type(model)):
+            return None
+        try:
+            unset, defaults, values, further = model_values.take_apart(model)
+            items = [self._encode_field(model, *each, shapes) for each in values.items()]
+            for name, value in further.items():
+                items += [name, self._encode(value, "model", shapes)]
+        except (pydantic_models.ModelError, SerializationError, _Refusal):
+            return None
+        except RecursionError:  # The model contains itself, or is nested very deeply.
+            if mode == "model":
+                raise
+            return None
+        return ["values", shapes.setdefault(type(model), len(shapes)), unset, defaults, *items]
+
+    def _encode_field(self, model: Any, name: str, value: Any, shapes: Shapes) -> Any:
+        if (leaf := _RESULT_LEAVES.get(type(value))) is not None:
+            return leaf(value)
+        if type(value) is list and set(map(type, value)) == {float} and isfinite(sum(value)):
+            return ["list", *value]  # An embedding has thousands of these.
+        try:
+            return self._encode(value, "model", shapes)
+        except SerializationError:
+            if (as_json := model_values.field_json(model, name)) is None:
+                raise
+            return ["field json", *as_json]
+
+    def _encode_model(
+        self, model: Any, text: str, unset: pydantic_models.Unset, shapes: Shapes
+    ) -> Any:
         """Encodes a model that this process was able to restore from its JSON, `text`. A model with
         computed values that the JSON lacks is stored field by field, if possible."""
         if pydantic_models.has_computed_state(model):
@@ -282,7 +396,7 @@ class Tags:
             with suppress(_Refusal, SerializationError):
                 opened = self._open_model(model)
                 for name, part in opened.items:
-                    opened.out += [name, self.encode(part, "exact")]
+                    opened.out += [name, self._encode(part, "exact", shapes)]
                 return opened.out
         lists = {path: ["list", *names] for path, names in unset.items()}
         node = ["model", self._names[type(model)], text, lists]
@@ -338,56 +452,86 @@ class Tags:
                 with suppress(ValidationError):
                     self.declare(cls)
 
-    def _build(self, node: list[Any]) -> Any:
-        """Decodes one tagged array, whose items are decoded already."""
+    def _build(self, node: list[Any], decoding: _Decoding, is_inside: bool) -> Any:
+        """Decodes one tagged array, whose items are decoded already. `is_inside` says whether it is
+        a part of a model."""
         tag = node[0] if node else None
         try:
-            if type(tag) is str and tag in _KINDS:
-                omitted = _OMITTED.get()
-                if omitted is None:
-                    return self._object(node)
-                return self._build_for_display(node, omitted)
+            if tag == "values":
+                return self._build_values(node, decoding, is_inside)
+            if type(tag) is str and (tag in _KINDS or tag == "defaulted"):
+                return self._build_object(node, decoding, is_inside)
             if type(tag) is str and tag in _BUILDERS:
                 return _BUILDERS[tag](*node[1:])
             builders = numpy_pandas.BUILDERS if _OMITTED.get() is None else numpy_pandas.FOR_DISPLAY
             if type(tag) is str and tag in builders:
                 return builders[tag](**_pairs(node[1:]))
-        except (SerializationError, RecursionError, MemoryError):
-            raise
-        except ImportError as fault:
-            raise SerializationError(
-                f"The payload cannot be read: its {tag} needs a package that this process lacks "
-                f"({brief(str(fault))}). Install that package."
-            ) from fault
-        except Exception as fault:  # malformed parts, or user code: a __hash__ or a default
-            what = " ".join(map(str, node[:2])) if tag in tuple(_KINDS) else str(tag)
-            raise SerializationError(
-                f"The payload cannot be read: its {brief(what)} is malformed "
-                f"({type(fault).__name__}: {brief(str(fault))})."
-            ) from fault
+        except Exception:
+            with _malformed_as(" ".join(map(str, node[:2])) if tag in tuple(_KINDS) else str(tag)):
+                raise
         raise SerializationError(
             f"The payload cannot be read: {brief(repr(tag))} is not a tag that this version "
             "knows. Was it written by another serializer, or by a newer version?"
         )
 
-    def _object(self, node: list[Any]) -> Any:
+    def _build_values(self, node: list[Any], decoding: _Decoding, is_inside: bool) -> Any:
+        name, shape = decoding.shapes[node[1]]
+        stored = model_values.read_model(shape, *node[2:])
+        if (omitted := _OMITTED.get()) is not None:
+            shown = model_values.shown_model(stored, omitted)
+            return model_values.Shown(shown) if is_inside else shown
+        try:
+            cls = self._class(name, "model")
+            has_unread = decoding.has_unread and unread_in(node)
+            try:
+                if model_values.has_same_shape(cls, shape) and not has_unread:
+                    return model_values.build_model(cls, stored)
+                return converted_model(cls, stored)
+            except pydantic_models.ModelError as error:
+                raise _invalid_model(cls, error) from None
+        except SerializationError as error:
+            if not is_inside:
+                raise
+            decoding.has_unread = True
+            return unread_model(name, stored, error)
+
+    def _build_object(self, node: list[Any], decoding: _Decoding, is_inside: bool) -> Any:
+        defaults: set[str] = set()
+        if node[0] == "defaulted":
+            node[0], mask = "dataclass", node.pop(2)
+            defaults = model_values.names_in_mask(_dataclass_values(node), mask)
+        if (omitted := _OMITTED.get()) is not None:
+            return self._build_for_display(node, omitted, is_inside)
+        try:
+            return self._object(node, defaults)
+        except SerializationError as error:
+            if is_inside and node[0] == "dataclass":
+                values = _dataclass_values(node)
+                value: Any = Fields(values, values.keys() - defaults)
+            elif is_inside and node[0] == "enum" and len(node) > 3:
+                value = node[3]
+            else:
+                raise
+            decoding.has_unread = True
+            return Unread(node[1], value, error)
+
+    def _object(self, node: list[Any], defaults: Collection[str] = ()) -> Any:
         tag = node[0]
         cls = self._class(node[1], node[0])
         if tag == "enum":
             return _member(cls, node[2])
         if tag == "dataclass":
-            return _instance(cls, node)
+            return _instance(cls, node, defaults)
         try:
             if tag == "model":
-                return pydantic_models.load(cls, node[2], node[3])
+                return pydantic_models.load(cls, node[2], node[3], refuse_dropped_from_json)
             return _model(cls, json.loads(node[2]), _pairs(node[3:]))
         except pydantic_models.ModelError as error:
-            raise SerializationError(
-                f"The payload holds a {cls.__qualname__} that is no longer valid: "
-                f"{brief(str(error))}."
-            ) from None
+            raise _invalid_model(cls, error) from None
 
-    def _build_for_display(self, node: list[Any], omitted: list[Any]) -> Any:
+    def _build_for_display(self, node: list[Any], omitted: list[Any], is_inside: bool) -> Any:
+        if node[0] == "enum" and len(node) > 3:
+            return node[3]
         if node[0] == "model":
             shown = json.loads(node[4] if node[4:] else node[2])
             if node[4:]:
@@ -402,6 +546,8 @@ class Tags:
         if node[0] == "dataclass":
             values = _dataclass_values(node)
             omitted += [{name: values.pop(name)} for name in (node[2] if len(node) % 2 else ())]
+            if is_inside:
+                return model_values.Shown(model_values.as_shown(values))
         try:
             return self._object(node)
         except SerializationError:
@@ -421,6 +567,9 @@ class Tags:
         newest = _loaded_class(cls.__module__, cls.__qualname__)
         if isinstance(newest, type) and newest not in self._names and _replaces(newest, cls):
             self.declare(cls := newest, may_replace=True)
+        if self._replaced and self._names[cls] in self._replaced:
+            cls = version_for_handler(cls)
+            self._names[cls] = f"{cls.__module__}.{cls.__qualname__}"
         if _kind_of(cls) != ("model" if tag == "fields" else tag):
             raise SerializationError(
                 f"The payload holds {brief(name)} as {_KINDS[tag]}, which it no longer is. "
@@ -445,6 +594,54 @@ class Tags:
             self._reported.add(name)
             _log.warning("stored values of %s are read as %s", name, self._names[cls])
         return cls
+
+
+@lru_cache(maxsize=256)
+def _shapes_text(*models: tuple[str, type]) -> str:
+    table = [[name, *shape_of(cls).parts()] for name, cls in models]
+    return json.dumps(table, separators=(",", ":"))
+
+
+def has_classes(data: bytes) -> bool:
+    """Whether the output of `JsonSerializer` has an enum member, a dataclass or a model. In a text,
+    the quotes of such a tag would be escaped."""
+    return data[:1] == b" " and _WITH_CLASS.search(data) is not None
+
+
+@contextmanager
+def for_digest() -> Iterator[None]:
+    """Within the block, models are encoded without shapes, and dataclasses without the mask of
+    their defaults. Checkpoints have digests of that form."""
+    token = _IS_FOR_DIGEST.set(True)
+    try:
+        yield
+    finally:
+        _IS_FOR_DIGEST.reset(token)
+
+
+@contextmanager
+def _malformed_as(what: str) -> Iterator[None]:
+    """Converts the errors of decoding a part of a payload to `SerializationError`."""
+    try:
+        yield
+    except (SerializationError, RecursionError, MemoryError):
+        raise
+    except ImportError as fault:
+        raise SerializationError(
+            f"The payload cannot be read: its {brief(what)} needs a package that this process "
+            f"lacks ({brief(str(fault))}). Install that package."
+        ) from fault
+    except Exception as fault:  # malformed parts, or user code: a __hash__ or a default
+        raise SerializationError(
+            f"The payload cannot be read: its {brief(what)} is malformed "
+            f"({type(fault).__name__}: {brief(str(fault))})."
+        ) from fault
+
+
+def _invalid_model(cls: type, error: Exception) -> SerializationError:
+    return SerializationError(
+        f"The payload holds a {cls.__qualname__} that is no longer valid: {brief(str(error))}."
+    )
 
 
 @contextmanager
@@ -620,8 +817,12 @@ def _advice_for_text(kind: type) -> str:
     return "Convert it with str(...)."
 
 
-def _has_integer_key(mapping: dict[Any, Any]) -> bool:
-    return any(isinstance(from_numpy(key), int) for key in mapping if type(key) is not str)
+def _needs_pairs(mapping: dict[Any, Any], mode: Mode) -> bool:
+    """Whether the mode keeps a key of the dict that a JSON object cannot have."""
+    others = (key for key in mapping if type(key) is not str)
+    if mode == "result":
+        return any(isinstance(from_numpy(key), int) for key in others)
+    return mode == "model" and any(True for _ in others)
 
 
 def _checked_key(key: Any, mode: Mode) -> str | int:
@@ -771,17 +972,20 @@ def _add_defaults(
 
 def _model(cls: Any, notes: dict[str, Any], stored: dict[str, Any]) -> Any:
     others = [*notes["extra"], *cls.__private_attributes__]
-    pydantic_models.read_json_fields(cls, notes, stored)
+    pydantic_models.read_json_fields(cls, notes, stored, refuse_dropped_from_json)
     notes["unset"].setdefault("", []).extend(_add_defaults(cls, cls.model_fields, stored, others))
     return pydantic_models.load_fields(cls, notes, stored)
 
 
-def _instance(cls: Any, node: list[Any]) -> Any:
-    """Creates an instance of a dataclass from its stored fields, without calling `__init__`."""
+def _instance(cls: Any, node: list[Any], defaults: Collection[str]) -> Any:
+    """Creates an instance of a dataclass from its stored fields, without calling `__init__`. The
+    class may have lost the fields that had their `defaults`."""
+    fields = declared_fields(cls)
     stored = _dataclass_values(node)
-    # A pydantic dataclass keeps the defaults that were given with `Field` in its own table.
-    own = vars(cls).get("__pydantic_fields__", {})
-    _add_defaults(cls, {f.name: own.get(f.name, f) for f in dataclasses.fields(cls)}, stored)
+    for name in defaults:
+        if name not in fields:
+            del stored[name]
+    _add_defaults(cls, fields, stored)
     instance = object.__new__(cls)
     for name, item in stored.items():
         object.__setattr__(instance, name, item)
@@ -853,4 +1057,5 @@ _BUILDERS: dict[str, Callable[..., Any]] = {
     "uuid": UUID,
     "bytes": lambda text: b64decode(text, validate=True),
     "path": _build_path,
+    "field json": model_values.FieldJson,
 }

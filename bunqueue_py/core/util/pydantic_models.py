@@ -1,5 +1,6 @@
-"""Stores pydantic models: as their own JSON if that gives the same values again, otherwise field by
-field. No message here contains a value, since that may be a secret."""
+"""Stores the pydantic models that `model_values.py` cannot: as their own JSON if that gives the
+same values again, otherwise field by field without a shape. 0.20 stored all models in these ways.
+No message here contains a value, since that may be a secret."""
 
 from __future__ import annotations
 
@@ -22,6 +23,9 @@ from bunqueue_py._arguments import find_zone, zone_key
 Unset = dict[str, list[str]]
 """The fields that were not set explicitly, by the path of their model within the outermost one.
 The entry `_ZONES` has what else the JSON lacks: the path and the zone's name of each datetime."""
+
+JsonCheck = Callable[[Any, Any, str, Unset], None]
+"""Gets a `TypeAdapter`, the value that it has read, its JSON and the unset fields. May raise."""
 
 _ZONES = "zones"
 
@@ -53,9 +57,9 @@ def dump(model: Any) -> tuple[str, Unset] | None:
             # Load in an empty context, because in a worker, validators and factories will not find
             # the caller's context variables.
             copy = Context().run(load, type(model), text, unset)
-            if _is_same(model, copy):
+            if is_same(model, copy):
                 return text, unset
-            if (zones := dict(_zones_in(model))) and _is_same(model, _with_zones(copy, zones)):
+            if (zones := dict(_zones_in(model))) and is_same(model, _with_zones(copy, zones)):
                 return text, {**unset, _ZONES: [*chain.from_iterable(zones.items())]}
     return None
 
@@ -67,7 +71,7 @@ def _zones_in(value: Any, path: str = "") -> Iterator[tuple[str, str]]:
         if isinstance(key, datetime):
             yield from _zones_in(key, _path_of_key(path, key))
     for key, part in _ordered_parts(value).items():
-        yield from _zones_in(part, path + _path_of((key,)))
+        yield from _zones_in(part, path + path_of((key,)))
 
 
 def _with_zones(value: Any, zones: dict[str, str], path: str = "") -> Any:
@@ -82,7 +86,7 @@ def _with_zones(value: Any, zones: dict[str, str], path: str = "") -> Any:
         value.clear()
         value.update(items)
     for key, old in list(_ordered_parts(value).items()):
-        new = _with_zones(old, zones, path + _path_of((key,)))
+        new = _with_zones(old, zones, path + path_of((key,)))
         if new is old:
             continue
         if isinstance(value, tuple):
@@ -121,11 +125,11 @@ def has_computed_state(value: Any) -> bool:
 def _is_constant(value: Any, declared: Any) -> bool:
     if declared.default_factory is None:
         with suppress(Exception):  # The value's own `==` may raise anything.
-            return _is_same(value, declared.default)
+            return is_same(value, declared.default)
     return declared.default_factory is type(value) and type(value) in _CONTAINERS and not value
 
 
-def load(cls: Any, text: str, unset: Unset) -> Any:
+def load(cls: Any, text: str, unset: Unset, check: JsonCheck | None = None) -> Any:
     """Creates a model by validating its JSON, and marks the `unset` fields as not set explicitly.
     Raises `ModelError` if the JSON is not valid for the model."""
     try:
@@ -133,12 +137,21 @@ def load(cls: Any, text: str, unset: Unset) -> Any:
     except ValueError as error:
         if not hasattr(error, "errors"):
             raise
-        faults = [(_path_of(fault["loc"]), fault["msg"]) for fault in error.errors()]
-        reason = "; ".join(f"{path.lstrip('.') or cls.__name__}: {why}" for path, why in faults)
-        raise ModelError(reason, faults[0][0]) from None
+        raise invalid_model_error(cls, error) from None
+    if check is not None and hasattr(cls, "__pydantic_decorators__"):
+        check(_model_adapter(cls), model, text, unset)
     if zones := unset.get(_ZONES):
         _with_zones(model, dict(zip(zones[::2], zones[1::2], strict=True)))
     return _with_unset(model, unset)
+
+
+def invalid_model_error(cls: type, error: Any) -> ModelError:
+    """Converts what a validation has raised."""
+    if not hasattr(error, "errors"):
+        return ModelError(f"a validator has raised {type(error).__name__}")
+    faults = [(path_of(fault["loc"]), fault["msg"]) for fault in error.errors()]
+    reason = "; ".join(f"{path.lstrip('.') or cls.__name__}: {why}" for path, why in faults)
+    return ModelError(reason, faults[0][0])
 
 
 def dump_fields(
@@ -147,7 +160,7 @@ def dump_fields(
     """Takes a model apart, and returns notes for `load_fields` and the values by name. A value that
     its field's type can restore, such as a URL, is given as JSON. `has_tags(value)` says whether
     the caller can store a value as tagged JSON instead. Raises `ModelError`."""
-    _check_complete(model)
+    check_complete(model)
     cls: Any = type(model)
     fields = _fields(model)
     values = parts_of(model)
@@ -167,7 +180,7 @@ def dump_fields(
             adapter = _adapter(cls, name)
             value = [values[name]]
             text = adapter.dump_json(value, by_alias=True, round_trip=True, warnings=False)
-            if _is_same(value, Context().run(adapter.validate_json, text)):
+            if is_same(value, Context().run(adapter.validate_json, text)):
                 values[name] = text.decode()[1:-1]
                 as_json.append(name)
                 if has_private_parts(value):
@@ -188,35 +201,42 @@ def _without_models(value: Any) -> Any:
     return None if is_model(type(value)) else value
 
 
-def _check_complete(model: Any) -> None:
+def check_complete(model: Any) -> None:
     """Raises `ModelError` unless the fields and extra values are exactly the model's state."""
     cls = type(model)
     fields = _fields(model)
     if missing := [name for name in fields if name not in vars(model)]:
-        advice = " A commit expires an ORM row: refresh the row, or pass its id." * _is_row(cls)
+        advice = " A commit expires an ORM row: refresh the row, or pass its id." * is_row(cls)
         raise ModelError(f"the field has no value.{advice}", f".{missing[0]}")
     for name in model.__pydantic_extra__ or ():
         if name in fields or name in cls.__private_attributes__:
             raise ModelError("an extra value has the name of a declared attribute.", f".{name}")
     # A `RootModel` has no slot for its private attributes, and keeps them beside its field.
-    for name in () if _is_row(cls) else vars(model).keys() - {"__pydantic_private__"}:
+    for name in () if is_row(cls) else vars(model).keys() - {"__pydantic_private__"}:
         if name not in fields and not isinstance(getattr_static(cls, name, None), cached_property):
             raise ModelError("the attribute is not a field and would be lost.", f".{name}")
 
 
-def read_json_fields(cls: Any, notes: dict[str, Any], values: dict[str, Any]) -> None:
+def read_json_fields(
+    cls: Any, notes: dict[str, Any], values: dict[str, Any], check: JsonCheck
+) -> None:
     """Replaces the values that `dump_fields` gave as JSON. Raises `ModelError`."""
     for name in cls.model_fields.keys() & notes["json"]:
+        adapter, text = _adapter(cls, name), f"[{values[name]}]"
         try:
-            (values[name],) = _adapter(cls, name).validate_json(f"[{values[name]}]")
+            (values[name],) = adapter.validate_json(text)
         except ValueError:
             raise ModelError(f"{name}: the value does not fit the field's type") from None
+        start = f".{name}"
+        inside = {path: names for path, names in notes["unset"].items() if path.startswith(start)}
+        unset = {f"[0]{path.removeprefix(start)}": names for path, names in inside.items()}
+        check(adapter, [values[name]], text, unset)
 
 
 def load_fields(cls: Any, notes: dict[str, Any], values: dict[str, Any]) -> Any:
     """Creates a model without its validators, which have seen the values already."""
     # SQLAlchemy adds its state to a row in `__init__`, which validates nothing there.
-    model = cls() if _is_row(cls) else cls.__new__(cls)
+    model = cls() if is_row(cls) else cls.__new__(cls)
     extra = {name: values.pop(name) for name in notes["extra"] if name not in cls.model_fields}
     private = {name: values.pop(name) for name in cls.__private_attributes__ if name in values}
     for name in cls.__private_attributes__.keys() - private.keys():
@@ -280,21 +300,30 @@ def classes_in_fields(models: list[type]) -> list[type]:
 
 
 @lru_cache(maxsize=1024)
+def _model_adapter(cls: Any) -> Any:
+    return import_module("pydantic").TypeAdapter(cls)
+
+
+@lru_cache(maxsize=1024)
 def _adapter(cls: Any, name: str) -> Any:
-    """Returns a `TypeAdapter` for a list of the field's type. The value is wrapped in a list,
+    return adapter_for(cls.model_fields[name].rebuild_annotation())
+
+
+def adapter_for(annotation: Any) -> Any:
+    """Returns a `TypeAdapter` for a list of a field's type. The value is wrapped in a list,
     because pydantic accepts no config for the adapter of a bare model."""
-    hint = list.__class_getitem__(cls.model_fields[name].rebuild_annotation())
+    hint = list.__class_getitem__(annotation)
     config = {"ser_json_inf_nan": "constants", "arbitrary_types_allowed": True}
     return import_module("pydantic").TypeAdapter(hint, config=config)
 
 
-def _is_row(cls: type) -> bool:
+def is_row(cls: type) -> bool:
     return hasattr(cls, "_sa_class_manager")
 
 
 def _unset_in(model: Any) -> Unset:
     return {
-        _path_of(keys): [name for name in _fields(each) if name in unset]
+        path_of(keys): [name for name in _fields(each) if name in unset]
         for keys, each in _models_in(model)
         if (unset := _fields(each).keys() - each.model_fields_set)
     }
@@ -302,11 +331,11 @@ def _unset_in(model: Any) -> Unset:
 
 def _with_unset(model: Any, unset: Unset) -> Any:
     for keys, each in _models_in(model) if unset else ():
-        each.model_fields_set.difference_update(unset.get(_path_of(keys), ()))
+        each.model_fields_set.difference_update(unset.get(path_of(keys), ()))
     return model
 
 
-def _path_of(keys: tuple[Any, ...]) -> str:
+def path_of(keys: tuple[Any, ...]) -> str:
     return "".join([f"[{key}]" if type(key) is int else f".{key}" for key in keys])
 
 
@@ -358,7 +387,7 @@ def _models_in(model: Any) -> Iterator[tuple[tuple[Any, ...], Any]]:
                 pending.append(((*keys, key), (*outer, id(value)), part))
 
 
-def _is_same(value: Any, copy: Any) -> bool:
+def is_same(value: Any, copy: Any) -> bool:
     """Whether `copy` has the same values as `value`. Compares part by part, because a class's own
     `==` may ignore fields. An equal value of another type counts as the same, such as 0.0 for the
     default 0, unless one is an enum member."""
@@ -371,7 +400,7 @@ def _is_same(value: Any, copy: Any) -> bool:
     if is_model(kind):
         return _is_same_model(value, copy)
     if dataclasses.is_dataclass(kind):
-        return kind is type(copy) and _is_same(parts_of(value), parts_of(copy))
+        return kind is type(copy) and is_same(parts_of(value), parts_of(copy))
     if isinstance(value, (dict, set, frozenset, list, tuple, deque)):
         return _is_same_container(value, copy)
     return _is_same_leaf(value, copy)
@@ -384,10 +413,10 @@ def _is_same_model(value: Any, copy: Any) -> bool:
         # A generic model equals the same model with type arguments.
         (type(value) is type(copy) or _origin(type(value)) is _origin(type(copy)))
         and (value.model_fields_set - copy.model_fields_set).isdisjoint(names)
-        and all(map(_is_same, _values(value, names), _values(copy, names)))
-        and (_is_same(extra, copy.__pydantic_extra__) if extra else not copy.__pydantic_extra__)
+        and all(map(is_same, _values(value, names), _values(copy, names)))
+        and (is_same(extra, copy.__pydantic_extra__) if extra else not copy.__pydantic_extra__)
         # Private attributes are not fields, so the class may say that they do not matter.
-        and (_is_same(value.__pydantic_private__, copy.__pydantic_private__) or value == copy)
+        and (is_same(value.__pydantic_private__, copy.__pydantic_private__) or value == copy)
     )
 
 
@@ -400,11 +429,11 @@ def _is_same_container(value: Any, copy: Any) -> bool:
     if not isinstance(copy, base) or len(value) != len(copy):
         return False
     if base in (list, tuple, deque):
-        return all(map(_is_same, value, copy))
+        return all(map(is_same, value, copy))
     keys = {key: key for key in copy}  # An equal key may be of another type.
-    if not all(key in keys and _is_same(key, keys[key]) for key in value):
+    if not all(key in keys and is_same(key, keys[key]) for key in value):
         return False
-    return not isinstance(copy, dict) or all(_is_same(value[key], copy[key]) for key in value)
+    return not isinstance(copy, dict) or all(is_same(value[key], copy[key]) for key in value)
 
 
 def _is_same_leaf(value: Any, copy: Any) -> bool:

@@ -370,6 +370,21 @@ def outcome_of(result: Any, encode: Callable[[Any], bytes]) -> RunOutcome:
         return RunError(_coroutine_error(result) or error, fault)
 
 
+_MISMATCH = (
+    "a batch handler must return None, a dict from job to result, or a list with one result for "
+    "each of its {} jobs (an exception fails that job), {}"
+)
+
+
+def results_by_job(results: Any, jobs: Sequence[Job], given: Sequence[Job]) -> Mapping[Job, Any]:
+    """Returns what a batch handler has returned as a dict; see `outcomes_of_batch`."""
+    if results is None:
+        return dict.fromkeys(jobs)
+    if problem := _mismatch(results, jobs, given):
+        return dict.fromkeys(jobs, UnrecoverableError(_MISMATCH.format(len(jobs), problem)))
+    return results if isinstance(results, Mapping) else dict(zip(jobs, results, strict=True))
+
+
 def outcomes_of_batch(
     results: Any, jobs: Sequence[Job], given: Sequence[Job], encode: Callable[[Any], bytes]
 ) -> list[RunOutcome]:
@@ -379,11 +394,9 @@ def outcomes_of_batch(
     if results is None:
         return [None] * len(jobs)
     if problem := _mismatch(results, jobs, given):
-        error = ValidationError(
-            f"a batch handler must return None, a dict from job to result, or a list with one "
-            f"result for each of its {len(jobs)} jobs (an exception fails that job), {problem}"
+        return [RunError(ValidationError(_MISMATCH.format(len(jobs), problem)), "misused")] * len(
+            jobs
         )
-        return [RunError(error, "misused")] * len(jobs)
     if isinstance(results, Mapping):
         return [
             _outcome_in_batch(results[job], encode) if job in results else _missing(job)

@@ -47,3 +47,45 @@ def test_two_classes_that_a_function_has_made_cannot_share_a_name(cell):
     notebook.serializer.register(notebook.make())
     with pytest.raises(ValidationError, match="Another class is registered"):
         notebook.serializer.register(notebook.make())
+
+
+MODES = """
+import dataclasses, enum
+
+class Mode(enum.Enum):
+    DRY = 1
+
+@dataclasses.dataclass
+class Order:
+    mode: Mode
+
+def is_dry(mode):
+    return mode == Mode.DRY
+"""
+WORK = {
+    "by its name": "from modes import Mode, Order\n{}return order.mode == Mode.DRY",
+    "by its module": "import modes\nfrom modes import Order\n{}return order.mode == modes.Mode.DRY",
+    "in a helper": "from modes import Order, is_dry\n{}return is_dry(order.mode)",
+}
+
+
+@pytest.mark.parametrize("use", WORK)
+def test_a_running_task_gets_the_members_that_its_code_compares_with(h, monkeypatch, use):
+    def import_both():
+        for name, source in ("modes", MODES), ("work", WORK[use]):
+            module = ModuleType(name)
+            monkeypatch.setitem(sys.modules, name, module)
+            module.tasks = Tasks(h.manager)
+            exec(source.format("@tasks.task\ndef check(order: Order):\n    "), vars(module))
+        modes = sys.modules["modes"]
+        return module, module.check.delay(modes.Order(modes.Mode.DRY))
+
+    old, _ = import_both()
+    with old.tasks.workers():
+        new, job = import_both()
+        h.run_until_idle()
+    assert job.result() is True
+    job.retry()
+    with new.tasks.workers():
+        h.run_until_idle()
+    assert job.result() is True

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import sys
 from dataclasses import dataclass
 from datetime import datetime
@@ -293,7 +292,7 @@ def test_a_model_stored_by_its_fields_gains_defaults_and_loses_no_field():
     class Mail(BaseModel):
         text: str = ""
 
-    with pytest.raises(SerializationError, match=r"no longer exist: \['body'\]"):
+    with pytest.raises(SerializationError, match="no field takes the value of body"):
         serializer_of(Mail).loads(stored)
 
 
@@ -305,9 +304,15 @@ def test_a_field_with_an_alias_for_output_survives(tasks):
 
 
 SHOP = """
-from pydantic import BaseModel, Field
+from pydantic import BaseModel, field_validator
 class Item(BaseModel):
-    count: int = Field(le={most})
+    count: int
+
+    @field_validator("count")
+    @classmethod
+    def at_most_{most}(cls, count):
+        assert count <= {most}, "too many"
+        return count
 @tasks.task
 def take(item: Item) -> int:
     assert type(item) is Item
@@ -331,7 +336,7 @@ def test_a_model_that_no_longer_validates_is_a_dead_letter_until_it_does(h, task
         load(monkeypatch, "shop_of_test", tasks, most=3)
         h.run_until_idle(raise_errors=False)
         assert (job.refresh().state, job.failed_reason) == ("failed", "undecodable")
-        assert "count: Input should be less than or equal to 3" in job.error
+        assert "count: Assertion failed, too many" in job.error
         load(monkeypatch, "shop_of_test", tasks, most=9)
         job.retry()
         h.run_until_idle()
@@ -350,7 +355,7 @@ def test_a_class_is_found_in_another_module_once_it_has_left_its_own(monkeypatch
         serializer.loads(stored)
     del old.Item
     assert serializer.loads(stored) == new(count=5)
-    assert json.loads(stored)[:2] == ["model", "old_of_test.Item"]
+    assert b"old_of_test.Item" in stored
 
 
 def test_the_harness_gets_the_registered_classes_of_the_tasks(h, tmp_path):

@@ -93,11 +93,11 @@ def test_a_computed_value_is_that_of_the_caller(make, monkeypatch):
     assert serializer_for(model).loads(payload) == model
 
 
-@pytest.mark.parametrize("cls", [Pattern, Constant])
-def test_a_model_with_constant_or_unstorable_private_values_is_stored_as_its_own_json(cls):
+@pytest.mark.parametrize(("cls", "tag"), [(Pattern, b'"model"'), (Constant, b'"values"')])
+def test_only_a_model_with_an_unstorable_private_value_is_stored_as_its_own_json(cls, tag):
     serializer = serializer_for(cls())
     payload = serializer.dumps(cls())
-    assert b'"model"' in payload
+    assert tag in payload
     assert serializer.loads(payload) == cls()
 
 

@@ -1,12 +1,15 @@
-"""The jobs that a worker leaves to other workers."""
+"""Keeps a worker from running the rows that belong to the map of other workers.
+
+A row runs with the globals of whichever process takes it. So a map whose process has a worker for
+its task names that process in each row, and the workers of other processes postpone the row before
+any code of the application sees it. See `docs/internals/add_ons.md`.
+"""
 
 from __future__ import annotations
 
-import inspect
 import os
 import threading
-from collections.abc import Callable, Mapping
-from dataclasses import replace
+from collections.abc import Callable
 from itertools import count
 from math import inf
 from typing import TYPE_CHECKING, Any
@@ -15,25 +18,11 @@ from weakref import WeakKeyDictionary
 from bunqueue_py.core.clock import new_secret
 from bunqueue_py.core.engine.base import HOST
 from bunqueue_py.core.job import Job
-from bunqueue_py.core.model.checks import is_function
-from bunqueue_py.core.model.failure import describe, type_of_error
-from bunqueue_py.core.model.functions import NamesakeError, Tracing
 from bunqueue_py.core.model.rows import OPTIONS
-from bunqueue_py.core.util.locks import LEAF, make_lock
-from bunqueue_py.core.util.logs import get_logger
-from bunqueue_py.core.workers.options import Extensions
 from bunqueue_py.errors import BunqueueError
 
 if TYPE_CHECKING:
     from bunqueue_py.core.api.base_manager import BaseManager
-
-
-# -- map rows --------------------------------------------------------------------------------------
-# Keeps a worker from running the rows that belong to a map of another process.
-#
-# A row runs with the globals of whichever process takes it. So a map whose process has a worker for
-# its task names that process in each row, and the workers of other processes postpone the row
-# before any code of the application sees it. See `docs/internals/add_ons.md`.
 
 
 PARKED_MS = 86_400_017
@@ -86,17 +75,7 @@ def serves(manager: BaseManager, process: str, queue: str) -> bool:
     )
 
 
-def with_row_gate(manager: BaseManager) -> Tracing:
-    """Returns the manager's tracing, which also refuses foreign rows. `Tracing.wrap` is the one
-    wrapper of a handler that stays in the worker's own process, outside the hooks."""
-    tracing = manager._tracing
-    if getattr(manager, "_source", None) is None:
-        return tracing  # No other process can add a job to a queue in memory.
-    gate = _Gate(manager)
-    return replace(tracing, wrap=lambda handler: gate.wrap(tracing.wrap(handler)))
-
-
-class _Gate:
+class RowGate:
     """The rule for one worker."""
 
     def __init__(self, manager: BaseManager) -> None:
@@ -107,7 +86,7 @@ class _Gate:
         #: the process that was last found to have a worker, and until when that is assumed
         self._alive = "", 0
 
-    def wrap(self, handler: Callable[[Any], Any]) -> Callable[[Any], Any]:
+    def wrap(self, handler: Callable[[Any], Any], *, is_async: bool) -> Callable[[Any], Any]:
         def call(job: Any) -> Any:
             # A batch handler gets a list. It is no task, so no map waits for its answers.
             if job.__class__ is Job and job._row[OPTIONS].map_process and not self._is_own(job):
@@ -129,7 +108,7 @@ class _Gate:
                     raise self._postponement()
             return await handler(job)
 
-        return call_async if is_function(inspect.iscoroutinefunction, handler) else call
+        return call_async if is_async else call
 
     def _hold_ms(self, job: Job) -> int | None:
         """How long to keep a foreign row before postponing it; `None` if this worker may run it.
@@ -175,84 +154,3 @@ class _Gate:
         uses = filter(None, (open_checkpoints.get(each) for each in maps if each is not None))
         own = os.getpid(), options.map_checkpoint
         return any(use[:2] == own and use[2] > self._created for use in uses)
-
-
-# -- unknown jobs ----------------------------------------------------------------------------------
-# Decides whether a worker leaves a job for which it has no handler to other workers.
-#
-# During a deployment, new code adds jobs that the old workers do not know. See
-# `docs/internals/add_ons.md`.
-
-
-_log = get_logger("bunqueue_py.worker")
-
-GRACE_MS = 300_000
-"""How long after its first refusal a job waits at least for a worker that has its handler."""
-MAX_WARNINGS = 1_000
-"""A worker warns of at most this many names, since a program may give each job its own."""
-_NAMESAKE_ERROR = f"{NamesakeError.__module__}.{NamesakeError.__name__}"
-
-
-class UnknownJobs:
-    """The rule for one worker. `handler` is the worker's function, or its mapping of functions."""
-
-    def __init__(
-        self, manager: BaseManager, handler: object, extensions: Callable[[], Extensions]
-    ) -> None:
-        self._manager = manager
-        self._extensions = extensions
-        #: the names that the worker has handlers for; `None` if a handler takes all names
-        self._names = set(handler) if isinstance(handler, Mapping) and "*" not in handler else None
-        self._lock = make_lock("unknown jobs", LEAF)
-        self._warned: set[str] = set()
-
-    def delay_ms(self, job: Job, error: BaseException) -> int | None:
-        """Returns for how long to postpone a job whose run has failed. Returns `None` if the
-        failure counts: the worker has the job's task, or no other worker is likely to have it."""
-        if type(error) is ForeignRowError:
-            return error.delay_ms
-        # An error from a worker process has only the name of its class.
-        if self._has_handler(job.name) and type_of_error(error) != _NAMESAKE_ERROR:
-            return None
-        refused_ms = None if job._extras is None else job._extras.refused_ms
-        now = self._manager.backend.clock.timeline_ms()
-        waited_ms = 0 if refused_ms is None else max(0, now - refused_ms)
-        if waited_ms >= GRACE_MS and not self._has_other_release(job.queue):
-            return None
-        if self._is_own_mistake(job):
-            return None
-        self._warn_once(job, error)
-        return min(1_000 + waited_ms // 10, 30_000)
-
-    def _has_handler(self, name: str) -> bool:
-        has_task = self._extensions().has_task
-        if has_task is not None:
-            return has_task(name)
-        return self._names is None or name in self._names
-
-    def _has_other_release(self, queue: str) -> bool:
-        upkeep = self._extensions().upkeep
-        return upkeep is not None and upkeep.has_other_release(queue)
-
-    def _is_own_mistake(self, job: Job) -> bool:
-        """Whether no deployment can explain the job, so that it should fail at once."""
-        if job._extras is not None and job._extras.failed_job is not None:
-            return False  # The job whose failure this call reports may be of another release.
-        engine = self._manager.backend
-        if not engine.is_shared:
-            return True
-        return job.id in self._manager._added_ids.copy() and not engine.has_other_processes()
-
-    def _warn_once(self, job: Job, error: BaseException) -> None:
-        with self._lock:
-            if job.name in self._warned or len(self._warned) >= MAX_WARNINGS:
-                return
-            self._warned.add(job.name)
-        _log.warning(
-            "queue %r: jobs named %r are left to other workers, and become dead letters if none "
-            "runs them within five minutes. The cause: %s",
-            job.queue,
-            job.name,
-            describe(error)[0],
-            extra={"queue": job.queue, "job_id": job.id},
-        )
