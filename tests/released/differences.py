@@ -21,6 +21,8 @@ def as_told_today(stored, release, *, is_migrated=False):
         leave_out_final_failures(story)
         keep_places_of_killed_jobs(story)
         follow_retried_dependencies(story)
+    if tuple(map(int, release.split("."))) < (0, 21):
+        run_the_jobs_of_time_windows(story)
     if "the view differed in" in story and not is_migrated:
         # A read-only view migrates nothing, so it shows what the release has stored.
         differed = story["the view differed in"]
@@ -37,6 +39,15 @@ def dicts_in(value):
     if isinstance(value, list):
         for item in value:
             yield from dicts_in(item)
+
+
+def run_the_jobs_of_time_windows(story):
+    """A new call no longer replaces the job that was stored under a window of `max_wait`."""
+    replacement = ["sync", repr({"account": 7, "caller": "reader"}), "completed"]
+    for ran in dicts_in(story):
+        if isinstance(jobs := ran.get("jobs"), list) and replacement in jobs:
+            jobs.append(["sync", repr({"account": 7, "caller": "writer"}), "completed"])
+            jobs.sort()
 
 
 def keep_dead_letters(story):

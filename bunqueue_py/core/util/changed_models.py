@@ -15,13 +15,7 @@ from importlib import import_module
 from typing import Any
 
 from bunqueue_py.core.util.dropped_values import Path, copy_of, refuse_dropped
-from bunqueue_py.core.util.model_shapes import (
-    declared_fields,
-    field_text,
-    is_default,
-    may_rewrite_input,
-    shape_of,
-)
+from bunqueue_py.core.util.model_shapes import field_text, may_rewrite_input, shape_of
 from bunqueue_py.core.util.model_values import (
     FieldJson,
     StoredModel,
@@ -31,8 +25,10 @@ from bunqueue_py.core.util.model_values import (
 )
 from bunqueue_py.core.util.pydantic_models import (
     ModelError,
+    declared_fields,
     default_of,
     invalid_model_error,
+    is_default,
     is_model,
     is_row,
 )

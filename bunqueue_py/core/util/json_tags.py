@@ -22,41 +22,29 @@ from contextvars import ContextVar
 from datetime import date, datetime, time, timedelta, timezone, tzinfo
 from decimal import Decimal
 from enum import Enum, Flag
-from functools import cached_property, lru_cache, partial
+from functools import cache, cached_property, partial
 from inspect import getattr_static, getmodulename
 from itertools import repeat
 from math import isfinite
 from types import GeneratorType
-from typing import Any, Literal, NoReturn
+from typing import TYPE_CHECKING, Any, Literal, NoReturn
 from uuid import UUID
 
 from bunqueue_py._arguments import find_zone, from_numpy, zone_key
-from bunqueue_py.core.util import model_values, numpy_pandas, pydantic_models
-from bunqueue_py.core.util.changed_models import (
-    Fields,
-    Unread,
-    converted_model,
-    unread_in,
-    unread_model,
-)
+from bunqueue_py.core.util import forks, numpy_pandas, pydantic_models
 from bunqueue_py.core.util.display import (
     PATH_MODULES,
     has_private_parts,
     private_fields,
     public_json,
 )
-from bunqueue_py.core.util.dropped_values import refuse_dropped_from_json
 from bunqueue_py.core.util.logs import get_logger
-from bunqueue_py.core.util.model_shapes import (
-    Shape,
-    declared_fields,
-    has_shape,
-    is_default,
-    read_shapes,
-    shape_of,
-)
+from bunqueue_py.core.util.pydantic_models import declared_fields, is_default, names_in_mask
 from bunqueue_py.core.util.reloaded_classes import version_for_handler
 from bunqueue_py.errors import SerializationError, ValidationError
+
+if TYPE_CHECKING:
+    from bunqueue_py.core.util.model_tags import ModelReader
 
 _log = get_logger("bunqueue_py.storage")
 
@@ -137,16 +125,6 @@ class _OpenContainer:
         return _path_step_to_key(self.key)
 
 
-class _Decoding:
-    """The state of one `Tags.decode`. `shapes` has the name and the shape of each model."""
-
-    __slots__ = ("has_unread", "shapes")
-
-    def __init__(self, shapes: list[tuple[str, Shape]]) -> None:
-        self.shapes = shapes
-        self.has_unread = False
-
-
 class Tags:
     """Encodes and decodes tagged JSON. Knows the classes that were registered with a serializer."""
 
@@ -173,6 +151,8 @@ class Tags:
                 f"Another class is registered as {name}; stored data could not tell the two "
                 "apart. Give one of them another name."
             )
+        if pydantic_models.is_model(cls):
+            _import_model_tags()
         self._names[cls] = name
 
     def redefine(self, cls: type) -> None:
@@ -213,7 +193,9 @@ class Tags:
         tree = self._encode(value, mode, shapes)
         if not shapes:
             return tree
-        return ["shapes", _shapes_text(*((self._names[cls], cls) for cls in shapes)), tree]
+        from bunqueue_py.core.util.model_tags import shapes_text
+
+        return ["shapes", shapes_text(*((self._names[cls], cls) for cls in shapes)), tree]
 
     def _encode(self, value: object, mode: Mode, shapes: Shapes) -> Any:
         out: list[Any] = []
@@ -252,10 +234,13 @@ class Tags:
     def decode(self, tree: Any) -> Any:
         """Returns the value that `encode` has converted into `tree`, and changes `tree` on the way.
         Raises `SerializationError` for an unknown tag or class."""
-        decoding = _Decoding([])
+        models = None
         if type(tree) is list and len(tree) == 3 and tree[0] == "shapes":
+            _import_model_tags()
+            from bunqueue_py.core.util.model_tags import ModelReader
+
             with _malformed_as("shapes"):
-                decoding.shapes, tree = read_shapes(tree[1]), tree[2]
+                models, tree = ModelReader(tree[1], partial(self._class, tag="model")), tree[2]
         holder = [tree]
         # The last item of each entry says whether the node is inside a model.
         arrays: list[tuple[Any, Any, bool]] = []
@@ -273,7 +258,7 @@ class Tags:
                 continue
             pending.extend((node, k, is_inside) for k, v in parts if type(v) in (dict, list))
         for parent, key, is_inside in reversed(arrays):  # inner arrays first
-            parent[key] = self._build(parent[key], decoding, is_inside)
+            parent[key] = self._build(parent[key], models, is_inside)
         return holder[0]
 
     def _advance(self, top: _OpenContainer, mode: Mode, shapes: Shapes) -> _OpenContainer | None:
@@ -358,32 +343,20 @@ class Tags:
     def _encode_values(self, model: Any, mode: Mode, shapes: Shapes) -> list[Any] | None:
         """Encodes a model as its shape and its values. Returns `None` if only pydantic can store
         one of them, or if the model cannot be stored."""
-        if _IS_FOR_DIGEST.get() or not has_shape(type(model)):
-            return None
+        from bunqueue_py.core.util.model_tags import encode_values
+
+        def encode(value: Any) -> Any:
+            with suppress(KeyError, _Refusal):  # Most values need no stack of containers.
+                return _RESULT_LEAVES[type(value)](value)
+            return self._encode(value, "model", shapes)
+
         try:
-            unset, defaults, values, further = model_values.take_apart(model)
-            items = [self._encode_field(model, *each, shapes) for each in values.items()]
-            for name, value in further.items():
-                items += [name, self._encode(value, "model", shapes)]
-        except (pydantic_models.ModelError, SerializationError, _Refusal):
-            return None
+            items = None if _IS_FOR_DIGEST.get() else encode_values(model, encode)
         except RecursionError:  # The model contains itself, or is nested very deeply.
             if mode == "model":
                 raise
             return None
-        return ["values", shapes.setdefault(type(model), len(shapes)), unset, defaults, *items]
-
-    def _encode_field(self, model: Any, name: str, value: Any, shapes: Shapes) -> Any:
-        if (leaf := _RESULT_LEAVES.get(type(value))) is not None:
-            return leaf(value)
-        if type(value) is list and set(map(type, value)) == {float} and isfinite(sum(value)):
-            return ["list", *value]  # An embedding has thousands of these.
-        try:
-            return self._encode(value, "model", shapes)
-        except SerializationError:
-            if (as_json := model_values.field_json(model, name)) is None:
-                raise
-            return ["field json", *as_json]
+        return items and ["values", shapes.setdefault(type(model), len(shapes)), *items]
 
     def _encode_model(
         self, model: Any, text: str, unset: pydantic_models.Unset, shapes: Shapes
@@ -452,15 +425,15 @@ class Tags:
                 with suppress(ValidationError):
                     self.declare(cls)
 
-    def _build(self, node: list[Any], decoding: _Decoding, is_inside: bool) -> Any:
+    def _build(self, node: list[Any], models: ModelReader | None, is_inside: bool) -> Any:
         """Decodes one tagged array, whose items are decoded already. `is_inside` says whether it is
         a part of a model."""
         tag = node[0] if node else None
         try:
-            if tag == "values":
-                return self._build_values(node, decoding, is_inside)
+            if models is not None and tag in ("values", "field json"):
+                return models.build(node, is_inside, _OMITTED.get())
             if type(tag) is str and (tag in _KINDS or tag == "defaulted"):
-                return self._build_object(node, decoding, is_inside)
+                return self._build_object(node, models if is_inside else None)
             if type(tag) is str and tag in _BUILDERS:
                 return _BUILDERS[tag](*node[1:])
             builders = numpy_pandas.BUILDERS if _OMITTED.get() is None else numpy_pandas.FOR_DISPLAY
@@ -474,46 +447,22 @@ class Tags:
             "knows. Was it written by another serializer, or by a newer version?"
         )
 
-    def _build_values(self, node: list[Any], decoding: _Decoding, is_inside: bool) -> Any:
-        name, shape = decoding.shapes[node[1]]
-        stored = model_values.read_model(shape, *node[2:])
-        if (omitted := _OMITTED.get()) is not None:
-            shown = model_values.shown_model(stored, omitted)
-            return model_values.Shown(shown) if is_inside else shown
-        try:
-            cls = self._class(name, "model")
-            has_unread = decoding.has_unread and unread_in(node)
-            try:
-                if model_values.has_same_shape(cls, shape) and not has_unread:
-                    return model_values.build_model(cls, stored)
-                return converted_model(cls, stored)
-            except pydantic_models.ModelError as error:
-                raise _invalid_model(cls, error) from None
-        except SerializationError as error:
-            if not is_inside:
-                raise
-            decoding.has_unread = True
-            return unread_model(name, stored, error)
-
-    def _build_object(self, node: list[Any], decoding: _Decoding, is_inside: bool) -> Any:
+    def _build_object(self, node: list[Any], around: ModelReader | None) -> Any:
+        """`around` is given if the node is a part of a model."""
         defaults: set[str] = set()
         if node[0] == "defaulted":
             node[0], mask = "dataclass", node.pop(2)
-            defaults = model_values.names_in_mask(_dataclass_values(node), mask)
+            defaults = names_in_mask(_dataclass_values(node), mask)
         if (omitted := _OMITTED.get()) is not None:
-            return self._build_for_display(node, omitted, is_inside)
+            return self._build_for_display(node, omitted, around)
         try:
             return self._object(node, defaults)
         except SerializationError as error:
-            if is_inside and node[0] == "dataclass":
-                values = _dataclass_values(node)
-                value: Any = Fields(values, values.keys() - defaults)
-            elif is_inside and node[0] == "enum" and len(node) > 3:
-                value = node[3]
-            else:
-                raise
-            decoding.has_unread = True
-            return Unread(node[1], value, error)
+            if around is not None and node[0] == "dataclass":
+                return around.unread_dataclass(node[1], _dataclass_values(node), defaults, error)
+            if around is not None and node[0] == "enum" and len(node) > 3:
+                return around.unread_member(node[1], node[3], error)
+            raise
 
     def _object(self, node: list[Any], defaults: Collection[str] = ()) -> Any:
         tag = node[0]
@@ -522,14 +471,18 @@ class Tags:
             return _member(cls, node[2])
         if tag == "dataclass":
             return _instance(cls, node, defaults)
+        from bunqueue_py.core.util.dropped_values import refuse_dropped_from_json
+
         try:
             if tag == "model":
                 return pydantic_models.load(cls, node[2], node[3], refuse_dropped_from_json)
-            return _model(cls, json.loads(node[2]), _pairs(node[3:]))
+            return _model(cls, json.loads(node[2]), _pairs(node[3:]), refuse_dropped_from_json)
         except pydantic_models.ModelError as error:
-            raise _invalid_model(cls, error) from None
+            raise pydantic_models.unreadable_model_error(cls, error) from None
 
-    def _build_for_display(self, node: list[Any], omitted: list[Any], is_inside: bool) -> Any:
+    def _build_for_display(
+        self, node: list[Any], omitted: list[Any], around: ModelReader | None
+    ) -> Any:
         if node[0] == "enum" and len(node) > 3:
             return node[3]
         if node[0] == "model":
@@ -546,8 +499,8 @@ class Tags:
         if node[0] == "dataclass":
             values = _dataclass_values(node)
             omitted += [{name: values.pop(name)} for name in (node[2] if len(node) % 2 else ())]
-            if is_inside:
-                return model_values.Shown(model_values.as_shown(values))
+            if around is not None:
+                return around.shown_dataclass(values)
         try:
             return self._object(node)
         except SerializationError:
@@ -596,10 +549,10 @@ class Tags:
         return cls
 
 
-@lru_cache(maxsize=256)
-def _shapes_text(*models: tuple[str, type]) -> str:
-    table = [[name, *shape_of(cls).parts()] for name, cls in models]
-    return json.dumps(table, separators=(",", ":"))
+@cache
+def _import_model_tags() -> None:
+    with forks.barrier:  # A child that is forked during this import could never finish it.
+        from bunqueue_py.core.util import model_tags  # noqa: F401
 
 
 def has_classes(data: bytes) -> bool:
@@ -636,12 +589,6 @@ def _malformed_as(what: str) -> Iterator[None]:
             f"The payload cannot be read: its {brief(what)} is malformed "
             f"({type(fault).__name__}: {brief(str(fault))})."
         ) from fault
-
-
-def _invalid_model(cls: type, error: Exception) -> SerializationError:
-    return SerializationError(
-        f"The payload holds a {cls.__qualname__} that is no longer valid: {brief(str(error))}."
-    )
 
 
 @contextmanager
@@ -970,9 +917,11 @@ def _add_defaults(
     return added
 
 
-def _model(cls: Any, notes: dict[str, Any], stored: dict[str, Any]) -> Any:
+def _model(
+    cls: Any, notes: dict[str, Any], stored: dict[str, Any], check: pydantic_models.JsonCheck
+) -> Any:
     others = [*notes["extra"], *cls.__private_attributes__]
-    pydantic_models.read_json_fields(cls, notes, stored, refuse_dropped_from_json)
+    pydantic_models.read_json_fields(cls, notes, stored, check)
     notes["unset"].setdefault("", []).extend(_add_defaults(cls, cls.model_fields, stored, others))
     return pydantic_models.load_fields(cls, notes, stored)
 
@@ -1057,5 +1006,4 @@ _BUILDERS: dict[str, Callable[..., Any]] = {
     "uuid": UUID,
     "bytes": lambda text: b64decode(text, validate=True),
     "path": _build_path,
-    "field json": model_values.FieldJson,
 }

@@ -13,7 +13,7 @@ from typing import Annotated, Any, Literal, NamedTuple, Union, get_args, get_ori
 from zlib import crc32
 
 from bunqueue_py.core.util.display import private_fields
-from bunqueue_py.core.util.pydantic_models import is_model, is_same
+from bunqueue_py.core.util.pydantic_models import is_model
 
 
 class FieldShape(NamedTuple):
@@ -52,11 +52,6 @@ def read_shapes(text: str) -> list[tuple[str, Shape]]:
         (cls, Shape({name: FieldShape(*field) for name, *field in fields}, *rest))
         for cls, fields, *rest in json.loads(text)
     ]
-
-
-def has_shape(cls: type) -> bool:
-    """Whether the class is one of pydantic, and does not merely have its methods."""
-    return hasattr(cls, "__pydantic_decorators__")
 
 
 @lru_cache(maxsize=1024)
@@ -145,36 +140,3 @@ def has_own_json(cls: Any) -> bool:
         or any(key.startswith(("ser_json", "json_encoders")) for key in cls.model_config)
         or any("Serializer(" in hint or "timedelta" in hint for hint in hints)
     )
-
-
-def declared_fields(cls: type) -> dict[str, Any]:
-    """The fields of a model or a dataclass, each with its `default` and `default_factory`."""
-    return _declared_fields(cls)
-
-
-@lru_cache(maxsize=1024)
-def _declared_fields(cls: Any) -> dict[str, Any]:
-    if is_model(cls):
-        return dict(cls.model_fields)
-    # A pydantic dataclass keeps the defaults that were given with `Field` in its own table.
-    own = vars(cls).get("__pydantic_fields__", {})
-    return {field.name: own.get(field.name, field) for field in dataclasses.fields(cls)}
-
-
-def is_default(value: Any, declared: Any) -> bool:
-    """Whether a field or a private attribute has its default. Calls no factory, since that could
-    have an effect, such as using up an id."""
-    factory = declared.default_factory
-    if factory is None or factory is dataclasses.MISSING:
-        default = declared.default
-        if value is default or type(value) is not type(default):
-            return value is default
-        with suppress(Exception):  # The value's own `==` may raise anything.
-            return is_same(value, default)
-        return False
-    if factory is not type(value):
-        return False
-    if is_model(factory) or dataclasses.is_dataclass(factory):
-        fields = declared_fields(factory).items()
-        return all(is_default(getattr(value, name, None), field) for name, field in fields)
-    return factory in (dict, list, set, tuple, frozenset, str) and not value

@@ -6,7 +6,7 @@ from __future__ import annotations
 import dataclasses
 import json
 from collections import deque
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from contextlib import suppress
 from contextvars import Context
 from datetime import datetime, time
@@ -14,20 +14,17 @@ from functools import lru_cache
 from typing import Any, NamedTuple
 
 from bunqueue_py.core.util.display import public_json
-from bunqueue_py.core.util.model_shapes import (
-    Shape,
-    declared_fields,
-    has_own_json,
-    is_default,
-    shape_of,
-)
+from bunqueue_py.core.util.model_shapes import Shape, has_own_json, shape_of
 from bunqueue_py.core.util.pydantic_models import (
     ModelError,
     adapter_for,
     check_complete,
+    declared_fields,
+    is_default,
     is_model,
     is_same,
     load_fields,
+    names_in_mask,
     parts_of,
 )
 
@@ -148,10 +145,6 @@ def read_model(shape: Shape, unset: int, defaults: int, *items: Any) -> StoredMo
         {name: extra.pop(name) for name in shape.attributes if name in extra},
         extra.pop(OWN_JSON, None),
     )
-
-
-def names_in_mask(names: Iterable[str], mask: int) -> set[str]:
-    return {name for place, name in enumerate(names) if mask >> place & 1} if mask else set()
 
 
 def has_same_shape(cls: Any, stored: Shape) -> bool:

@@ -7,7 +7,7 @@ from __future__ import annotations
 import dataclasses
 import json
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from contextvars import Context
 from datetime import datetime, time
@@ -19,6 +19,7 @@ from itertools import chain, repeat
 from typing import Any, get_args, get_origin, get_type_hints
 
 from bunqueue_py._arguments import find_zone, zone_key
+from bunqueue_py.errors import SerializationError
 
 Unset = dict[str, list[str]]
 """The fields that were not set explicitly, by the path of their model within the outermost one.
@@ -143,6 +144,14 @@ def load(cls: Any, text: str, unset: Unset, check: JsonCheck | None = None) -> A
     if zones := unset.get(_ZONES):
         _with_zones(model, dict(zip(zones[::2], zones[1::2], strict=True)))
     return _with_unset(model, unset)
+
+
+def unreadable_model_error(cls: type, error: ModelError) -> SerializationError:
+    reason = str(error) if len(str(error)) <= 200 else f"{str(error)[:196]} ..."
+    text = reason.encode("utf-8", "backslashreplace").decode()
+    return SerializationError(
+        f"The payload holds a {cls.__qualname__} that is no longer valid: {text}."
+    )
 
 
 def invalid_model_error(cls: type, error: Any) -> ModelError:
@@ -273,6 +282,43 @@ def default_of(field: Any, values: dict[str, Any]) -> Any:
     if getattr(field, "default_factory_takes_validated_data", False):
         return field.default_factory(values)
     return field.get_default(call_default_factory=True)
+
+
+def declared_fields(cls: type) -> dict[str, Any]:
+    """The fields of a model or a dataclass, each with its `default` and `default_factory`."""
+    return _declared_fields(cls)
+
+
+@lru_cache(maxsize=1024)
+def _declared_fields(cls: Any) -> dict[str, Any]:
+    if is_model(cls):
+        return dict(cls.model_fields)
+    # A pydantic dataclass keeps the defaults that were given with `Field` in its own table.
+    own = vars(cls).get("__pydantic_fields__", {})
+    return {field.name: own.get(field.name, field) for field in dataclasses.fields(cls)}
+
+
+def is_default(value: Any, declared: Any) -> bool:
+    """Whether a field or a private attribute has its default. Calls no factory, since that could
+    have an effect, such as using up an id."""
+    factory = declared.default_factory
+    if factory is None or factory is dataclasses.MISSING:
+        default = declared.default
+        if value is default or type(value) is not type(default):
+            return value is default
+        with suppress(Exception):  # The value's own `==` may raise anything.
+            return is_same(value, default)
+        return False
+    if factory is not type(value):
+        return False
+    if is_model(factory) or dataclasses.is_dataclass(factory):
+        fields = declared_fields(factory).items()
+        return all(is_default(getattr(value, name, None), field) for name, field in fields)
+    return factory in (dict, list, set, tuple, frozenset, str) and not value
+
+
+def names_in_mask(names: Iterable[str], mask: int) -> set[str]:
+    return {name for place, name in enumerate(names) if mask >> place & 1} if mask else set()
 
 
 def classes_in_fields(models: list[type]) -> list[type]:
