@@ -12,7 +12,7 @@ import linecache
 import os
 import re
 import sys
-from collections.abc import Callable, Container, Iterator
+from collections.abc import Callable, Container, Iterable, Iterator
 from contextlib import suppress
 from datetime import date, time, timedelta
 from decimal import Decimal
@@ -44,6 +44,7 @@ from bunqueue_py.core.util.pydantic_models import is_model
 from bunqueue_py.errors import SerializationError, ValidationError
 from bunqueue_py.tasks.checkpoint import Checkpoint, Code, History
 from bunqueue_py.tasks.mapping import Resuming
+from bunqueue_py.tasks.module_tables import is_table, table_source
 
 if TYPE_CHECKING:
     from bunqueue_py.tasks.task import Task
@@ -157,7 +158,8 @@ def _digest(data: bytes) -> bytes:
 
 # -- fingerprint -----------------------------------------------------------------------------------
 # They cover the function's source, the functions and classes of its module that it uses, directly
-# or not, and the immutable values that these read and never assign.
+# or not, the immutable values that these read and never assign, and the source of the module's
+# dicts, lists and sets that they read.
 
 
 FUNCTION = "the function"
@@ -190,6 +192,7 @@ class Fingerprint:
         self._globals = functions[-1].__globals__ if functions else {}
         self.function_name = functions[-1].__name__ if functions else FUNCTION
         self._visited: set[int] = set()
+        self._tables: set[str] = set()
         self._pending: list[FunctionType | type] = []
         #: What the code assigns: the names of globals, the ids of cells, and `.name` for attributes
         self._assigned: set[str | int] = set()
@@ -207,6 +210,11 @@ class Fingerprint:
     def _helpers_of(self, user: FunctionType | type) -> Iterator[tuple[str, str]]:
         """Yields the name and source of each helper that `user` uses, and notes its constants."""
         used = self._attributes_of(user) if isinstance(user, type) else self._variables_of(user)
+        return self._helpers_among(used)
+
+    def _helpers_among(
+        self, used: Iterable[tuple[str, str | int, Any]]
+    ) -> Iterator[tuple[str, str]]:
         for name, key, value in used:
             variable = name.rpartition(".")[2]
             self.names.add(variable)
@@ -217,6 +225,8 @@ class Fingerprint:
                 continue
             if (text := _constant_text(value)) is not None:
                 self._constants.append((name, key, text))
+            elif is_table(value) and self._globals.get(name) is value:
+                yield from self._parts_of_table(name)
             # These go by their own names, since the variable may be `None` in another run.
             chosen = []
             for helper in _code_behind(value):
@@ -226,6 +236,16 @@ class Fingerprint:
                     yield helper.__name__, source
             if chosen:
                 self._constants.append((f"the code in {name}", key, " ".join(chosen)))
+
+    def _parts_of_table(self, name: str) -> Iterator[tuple[str, str]]:
+        """Yields the source of a global dict, list or set, and the helpers that it names."""
+        if name in self._tables or (source := table_source(self._globals, name)) is None:
+            return
+        self._tables.add(name)
+        # The table has a name of its own, since the variable may be `None` in another run.
+        yield f"the source of {name}", source.text
+        known = [each for each in source.names if each in self._globals]
+        yield from self._helpers_among((each, each, self._globals[each]) for each in known)
 
     def _attributes_of(self, cls: type) -> Iterator[tuple[str, str | int, Any]]:
         """Yields the globals that the class's body reads, and the class's constants."""

@@ -12,6 +12,7 @@ from shutil import rmtree
 from tempfile import mkdtemp
 from typing import TYPE_CHECKING, Any, NamedTuple
 from weakref import WeakKeyDictionary, finalize
+from zlib import crc32
 
 from bunqueue_py.core.api.waits import WARN_AFTER_MS
 from bunqueue_py.core.engine.runs import was_lost
@@ -43,6 +44,7 @@ from bunqueue_py.errors import (
     WaitTimeoutError,
 )
 from bunqueue_py.tasks.checkpoint import Checkpoint
+from bunqueue_py.tasks.deadly_rows import DeadlyRows
 from bunqueue_py.tasks.map_digests import AcceptedCode, Digests
 from bunqueue_py.tasks.mapping import MapJobs, Resuming, has_worker, row_error
 from bunqueue_py.types import JobState
@@ -184,6 +186,8 @@ class ResumableCalls:
         self._path = _test_path(manager if on_harness else self, path) if self._is_test else path
         self._file: Checkpoint | None = None
         self._job_prefix = ""
+        self._version = resuming.version
+        self._deadly_rows: DeadlyRows | None = None
         self._digests = Digests(task.queue, task._fn, manager.backend.serializer)
         self._code = AcceptedCode(task, resuming, self._digests)
         self.jobs = MapJobs(task, manager, size, reports_ends=True)
@@ -239,8 +243,7 @@ class ResumableCalls:
         with self._lock:
             file = self._file
             assert file is not None
-            if self.jobs.is_private:
-                note_use(self, self._job_prefix)
+            self._note_use()
             if self.jobs.added and self._now_ms() >= self._rescue_at_ms:
                 self._rescue()
             self._save_ended(file)
@@ -297,11 +300,26 @@ class ResumableCalls:
             self._job_prefix, results = self._code.store_in(file)
             self._leftovers.remove_unused()
             if self.jobs.is_private:
-                note_use(self, self._job_prefix)
+                self._deadly_rows = self._open_deadly_rows()
+            self._note_use()
             results += self._save_leftovers(file)
         if results:
             name = self._task.name
             _log.info("resuming with %s of %r in %s", counted(results, "result"), name, self._path)
+
+    def _open_deadly_rows(self) -> DeadlyRows:
+        task = crc32(repr((self._task.queue, self._task.name)).encode())
+        path = f"{self._path}-{task:08x}.running"
+        try:
+            return DeadlyRows(
+                path, custom_id_of(self._job_prefix, b""), self._version, self._now_ms
+            )
+        except OSError as error:
+            raise StorageError(f"{path} cannot be written: {error}") from error
+
+    def _note_use(self) -> None:
+        if (rows := self._deadly_rows) is not None:
+            note_use(self, self._job_prefix, rows if rows.is_needed else None)
 
     def _save_leftovers(self, file: Checkpoint) -> int:
         """Saves the results that an earlier map has left in its jobs, and returns how many. The map
@@ -467,6 +485,8 @@ class ResumableCalls:
     def close(self) -> None:
         with self._lock:
             open_checkpoints.pop(self, None)
+            if self._deadly_rows is not None:
+                self._deadly_rows.close()
             self.jobs.close()
             if self._file is not None:
                 with closing(self._file):

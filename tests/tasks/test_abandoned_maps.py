@@ -2,6 +2,8 @@
 
 import threading
 
+import pytest
+
 from bunqueue_py import QueueManager, Tasks
 from tests.support.waiting import TIMEOUT, until
 
@@ -19,9 +21,10 @@ def application(manager, answer, gate):
     return tasks, ask
 
 
-def test_later_workers_leave_its_rows_alone_until_it_is_read_again(tmp_path):
+@pytest.mark.parametrize("in_memory", [False, True])
+def test_later_workers_leave_its_rows_alone_until_it_is_read_again(tmp_path, in_memory):
     gate = threading.Event()
-    with QueueManager(tmp_path / "jobs.db") as manager:
+    with QueueManager(None if in_memory else tmp_path / "jobs.db") as manager:
         tasks, ask = application(manager, "old", gate)
         with tasks.workers(prefetch=1) as workers:
             answers = ask.map(range(ROWS), checkpoint=tmp_path / "old.db", timeout=TIMEOUT)

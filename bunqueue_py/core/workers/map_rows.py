@@ -9,10 +9,11 @@ from __future__ import annotations
 
 import os
 import threading
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
+from inspect import iscoroutine
 from itertools import count
 from math import inf
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, NamedTuple, Protocol
 from weakref import WeakKeyDictionary
 
 from bunqueue_py.core.clock import new_secret
@@ -35,28 +36,51 @@ _MAX_DELAY_MS = 30_000
 _MAX_HOLD_MS = 250
 _YOUNG_MS = 5_000
 _ALIVE_FOR_MS = 500
+_SUSPECT_DELAY_MS = 50
 
 #: Tells this process from an earlier one with the same id, as in a restarted container.
 _NONCE = new_secret()[:12]
 #: Orders the creation of workers and the uses of maps.
 _moments = count()
-#: The process id, job prefix and last use of each open map that has a checkpoint and workers of its
-#: own. These workers also run the rows that earlier maps of that checkpoint have left.
-open_checkpoints: WeakKeyDictionary[object, tuple[int, str, int]] = WeakKeyDictionary()
+
+
+class RowWatch(Protocol):
+    """Learns which rows of a map are running, and may hold them back."""
+
+    def is_suspect(self, job: Job) -> bool:
+        """Whether the row runs alone, so that others wait for it."""
+
+    def enter(self, job: Job) -> bool:
+        """Returns whether the row may start now. Raises if it must fail instead."""
+
+    def leave(self, job: Job) -> None: ...
+
+
+class _Use(NamedTuple):
+    pid: int
+    job_prefix: str
+    moment: int
+    watch: RowWatch | None
+
+
+_WITHOUT_CHECKPOINT = _Use(0, "", 0, None)
+#: The last use of each open map that has a checkpoint and workers of its own. These workers also
+#: run the rows that earlier maps of that checkpoint have left.
+open_checkpoints: WeakKeyDictionary[object, _Use] = WeakKeyDictionary()
 
 
 class ForeignRowError(Exception):
     """Makes the worker postpone a row without using an attempt."""
 
     def __init__(self, delay_ms: int) -> None:
-        super().__init__("the row belongs to a map of another process")
+        super().__init__("the row must not run in this worker now")
         self.delay_ms = delay_ms
 
 
-def note_use(open_map: object, job_prefix: str) -> None:
+def note_use(open_map: object, job_prefix: str, watch: RowWatch | None) -> None:
     """Lets the workers that exist now run the rows of the map's checkpoint. A later worker may have
     other code, as in a notebook whose cell has abandoned the map and runs again."""
-    open_checkpoints[open_map] = os.getpid(), job_prefix, next(_moments)
+    open_checkpoints[open_map] = _Use(os.getpid(), job_prefix, next(_moments), watch)
 
 
 def this_process() -> str:
@@ -89,26 +113,48 @@ class RowGate:
     def wrap(self, handler: Callable[[Any], Any], *, is_async: bool) -> Callable[[Any], Any]:
         def call(job: Any) -> Any:
             # A batch handler gets a list. It is no task, so no map waits for its answers.
-            if job.__class__ is Job and job._row[OPTIONS].map_process and not self._is_own(job):
-                hold_ms = self._hold_ms(job)
-                if hold_ms is not None:
-                    never_free = threading.Lock()
-                    never_free.acquire()
-                    self._manager.backend.clock.wait(never_free, hold_ms)
-                    raise self._postponement()
-            return handler(job)
+            if job.__class__ is not Job or not job._row[OPTIONS].map_process:
+                return handler(job)
+            use = self._use_of(job)
+            if use is None and (hold_ms := self._hold_ms(job)) is not None:
+                never_free = threading.Lock()
+                never_free.acquire()
+                self._manager.backend.clock.wait(never_free, hold_ms)
+                raise self._postponement()
+            return self._run(handler, job, use)
 
         async def call_async(job: Any) -> Any:
-            if job.__class__ is Job and job._row[OPTIONS].map_process and not self._is_own(job):
+            if job.__class__ is not Job or not job._row[OPTIONS].map_process:
+                return await handler(job)
+            use = self._use_of(job)
+            if use is None:
                 import asyncio
 
                 hold_ms = await self._manager._call_async(lambda: self._hold_ms(job))
                 if hold_ms is not None:
                     await asyncio.sleep(hold_ms / 1000)
                     raise self._postponement()
-            return await handler(job)
+            return await self._run(handler, job, use)
 
         return call_async if is_async else call
+
+    def _run(self, handler: Callable[[Any], Any], job: Job, use: _Use | None) -> Any:
+        watch = None if use is None else use.watch
+        if watch is None:
+            return handler(job)
+        if not watch.enter(job):
+            raise (
+                ForeignRowError(_SUSPECT_DELAY_MS)
+                if watch.is_suspect(job)
+                else self._postponement()
+            )
+        result = None
+        try:
+            result = handler(job)
+        finally:
+            if not iscoroutine(result):
+                watch.leave(job)
+        return _leaving(result, watch, job) if iscoroutine(result) else result
 
     def _hold_ms(self, job: Job) -> int | None:
         """How long to keep a foreign row before postponing it; `None` if this worker may run it.
@@ -118,7 +164,9 @@ class RowGate:
         row shows that those workers are busy, so it makes way for other jobs at once."""
         now = self._manager.backend.clock.timeline_ms()
         if job._options.map_process == this_process() or not self._is_served(job, now):
-            if job._options.map_checkpoint is None:
+            # Whoever retries a dead row wants it to run, although no map is waiting for it.
+            is_retried = job._extras is not None and job._extras.last_retry_ms is not None
+            if job._options.map_checkpoint is None or is_retried:
                 return None
             raise ForeignRowError(PARKED_MS)
         refused_ms = None if job._extras is None else job._extras.refused_ms
@@ -145,12 +193,20 @@ class RowGate:
             self._alive = process, now + _ALIVE_FOR_MS
         return True
 
-    def _is_own(self, job: Job) -> bool:
+    def _use_of(self, job: Job) -> _Use | None:
+        """Returns the use of a map by this process to which the row belongs, if any."""
         options = job._options
         if options.map_checkpoint is None:
-            return options.map_process == this_process()
+            return _WITHOUT_CHECKPOINT if options.map_process == this_process() else None
         # `keyrefs` is a copy, so other threads may start maps.
         maps = (reference() for reference in open_checkpoints.keyrefs())
         uses = filter(None, (open_checkpoints.get(each) for each in maps if each is not None))
         own = os.getpid(), options.map_checkpoint
-        return any(use[:2] == own and use[2] > self._created for use in uses)
+        return next((use for use in uses if use[:2] == own and use.moment > self._created), None)
+
+
+async def _leaving(run: Awaitable[Any], watch: RowWatch, job: Job) -> Any:
+    try:
+        return await run
+    finally:
+        watch.leave(job)

@@ -24,7 +24,9 @@ PATTERN = re.compile("x+")
 LIMIT = 10
 UNUSED = 1
 RUN_ID = 100
-OPTIONS = {"seed": 1}
+TOP_P = 0.5
+STOPS = [".", TOP_P]
+OPTIONS = {"seed": 1, "stops": STOPS}
 client = object()
 calls = 0
 
@@ -73,6 +75,7 @@ def ask(row, tone="dry"):
     global calls
     calls += 1  # a comment
     paid.append(row)
+    OPTIONS[row] = 'cached'
     STAGES[0](bot.answer())
     used = [prompt_for(row), WORDS, PATTERN, Model, MODEL, double(row), OPTIONS, client, RUN_ID]
     return f"{row} {tone} {len(used)}"
@@ -138,6 +141,11 @@ def run(load, file):
         ('"yes"', '"no"', "Bot"),
         ("strip", "lstrip", "clean"),
         ("size: int", "size: str", "Part"),
+        ('"seed": 1', '"seed": 2', "the source of OPTIONS"),
+        ("calls = 0", "calls = 0\nif True: OPTIONS.update(seed=2)", "the source of OPTIONS"),
+        ("calls = 0", "calls = 0\nOPTIONS['stops'] += ['!']", "the source of OPTIONS"),
+        ('[".", TOP_P]', '["?", TOP_P]', "the source of STOPS"),
+        ("TOP_P = 0.5", "TOP_P = 0.9", "TOP_P"),
         ("terse", "kind", "STYLE, Settings.system"),
     ],
 )
@@ -155,7 +163,8 @@ def test_an_edit_raises_and_is_named(run, paid, old, new, name):
         ("# a comment", "# another comment\n"),
         ("UNUSED = 1", "UNUSED = 2"),
         ("calls = 0", "calls = 7"),
-        ('"seed": 1', '"seed": 2'),
+        ('{"seed": 1,', '{  # a comment\n"seed" : 1,'),
+        ("calls = 0", "calls = 0\nfor n in range(3): OPTIONS[n] = n"),
         ("client = object()", "client = None"),
         ('"a", "b"', '"b", "a"'),
         ("bot = Bot()", "bot = Bot(); bot.answer()"),
@@ -166,6 +175,31 @@ def test_other_changes_do_not_raise(run, paid, edit):
     run(2)
     run(3, *edit)
     assert paid == [0, 1, 2]
+
+
+@pytest.mark.engine_independent
+def test_a_dict_that_fills_at_run_time_is_no_edit(load, file, paid):
+    tasks, ask = load()
+    with tasks.workers():
+        for rows in (2, 3):
+            list(ask.map(range(rows), checkpoint=file, timeout=TIMEOUT))
+    assert paid == [0, 1, 2]
+
+
+@pytest.mark.engine_independent
+def test_an_edit_of_a_dict_in_a_notebook_raises(manager, file):
+    notebook = {"_ih": [], "tasks": Tasks(manager)}
+
+    def run_cell(source):
+        notebook["_ih"].append(source)
+        exec(source, notebook)
+        with notebook["tasks"].workers():
+            return list(notebook["ask"].map([0], checkpoint=file, timeout=TIMEOUT))
+
+    run_cell("SET = {'model': 's'}\n@tasks.task\ndef ask(row): return SET['model']")
+    assert run_cell("SET = {'model': 's'}") == ["s"]
+    with pytest.raises(ValidationError, match="the source of SET"):
+        run_cell("SET = {'model': 'l'}")
 
 
 def test_a_new_version_keeps_the_results_and_a_later_edit_raises_again(run, paid):

@@ -26,3 +26,25 @@ def test_finished_rows_are_saved_before_their_inputs_are_read(manager, tmp_path)
         assert list(ask.map([], checkpoint=file)) == []
         Queue("q", manager).clean(0, state="completed")
         assert list(ask.map(range(5), checkpoint=file, timeout=TIMEOUT)) == paid == [0, 1, 2, 3, 4]
+
+
+@pytest.mark.threads
+def test_a_dead_row_runs_when_it_is_retried_after_its_map_has_ended(manager, tmp_path):
+    tasks, answers = Tasks(manager, attempts=1), []
+
+    @tasks.task
+    def ask(row):
+        return answers.pop()
+
+    def run_map():
+        results = ask.map(
+            [0], checkpoint=tmp_path / "a.db", return_exceptions=True, timeout=TIMEOUT
+        )
+        return list(results)
+
+    with tasks.workers():
+        (error,) = run_map()
+        answers.append("late")
+        manager.get_job(error.job_id).retry()
+        assert manager.wait_for(error.job_id, timeout=TIMEOUT) == "late"
+        assert run_map() == ["late"]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import signal
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
@@ -15,12 +16,14 @@ from bunqueue_py import (
     FlowNode,
     FlowProducer,
     JobFailedError,
+    JsonSerializer,
     ManagerConfig,
     Queue,
     QueueManager,
     Recycle,
     Worker,
 )
+from bunqueue_py.core.model.job_record import Encoded
 from tests.support import data_handlers
 from tests.support import process_handlers as handlers
 from tests.support.processes import SIGKILL, runs
@@ -316,3 +319,20 @@ def test_a_process_frees_the_locals_of_a_failed_attempt_at_once(queue: Queue, ha
             with pytest.raises(JobFailedError):
                 queue.add(failure, attempts=1).result(timeout=TIMEOUT)
             assert queue.add("count").result(timeout=TIMEOUT) == 0, failure
+
+
+@dataclass
+class OfAnotherRelease:
+    item: str
+
+
+@pytest.mark.not_on("memory file", reason="no other process could run the job")
+@pytest.mark.parametrize("batch", [None, BatchOptions(2)])
+def test_a_process_leaves_a_job_that_it_cannot_read_to_other_workers(queue: Queue, batch) -> None:
+    producer = JsonSerializer()
+    producer.register(OfAnotherRelease)
+    data = Encoded(producer.dumps(OfAnotherRelease("tea")))
+    job = queue.manager.backend.push("q", data, "new", {})
+    with Worker(queue, handlers.batch, executor="process", batch=batch):
+        until(lambda: job.refresh().state == "delayed", "the job is postponed")
+    assert job.attempts_made == 0
