@@ -15,6 +15,7 @@ from functools import lru_cache
 from typing import Any
 from uuid import UUID
 
+from bunqueue_py.core.util.field_keys import names_of, synonyms_in, with_field_keys
 from bunqueue_py.core.util.pydantic_models import classes_in_fields, is_model, parts_of
 from bunqueue_py.types import ResultOf
 
@@ -201,7 +202,7 @@ def as_json_value(
     if isinstance(value, Mapping) and depth < MAX_DEPTH:
         return {
             str(key): HIDDEN
-            if hides and hides(str(key))
+            if hides and any(map(hides, names_of(key)))
             else as_json_value(part, hides, describe, depth + 1)
             for key, part in value.items()
         }
@@ -213,7 +214,7 @@ def as_json_value(
 def opened(value: Any) -> Any:
     """Returns the public fields of a dataclass, model or named tuple, and any other value as it is.
     A model arrives here only from a serializer such as pickle."""
-    kind = type(value)
+    kind: Any = type(value)
     if is_dataclass(kind):
         names = [field.name for field in fields(value)]
     elif is_model(kind):
@@ -221,7 +222,8 @@ def opened(value: Any) -> Any:
     else:
         return value._asdict() if hasattr(value, "_asdict") else value
     private = private_fields(kind)
-    return {name: getattr(value, name, None) for name in names if name not in private}
+    public = {name: getattr(value, name, None) for name in names if name not in private}
+    return with_field_keys(public, synonyms_in(kind)) if is_model(kind) else public
 
 
 def has_more_values(data: object, limit: int) -> bool:

@@ -38,6 +38,7 @@ from bunqueue_py.core.util.display import (
     private_fields,
     public_json,
 )
+from bunqueue_py.core.util.field_keys import synonyms_in, with_field_keys
 from bunqueue_py.core.util.logs import get_logger
 from bunqueue_py.core.util.pydantic_models import declared_fields, is_default, names_in_mask
 from bunqueue_py.core.util.reloaded_classes import version_for_handler
@@ -489,13 +490,14 @@ class Tags:
             shown = json.loads(node[4] if node[4:] else node[2])
             if node[4:]:
                 omitted += _missing_from(shown, json.loads(node[2]))
-            return shown
+            return self._with_field_keys(shown, node[1])
         if node[0] == "fields":
             notes, values = json.loads(node[2]), _pairs(node[3:])
             shown = pydantic_models.shown_fields(notes, values)
             names = [name for name in values if notes["aliases"].get(name, name) not in shown]
             omitted += [{name: values[name]} for name in names]
-            return shown
+            aliases = {alias: frozenset([name]) for name, alias in notes["aliases"].items()}
+            return self._with_field_keys(with_field_keys(shown, aliases), node[1])
         if node[0] == "dataclass":
             values = _dataclass_values(node)
             omitted += [{name: values.pop(name)} for name in (node[2] if len(node) % 2 else ())]
@@ -505,6 +507,11 @@ class Tags:
             return self._object(node)
         except SerializationError:
             return node[2] if node[0] == "enum" else values
+
+    def _with_field_keys(self, shown: Any, class_name: str) -> Any:
+        with suppress(SerializationError):  # A tool may lack the class.
+            return with_field_keys(shown, synonyms_in(self._class(class_name, "model")))
+        return shown
 
     def _class(self, name: str, tag: str) -> type:
         cls = self._classes.get(name) or self._moved_class(name)

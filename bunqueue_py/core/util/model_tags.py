@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable
+from contextlib import suppress
 from functools import lru_cache
 from math import isfinite
 from typing import Any
@@ -17,6 +18,7 @@ from bunqueue_py.core.util.changed_models import (
     unread_in,
     unread_model,
 )
+from bunqueue_py.core.util.field_keys import synonyms_in, with_field_keys
 from bunqueue_py.core.util.model_shapes import read_shapes, shape_of
 from bunqueue_py.core.util.pydantic_models import ModelError, unreadable_model_error
 from bunqueue_py.errors import SerializationError
@@ -71,6 +73,8 @@ class ModelReader:
         stored = model_values.read_model(shape, *node[2:])
         if omitted is not None:
             shown = model_values.shown_model(stored, omitted)
+            with suppress(SerializationError):  # A tool may lack the class.
+                shown = with_field_keys(shown, synonyms_in(self._class_named(name)))
             return model_values.Shown(shown) if is_inside else shown
         try:
             return self._model(self._class_named(name), stored, node)

@@ -14,6 +14,7 @@ from functools import lru_cache
 from typing import Any, NamedTuple
 
 from bunqueue_py.core.util.display import public_json
+from bunqueue_py.core.util.field_keys import field_key, with_field_keys
 from bunqueue_py.core.util.model_shapes import Shape, has_own_json, shape_of
 from bunqueue_py.core.util.pydantic_models import (
     ModelError,
@@ -188,13 +189,18 @@ def shown_model(stored: StoredModel, omitted: list[Any]) -> Any:
     shown = {}
     for name, field in stored.shape.fields.items():
         if field.is_private:
-            omitted.append({field.alias: as_shown(stored.values[name])})
+            omitted.append({field_key(field.alias, [name]): as_shown(stored.values[name])})
         else:
             shown[field.alias] = as_shown(stored.values[name])
     omitted += [{n: as_shown(v)} for n, v in stored.attributes.items() if n not in stored.defaults]
     if stored.own_json is not None:
-        return json.loads(stored.own_json, parse_constant=str)
-    return shown.get("root") if stored.shape.is_root else shown | as_shown(stored.extra)
+        shown = json.loads(stored.own_json, parse_constant=str)
+    elif stored.shape.is_root:
+        return shown.get("root")
+    else:
+        shown |= as_shown(stored.extra)
+    fields = stored.shape.fields.items()
+    return with_field_keys(shown, {f.alias: frozenset([n]) for n, f in fields if f.alias != n})
 
 
 def as_shown(value: Any) -> Any:

@@ -1,11 +1,13 @@
 """Where the dashboard masks the copies of a hidden value, and what it leaves readable."""
 
 import random
+import sys
 from html import unescape
 from urllib.parse import quote, quote_plus
 
 import pytest
 
+from bunqueue_py import JsonSerializer, ManagerConfig, PickleSerializer, QueueManager
 from bunqueue_py.web.masking import Secrets
 from tests.support.dashboard import client, fail
 
@@ -73,3 +75,33 @@ def test_no_secret_is_left_among_overlapping_ones():
         text = "".join(dice.choices([*secrets, *"ab%41 ", "..."], k=10))
         for masked in Secrets(secrets).replace_in(text).split("(hidden)"):
             assert not any(secret in masked for secret in secrets), (secrets, text)
+
+
+@pytest.mark.engine_independent
+@pytest.mark.parametrize("form", ["values", "own json", "pickle", "without the class"])
+def test_a_field_is_hidden_by_its_name_or_any_alias(tmp_path, monkeypatch, form):
+    pydantic = pytest.importorskip("pydantic")
+    fields = {"password": (str, pydantic.Field(alias="kennwort"))}
+    if form != "without the class":
+        fields["code"] = str, pydantic.Field("secret-2", validation_alias="token")
+    if form == "own json":  # Only pydantic can store an address.
+        fields["site"] = pydantic.AnyUrl, pydantic.AnyUrl("https://example.com")
+    login = pydantic.create_model("Login", __module__=__name__, **fields)
+    order = pydantic.create_model("Order", __module__=__name__, logins=(list[login], ...))
+    for model in (login, order):
+        monkeypatch.setattr(sys.modules[__name__], model.__name__, model, raising=False)
+    serializer = PickleSerializer(allow_unsafe=True) if form == "pickle" else JsonSerializer()
+    if form != "pickle":
+        serializer.register(order)
+    config = ManagerConfig(serializer=serializer)
+    with QueueManager(tmp_path / "jobs.db", config=config) as manager:
+        job = fail(manager, "refused secret-1", order(logins=[login(kennwort="secret-1")]))
+    with QueueManager(
+        tmp_path / "jobs.db", config=None if form == "without the class" else config
+    ) as manager:
+        page = page_of(manager, job)
+    assert ("refused (hidden)" in page, '"logins"' in page, "secret-" in page) == (
+        True,
+        True,
+        False,
+    )
