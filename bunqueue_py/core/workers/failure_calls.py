@@ -106,7 +106,7 @@ class CallsAtClose:
         #: the workers that run calls, each with the names of those jobs; `None` stands for all
         self._names: dict[Worker, Sequence[str | None]] = {}
         for worker in workers:
-            if names := [n for n in worker._handler_names if n.endswith(FAILURE_CALL_SUFFIX)]:
+            if names := [n for n in worker._handler_names if str(n).endswith(FAILURE_CALL_SUFFIX)]:
                 self._names[worker] = names
         self._names.update(dict.fromkeys(_failure_workers_of(workers), (None,)))
         self._until_ms = {worker: min(deadlines[worker], until_ms) for worker in self._names}

@@ -325,8 +325,10 @@ def test_200000_levels_of_nesting_are_refused_and_the_queue_continues(
         assert len(str(caught.value)) < 10_000
         assert books(manager) == before
         job = manager.pull("mail")
-        assert manager.ack(job, deep).reason == "unserializable"
-        assert len(manager.get_job(job.id).error) < 10_000
+        assert manager.ack(job, deep)
+        with pytest.raises(ResultNotStoredError) as caught:
+            job.result()
+        assert len(str(caught.value)) < 10_000
         assert pulled(manager, data=2).data == 2
         check(manager)
 

@@ -21,6 +21,7 @@ from bunqueue_py import (
     Queue,
     QueueManager,
     Recycle,
+    ResultNotStoredError,
     Worker,
 )
 from bunqueue_py.core.model.job_record import Encoded
@@ -52,10 +53,10 @@ def test_a_batch_in_a_process_is_one_call_and_its_jobs_finish_individually(queue
     with batches(queue, 4):
         assert jobs[0].result(timeout=TIMEOUT)[:2] == ["a", 4]
         assert jobs[3].result(timeout=TIMEOUT)[0] == (1, {2})
-        for job, reason in ((jobs[1], "max_attempts_exceeded"), (jobs[2], "unrecoverable")):
-            with pytest.raises(JobFailedError) as caught:
-                job.result(timeout=TIMEOUT)
-            assert caught.value.reason == reason
+        with pytest.raises(JobFailedError, match="max_attempts_exceeded"):
+            jobs[1].result(timeout=TIMEOUT)
+        with pytest.raises(ResultNotStoredError):
+            jobs[2].result(timeout=TIMEOUT)
         job = jobs[0].refresh()
         assert (job.progress, job.progress_message) == (50, "a")
         assert [entry.text for entry in queue.logs(job.id).entries] == ["one of 4"]
@@ -65,7 +66,7 @@ def test_a_batch_in_a_process_is_one_call_and_its_jobs_finish_individually(queue
             return info.processed, info.failed, info.active
 
         # The failing job ran three times.
-        until(lambda: counted() == (2, 4, 0), "the worker has counted them")
+        until(lambda: counted() == (3, 3, 0), "the worker has counted them")
 
 
 @pytest.mark.parametrize("executor", [None, "process"])
