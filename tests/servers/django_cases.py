@@ -725,6 +725,13 @@ class ChangedParameters(TestCase):
             h.run_until_idle()
             assert job.refresh().return_value == [7, "site", True]
 
+    def test_a_job_with_an_argument_of_a_later_release_is_left_to_other_workers(self):
+        with Harness() as h, configured(manager=h.manager), backend.workers():
+            data = {"positional": [{"user": 7}], "kwargs": {"later": 1}}
+            job = h.join().push("default", data, name=changed.module_path)
+            h.advance(seconds=2.5)
+            assert (job.refresh().state, job.refresh().attempts_made) == ("delayed", 0)
+
 
 class TwoBackends(TestCase):
     def problems(self, *entries):
