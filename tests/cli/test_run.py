@@ -136,7 +136,9 @@ def let_minutes_pass():
 
 
 def test_the_liveness_probe_fails_only_while_this_worker_is_stuck():
-    with service(*RUN, "--alive-file", "alive") as worker:
+    # The process would exit by itself once all its slots hang, which leaves nothing to probe.
+    write_app(APP + "from bunqueue_py import Worker\nWorker._needs_restart = False\n")
+    with service(*RUN, "--alive-file", "alive", "--max-hung", "0") as worker:
         with frozen(worker.process):
             let_minutes_pass()
             assert not is_alive()

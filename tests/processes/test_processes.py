@@ -25,6 +25,7 @@ from bunqueue_py import (
     Queue,
     QueueManager,
     Recycle,
+    ResultNotStoredError,
     ValidationError,
     Worker,
 )
@@ -112,9 +113,8 @@ def test_an_exception_in_a_process_is_reported_with_type_text_and_traceback(
                 job.result(timeout=TIMEOUT)
             ends[data] = (caught.value.reason, caught.value.error, job.refresh().attempts_made)
             assert any("raise_it" in line for line in caught.value.stacktrace)
-        with pytest.raises(JobFailedError, match=r"\$\.a") as caught:
+        with pytest.raises(ResultNotStoredError, match=r"\$\.a"):
             queue.add("unencodable", attempts=5).result(timeout=TIMEOUT)
-        assert caught.value.reason == "unrecoverable"
         delayed = queue.add("raise_it", "delay", attempts=1)
         until(lambda: delayed.refresh().state == "delayed", "the job is put off")
         assert delayed.attempts_made == 0
@@ -124,7 +124,7 @@ def test_an_exception_in_a_process_is_reported_with_type_text_and_traceback(
         "exit": ("unrecoverable", "SystemExit: 3", 1),
         "connection": ("max_attempts_exceeded", "ConnectionError: no route", 2),
     }
-    assert [type(e).__name__ for e in failed][-2:] == ["ConnectionError", "SerializationError"]
+    assert [type(e).__name__ for e in failed][-2:] == ["ConnectionError"] * 2
 
 
 @pytest.mark.slow
@@ -199,10 +199,10 @@ def test_close_kills_hanging_processes_and_requeues_jobs_without_using_an_attemp
     job = queue.add("spin")
     until(lambda: job.refresh().state == "active", "the handler begins")
     assert not busy.close(timeout=0.5)
-    assert busy.unfinished == [job.id]
+    assert sorted(busy.unfinished) == [cancellable.id, job.id]
     assert (job.refresh().state, job.attempts_made) == ("waiting", 0)
-    # A handler that notices the close returns early, and its result is stored.
-    assert cancellable.result(timeout=TIMEOUT) == "returned"
+    # A handler that notices the close returns early, so its job runs again.
+    assert (cancellable.refresh().state, cancellable.attempts_made) == ("waiting", 0)
     assert (tmp_path / "diary").read_text().split() == ["begun", "closing"]
 
 

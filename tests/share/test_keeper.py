@@ -75,7 +75,8 @@ def test_a_signal_to_the_worker_and_its_keeper_at_once_loses_no_outcome():
         @tasks.task
         def charge():
             print("charging", flush=True)
-            current_job().cancelled.wait()
+            while not current_job().cancelled.reason:
+                time.sleep(0.01)
     """)
     with service() as worker:
         assert owner() != worker.pid

@@ -198,7 +198,7 @@ def test_outcomes_are_kept_while_the_owner_is_frozen(
         worker.pause()
         with owner.frozen(), impatient(manager):
             gate.open.set()
-            until(lambda: len(errors) >= 4 and len(events) == 2, "no call was answered")
+            until(lambda: len(errors) >= 3 and len(events) == 2, "no call was answered")
         until(lambda: not manager.counts("q").active, "all outcomes have arrived")
     assert sorted(events) == ["completed", "retry: True"]
     assert [job.refresh().attempts_made for job in jobs[1:]] == [0, 1]

@@ -20,6 +20,7 @@ from bunqueue_py import (
     DelayJob,
     JobFailedError,
     QueueManager,
+    ResultNotStoredError,
     Tasks,
     UnrecoverableError,
     current_job,
@@ -265,8 +266,15 @@ def finish(job):
     if state["harness"]:
         state["harness"].run_until_idle()
     else:
-        with suppress(JobFailedError):
+        with suppress(JobFailedError, ResultNotStoredError):
             job.result(timeout=WAIT_S)
+
+
+def result_of(job):
+    try:
+        return job.return_value
+    except ResultNotStoredError:
+        return "not stored"
 
 
 def run_case(task, name, printed):
@@ -287,8 +295,10 @@ def run_cases(executor, task, printed):
     handler = logging.Handler()
     handler.emit = records.append
     logging.getLogger("bunqueue_py.jobs").handlers = [handler]
-    # Hide the worker's warnings, because the stacks in them differ between executors.
+    # Hide the worker's warnings, and its error about a result that was not stored, because the
+    # stacks in them differ between executors.
     logging.getLogger("bunqueue_py.worker").setLevel(logging.ERROR)
+    logging.getLogger("bunqueue_py.worker").addFilter(lambda r: "storing" not in r.getMessage())
 
     def cancel_when_asked(job):
         if job.data == {"name": "cancel"} and not state["harness"]:
@@ -310,7 +320,7 @@ def run_cases(executor, task, printed):
         seen = {
             name: {
                 "outcome": [job.state, job.failed_reason, job.attempts_made],
-                "result": job.return_value,
+                "result": result_of(job),
                 "error": job.error,
                 "error types": [attempt.error_type for attempt in job.failed_attempts],
                 "traceback": neutral("\n".join(job.stacktrace), task, job),

@@ -105,8 +105,10 @@ def check_threads(seen: dict) -> None:
     assert seen["retry_on"]["outcome"] == ["failed", "max_attempts_exceeded", 2]
     assert seen["retry_on"]["error types"] == ["__main__.VeryBusy"] * 2
     assert seen["retry_on"]["exception"]["raised at"] == ["retry_on", 'raise VeryBusy("later")']
-    for name in ("no_retry_on", "unrecoverable", "system_exit", "bad_result"):
+    for name in ("no_retry_on", "unrecoverable", "system_exit"):
         assert seen[name]["outcome"] == ["failed", "unrecoverable", 1]
+    assert seen["bad_result"]["outcome"][0] == "completed"
+    assert seen["bad_result"]["result"] == "not stored"
     assert seen["cause"]["exception"]["cause"]["class"] == "__main__.VeryBusy"
     assert seen["output"]["printed"] == "to stdout\nto stderr\nwithout a line break"
     assert seen["job_log"]["job log"] == [["warning", "a line"]]
