@@ -234,8 +234,9 @@ def add_jobs(args: Namespace) -> int:
 
 
 def _spec_of(args: Namespace, task: Task[..., Any] | None, data: Any, line: int) -> JobSpec:
+    is_checked = args.group is None and args.sequence is None  # Those replace computed names.
     try:
-        declared = {} if task is None else task._options_for(data, check=args.group is None)  # noqa: SLF001
+        declared = {} if task is None else task._options_for(data, check=is_checked)  # noqa: SLF001
     except Exception as error:  # A rule of the task may be a function that raises anything.
         place = f"line {line}: " if args.lines else ""
         raise ValidationError(f"{place}{describe(error)[0]}; nothing was added") from None
@@ -246,7 +247,7 @@ def _spec_of(args: Namespace, task: Task[..., Any] | None, data: Any, line: int)
 
 
 def _given_options(args: Namespace) -> dict[str, Any]:
-    names = ("delay", "priority", "attempts", "custom_id", "tags", "group")
+    names = ("delay", "priority", "attempts", "custom_id", "tags", "group", "sequence")
     return {name: getattr(args, name) for name in names if getattr(args, name) is not None}
 
 

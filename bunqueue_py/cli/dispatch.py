@@ -7,7 +7,7 @@ from argparse import Namespace
 from collections.abc import Callable
 from contextlib import suppress
 
-from bunqueue_py.cli import add, jobs, monitoring, schedules, storage
+from bunqueue_py.cli import add, jobs, monitoring, schedules, sequences, storage
 from bunqueue_py.cli.arguments import APP
 from bunqueue_py.cli.keeping import keep
 from bunqueue_py.cli.location import app_path, find_location
@@ -92,6 +92,7 @@ COMMANDS: dict[str, Callable[[Namespace], int]] = {
     "tasks": monitoring.show_tasks,
     "health": monitoring.show_health,
     "workers": monitoring.show_workers,
+    "sequences": sequences.show_sequences,
     "events": monitoring.follow_events,
     "jobs": jobs.show_jobs,
     "job": jobs.show_job,

@@ -39,6 +39,7 @@ from bunqueue_py.core.model.rows import (
 )
 from bunqueue_py.core.model.run import NO_RUN, Cancellation, Wait, new_run
 from bunqueue_py.core.model.search import Scope, Unfinished, batches, cancel_all, retry_all
+from bunqueue_py.core.model.sequences import Turn, with_predecessors
 from bunqueue_py.core.model.steps import (
     AT_MOST_ONCE,
     Step,
@@ -388,6 +389,18 @@ class Job(JobSnapshot, Generic[Data, Result]):
         return None if extras is None else extras.group
 
     @property
+    def sequence(self) -> str | None:
+        """The name of the job's sequence."""
+        extras = self._extras
+        return None if extras is None else extras.sequence
+
+    @property
+    def holds_sequence(self) -> bool:
+        """Whether the job is a dead letter that the later jobs of its sequence wait for."""
+        is_dead = self._state is JobState.FAILED and self.sequence is not None
+        return is_dead and self._options.sequence_on_fail == "hold"
+
+    @property
     def tags(self) -> tuple[str, ...]:
         """The tags that the job was added with."""
         extras = self._extras
@@ -697,6 +710,7 @@ class Job(JobSnapshot, Generic[Data, Result]):
             "custom_id": self.custom_id,
             "deduplication_key": self.deduplication_key,
             "group": self.group,
+            "sequence": self.sequence,
             "tags": list(self.tags),
             "parent_id": self.parent_id,
             "children_ids": list(self.children_ids),
@@ -1108,7 +1122,12 @@ class Flow:
         needs = self._plan_retry(jobs, include_cancelled)
         failed = {job.id for job in jobs.values() if job.state in UNSUCCESSFUL_STATES}
         scope = Scope(None, UNSUCCESSFUL_STATES if include_cancelled else [JobState.FAILED])
-        return retry_all(lambda ids: self._manager._engine.retry_jobs(ids, scope), failed, needs)
+        turns = turns_of(jobs[job_id] for job_id in needs if job_id in failed)
+        return retry_all(
+            lambda ids: self._manager._engine.retry_jobs(ids, scope),
+            failed,
+            with_predecessors(needs, turns),
+        )
 
     # -- reading -------------------------------------------------------------------------------
 
@@ -1168,7 +1187,7 @@ class Flow:
                 ids, Scope(None, UNFINISHED), cancellation(reason)
             ),
             awaited,
-            Unfinished(awaited, running),
+            Unfinished(with_predecessors(awaited, turns_of(jobs)), running),
             may_copy_data=any(ON_FAILURE_TAG in job.tags for job in jobs),
         )
 
@@ -1247,6 +1266,15 @@ def _new_dependencies(jobs: Iterable[Job], seen: set[str]) -> list[str]:
     new = [other for other in others if other not in seen]
     seen.update(new)
     return new
+
+
+def turns_of(jobs: Iterable[Job]) -> dict[str, Turn]:
+    """Returns the turns of those jobs that have a sequence, by id."""
+    return {
+        job._id: Turn(job._queue, extras.sequence, extras.turn)
+        for job in jobs
+        if (extras := job._extras) is not None and extras.sequence is not None
+    }
 
 
 def _awaited(job: Job) -> list[str]:

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Iterator
 from contextlib import suppress
 from functools import partial
+from threading import Lock
 from typing import TYPE_CHECKING, Any, ClassVar, Generic, Protocol, TypeVar
 
 from bunqueue_py.core.model.checks import FINISHED
@@ -18,6 +19,7 @@ from bunqueue_py.errors import (
     JobFailedError,
     JobNotFoundError,
     ResultExpiredError,
+    SequenceHeldError,
     SerializationError,
     WaitTimeoutError,
 )
@@ -27,6 +29,7 @@ if TYPE_CHECKING:
     import asyncio
     from collections.abc import Callable, Sequence
 
+    from bunqueue_py.core.clock import Clock
     from bunqueue_py.core.job import Job
     from bunqueue_py.types import Duration
 
@@ -40,6 +43,8 @@ _Status = tuple[object, ...]
 class _WatchedEngine(Protocol):
     runs_threads: bool
 
+    @property
+    def clock(self) -> Clock: ...
     def now_ms(self) -> int: ...
     def get_many(self, job_ids: Sequence[str], with_data: bool = True, /) -> list[Job]: ...
     def wait_for_result(self, job_id: str, timeout_ms: int | None, /) -> Any: ...
@@ -52,6 +57,7 @@ class WatchedManager(Protocol):
     def _engine(self) -> _WatchedEngine: ...
     def wait_for(self, job: Job, timeout: Duration | None, /) -> Any: ...
     async def wait_for_async(self, job: Job, /) -> Any: ...
+    async def _outlast_hold(self, job_id: str, error: Exception, pause_s: float, /) -> None: ...
     async def _call_async(self, call: Callable[[], _T], /) -> _T: ...
 
 
@@ -83,6 +89,11 @@ class JobWatch(Generic[_Job]):
                     if pause is None:
                         raise
                     has_ended = False
+                except SequenceHeldError:
+                    if pause is None:
+                        raise
+                    has_ended = False
+                    self._pause()  # An operator may yet retry or remove the dead letter.
                 if has_ended or _statuses(manager, [job_id]).get(job_id) != status:
                     job = self._read(job)
 
@@ -111,8 +122,18 @@ class JobWatch(Generic[_Job]):
                 end.exception()  # Otherwise asyncio would log it.
 
     async def _until_end(self) -> None:
-        with suppress(*_ENDINGS):
-            await self._manager.wait_for_async(self._job)
+        while True:
+            try:
+                with suppress(*_ENDINGS):
+                    await self._manager.wait_for_async(self._job)
+                return
+            except SequenceHeldError as error:
+                await self._manager._outlast_hold(self._job.id, error, self._interval_s)
+
+    def _pause(self) -> None:
+        never_released = Lock()
+        never_released.acquire()
+        self._manager._engine.clock.wait(never_released, round(self._interval_s * 1000))
 
     def _read(self, last: _Job) -> _Job:
         """Returns the job as it is now. If it was deleted as it finished, returns the `last`

@@ -50,6 +50,7 @@ from bunqueue_py.postgres.runs import Acks, Runs
 from bunqueue_py.postgres.schema import IDENTITY, Server, prepare
 from bunqueue_py.postgres.session import EventFeed, Session, Signal, Signals
 from bunqueue_py.postgres.storage import PostgresStorage
+from bunqueue_py.postgres.wait import is_empty
 from bunqueue_py.postgres.webhooks import StoredWebhooks
 from bunqueue_py.types import PathInput, Report
 
@@ -391,7 +392,7 @@ class PostgresEngine(EngineBase, PostgresOperations):
     def is_empty(self, queue: str) -> bool:
         # The inherited method would count the whole backlog, for a timeout error that it discards.
         self.check_open()
-        return bool(self.db.read("is_idle", queue))
+        return is_empty(self, queue)
 
     async def claim_async(
         self, claim: ClaimSpec, handle: WaitHandle, timeout_ms: int | None = None

@@ -25,6 +25,7 @@ from bunqueue_py.core.memory.ops.cleanup import stored_retention
 from bunqueue_py.core.memory.ops.dependencies import apply_effects
 from bunqueue_py.core.memory.ops.marks import totals_of
 from bunqueue_py.core.memory.ops.restore import restore
+from bunqueue_py.core.memory.ops.sequences import head_before
 from bunqueue_py.core.memory.shard.queue_state import QueueState
 from bunqueue_py.core.memory.shard.ready_queue import JobRecord, seq_of
 from bunqueue_py.core.memory.shard.unique_keys import policy_applies
@@ -36,6 +37,7 @@ from bunqueue_py.core.model.options import Options
 from bunqueue_py.core.model.rows import dedup_row
 from bunqueue_py.core.model.schedule import definition_body
 from bunqueue_py.core.model.search import DlqSettings, StallSettings
+from bunqueue_py.core.model.sequences import is_open, sequence_of
 from bunqueue_py.core.storage import Recovered
 from bunqueue_py.errors import BunqueueError, StorageError, StorageLockedError
 from bunqueue_py.postgres.connection import Address, Disconnected, ServerError
@@ -246,7 +248,8 @@ def _send_all(target: _Target, state: State, file: _Copy) -> None:
     blocks = target.call(
         "take_positions", max(len(state.index), len(state.schedules)) // _BLOCK + 1
     )
-    target.send("move_jobs", _jobs(state, file, blocks, now))
+    turns = _turns(state, blocks)
+    target.send("move_jobs", _jobs(state, file, blocks, turns, now))
     target.send("move_edges", _edges(state))
     for table, rows in {
         "outcome": _outcomes(state, file, now),
@@ -256,6 +259,8 @@ def _send_all(target: _Target, state: State, file: _Copy) -> None:
         "lane": _limit_scopes(state),
         "lane_start": _starts(state),
         "lane_change": _group_order(state),
+        "sequence_head": _members(turns, heads=True),
+        "sequence_line": _members(turns, heads=False),
         "schedule": _schedules(state, blocks),
         "scheduled_job": _histories(state),
     }.items():
@@ -269,9 +274,7 @@ def _send_all(target: _Target, state: State, file: _Copy) -> None:
 
 
 def _check_counts(state: State, counted: list[list[Any]], now: int) -> None:
-    ours = Counter(
-        (r.queue.name, r.queue.state_of(r, now, now).value) for r in state.index.values()
-    )
+    ours = Counter((r.queue.name, _stored_state(r, now)) for r in state.index.values())
     theirs = Counter({(queue, job_state): n for queue, job_state, n in counted})
     for key in sorted(ours | theirs):
         if ours[key] != theirs[key]:
@@ -297,7 +300,29 @@ def _options(options: Options) -> Any:
     return json.loads(options_text(options) or "{}")
 
 
-def _jobs(state: State, file: _Copy, blocks: list[int], now: int) -> Iterator[Row]:
+def _stored_state(record: JobRecord, now: int) -> str:
+    queue = record.queue
+    return "behind" if record.id in queue.behind else queue.state_of(record, now, now).value
+
+
+def _turns(state: State, blocks: list[int]) -> dict[JobRecord, int]:
+    """Gives the jobs of sequences new turns, in the same order and before those of later adds."""
+    records = sorted(
+        filter(sequence_of, state.index.values()), key=lambda r: r.ensure_own_extras().turn
+    )
+    return {record: _position(blocks, n) for n, record in enumerate(records)}
+
+
+def _members(turns: dict[JobRecord, int], *, heads: bool) -> Iterator[Row]:
+    for record, turn in turns.items():
+        if is_open(record) and (head_before(record) is None) == heads:
+            row = {"queue": record.queue.name, "name": sequence_of(record), "job": record.id}
+            yield row if heads else row | {"turn": turn}
+
+
+def _jobs(
+    state: State, file: _Copy, blocks: list[int], turns: dict[JobRecord, int], now: int
+) -> Iterator[Row]:
     first = 0
     for queue in state.queues.values():
         while queue.promote_due(now, now, lambda: 0):
@@ -306,7 +331,10 @@ def _jobs(state: State, file: _Copy, blocks: list[int], now: int) -> Iterator[Ro
         arrivals = {record.id: n for n, record in enumerate(listed, first)}
         in_lane = set(queue.ready.lane.live())
         for n, record in enumerate(sorted(queue.records(), key=lambda r: seq_of(r) or 0), first):
-            yield _job(record, now) | {
+            row = _job(record, now)
+            if record in turns:
+                row["extras"]["turn"] = turns[record]
+            yield row | {
                 "seq": _position(blocks, n),
                 "arrival": _position(blocks, arrivals[record.id]),
                 "in_line": record in in_lane,
@@ -347,7 +375,7 @@ def _job(record: JobRecord, now: int) -> Row:
     return {
         "id": record.id,
         "queue": queue.name,
-        "state": queue.state_of(record, now, now).value,
+        "state": _stored_state(record, now),
         "priority": record.priority,
         "entered_ms": record.entered_ms,
         "created_ms": record.created_ms,

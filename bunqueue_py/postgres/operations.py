@@ -335,6 +335,7 @@ class PostgresOperations(JobCalls):
     get_state = if_open(query.get_state)
     get_result = if_open(query.get_result)
     why_waiting = if_open(wait_reasons.why_waiting)
+    head_before = if_open(query.head_before)
     dependents_above = if_open(query.dependents_above)
     read_steps = if_open(read_steps)
     log_page = if_open(query.log_page)

@@ -1,11 +1,12 @@
 """Adding jobs: through the manager's own connections, or in a transaction of the application.
 
 The core's drafts check and encode them. They go to the server in *units*: consecutive jobs that
-differ only in id, name and data, and that one statement inserts. A unit is a JSON object:
+differ only in id, name, data and sequence, and that one statement inserts. A unit is a JSON object:
 
 | key | value |
 | --- | --- |
-| jobs | [[id, name, start and length of its data among the payloads], ...] |
+| jobs | [[id, name, start and length of its data among the payloads, sequence], ...] |
+| has_sequences | whether the jobs have that last item |
 | queue, priority, options, max_timeline, extras, custom_id, terms | as the columns of `job` |
 | delay or run_at, group_limit | as given |
 | keep | [count, age] of `remove_on_fail` |
@@ -23,6 +24,7 @@ from abc import ABC, abstractmethod
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from functools import lru_cache
 from typing import TYPE_CHECKING, Any
 
@@ -86,7 +88,12 @@ class Units:
 
     def add(self, queue: str, record: JobRecord, per_job: PerJobOptions | None) -> Unit:
         """Appends the job, and returns its unit."""
-        kind = queue, record.options, record.priority, per_job, record.extras
+        entry: tuple[Any, ...] = record.id, record.name, self._size + 1, len(record.data)
+        shared = per_job
+        if per_job is not None and per_job.sequence is not None:
+            entry += (per_job.sequence,)
+            shared = per_job._replace(sequence="")  # Jobs of different sequences can share a unit.
+        kind = queue, record.options, record.priority, shared, record.extras
         alone = per_job is not None and bool(
             record.custom_id or record.unique_key or per_job.group_limit
         )
@@ -95,7 +102,7 @@ class Units:
             self._records.append([])
             self._last_kind = None if alone else kind
         unit = self.units[-1]
-        unit["jobs"].append((record.id, record.name, self._size + 1, len(record.data)))
+        unit["jobs"].append(entry)
         self._records[-1].append(record)
         self._payloads.append(in_memory(record.data))
         self._size += len(record.data)
@@ -150,6 +157,7 @@ def _unit_of(queue: str, record: JobRecord, per_job: PerJobOptions | None) -> Un
     if links is not None:
         extras["links"] = links.parent_id, links.on_failure, []
     more = {
+        "has_sequences": extras.pop("sequence", None) is not None,
         "extras": extras,
         "custom_id": record.custom_id,
         "terms": None if key is None else dedup_row(key, record.dedup_policy),
@@ -183,6 +191,9 @@ def _jobs_from_records(
         record.extras = first.extras
         record.run_at_ms = run_at
         record.created_ms = record.entered_ms = now
+    if "has_sequences" in unit:
+        for record, entry in zip(records, unit["jobs"], strict=True):
+            record.extras = replace(first.ensure_own_extras(), sequence=entry[4])
     return [Job.of(context.manager, row_of(record, 0), job_state) for record in records]
 
 

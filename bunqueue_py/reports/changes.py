@@ -8,7 +8,7 @@ from itertools import groupby
 
 from bunqueue_py.core.engine.job_calls import retry_error
 from bunqueue_py.core.engine.operations import Operations, Refusal, Refusals
-from bunqueue_py.core.job import Job, not_found_error
+from bunqueue_py.core.job import Job, not_found_error, turns_of
 from bunqueue_py.core.model.checks import UNFINISHED, WAITING_STATES
 from bunqueue_py.core.model.failure import cancellation
 from bunqueue_py.core.model.rows import linked_ids
@@ -26,6 +26,7 @@ from bunqueue_py.core.model.search import (
     retry_all,
     skipped_by_retries,
 )
+from bunqueue_py.core.model.sequences import Turns, with_predecessors
 from bunqueue_py.core.util.display import counted
 from bunqueue_py.errors import BunqueueError, JobStateError
 from bunqueue_py.types import JobState
@@ -104,7 +105,8 @@ class Changes:
             )
             return refused
 
-        retry_all(retry, seen, {job.id: linked_ids(job) for job in jobs})
+        dependencies = {job.id: linked_ids(job) for job in jobs}
+        retry_all(retry, seen, with_predecessors(dependencies, turns_of(jobs)))
 
     def _reason_against_retry(self, seen: Job, refusal: Refusal) -> str:
         reason = _reason_of(refusal)
@@ -121,25 +123,25 @@ class Changes:
             raise _error_of(job.id, refused[job.id])
         self.done += 1
 
-    def cancel(self, queue_by_id: Mapping[str, str], reason: str) -> None:
-        """Cancels unfinished jobs, which come oldest first."""
+    def cancel(self, queue_by_id: Mapping[str, str], turns: Turns, reason: str) -> None:
+        """Cancels unfinished jobs, which come oldest first. `turns` has those with a sequence."""
         scope = self._scope(UNFINISHED)
         cancel_all(
             lambda page: self._count(
                 page, self._engine.cancel_jobs(page, scope, cancellation(reason))
             ),
             queue_by_id,
-            self._unfinished_around(queue_by_id),
+            self._unfinished_around(queue_by_id, turns),
         )
 
-    def remove_unfinished(self, queue_by_id: Mapping[str, str]) -> None:
+    def remove_unfinished(self, queue_by_id: Mapping[str, str], turns: Turns) -> None:
         """Removes the jobs in the order of a cancellation. Otherwise the removal of a dependency
         would fail its dependent, which would then be skipped."""
         scope = self._scope(WAITING_STATES)
         cancel_all(
             lambda page: self._count(page, self._engine.remove_jobs(page, scope), "running"),
             queue_by_id,
-            self._unfinished_around(queue_by_id),
+            self._unfinished_around(queue_by_id, turns),
             may_copy_data=False,
         )
 
@@ -157,7 +159,7 @@ class Changes:
         )
         return refused
 
-    def _unfinished_around(self, queue_by_id: Mapping[str, str]) -> Unfinished:
+    def _unfinished_around(self, queue_by_id: Mapping[str, str], turns: Turns) -> Unfinished:
         """Returns what `cancel_all` needs in order to take dependents first and running jobs last:
         the dependencies of each `waiting-children` job in their queues, and the running jobs."""
         if len(queue_by_id) == 1:
@@ -170,7 +172,7 @@ class Changes:
             blocked = select(Scope(queue, [JobState.WAITING_CHILDREN]), ALL_JOBS, window)
             dependencies |= {job_id: each.dependencies for job_id, each in blocked.linked.items()}
             running.update(select(Scope(queue, [JobState.ACTIVE]), ALL_JOBS, window).ids)
-        return Unfinished(dependencies, running)
+        return Unfinished(with_predecessors(dependencies, turns), running)
 
 
 def _reason_of(refusal: Refusal) -> str:

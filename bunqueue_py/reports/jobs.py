@@ -207,7 +207,7 @@ def options_of(job: Job) -> dict[str, str]:
     texts = {"priority": str(job.priority)} if job.priority else {}
     defaults = Options()
     names = "attempts backoff timeout_ms ttl_ms stall_timeout_ms lifo durable stack_trace_limit"
-    for name in (*names.split(), "remove_on_complete", "remove_on_fail"):
+    for name in (*names.split(), "remove_on_complete", "remove_on_fail", "sequence_on_fail"):
         value = getattr(job._options, name)
         if value != getattr(defaults, name):
             texts[name.removesuffix("_ms")] = _option_text(name, value)

@@ -170,11 +170,27 @@ def count_jobs(
     }
 
 
+_MAY_HAVE_SEQUENCE = """instr(meta, '"sequence":')"""
+
+_BEHIND_HEADS = f"""SELECT id FROM (
+    SELECT id, row_number() OVER (
+        PARTITION BY queue, json_extract(extras, '$.sequence')
+        ORDER BY json_extract(extras, '$.turn')
+    ) AS place FROM (
+        SELECT id, queue, json_extract(CAST(meta AS TEXT), '$[8]') AS extras FROM jobs
+        WHERE {_MAY_HAVE_SEQUENCE} AND json_valid(CAST(meta AS TEXT)) AND (
+            state <= {ACTIVE} OR state = {FAILED}
+            AND NOT instr(json_extract(CAST(meta AS TEXT), '$[1]'), '"sequence_on_fail"')))
+    WHERE json_extract(extras, '$.sequence') IS NOT NULL) WHERE place > 1"""
+"""The ids of the members of sequences that are no heads."""
+
+
 def oldest_ready(connection: Connection, now_ms: int) -> dict[str, int]:
     """Returns for each queue when its oldest ready job became ready. Reads the whole table."""
     rows = connection.execute(
         f"SELECT queue, MIN({_ENTERED}) FROM jobs WHERE state = {PENDING} AND {_IS_DUE} "
-        f"AND typeof(entered) = 'integer' AND {_in_queue(None)} GROUP BY queue",
+        f"AND typeof(entered) = 'integer' AND {_in_queue(None)} "
+        f"AND (NOT {_MAY_HAVE_SEQUENCE} OR id NOT IN ({_BEHIND_HEADS})) GROUP BY queue",
         {"now": now_ms},
     )
     return dict(rows.fetchall())
@@ -265,13 +281,16 @@ def select_jobs(
         "limit": window.limit,
         "offset": window.offset,
     }
-    for term, label in (("name", wanted.name), ("tag", wanted.tag), ("grp", wanted.group)):
+    labels = {"name": wanted.name, "tag": wanted.tag, "grp": wanted.group, "line": wanted.sequence}
+    for term, label in labels.items():
         if label is not None:
             conditions.append(f"instr(meta, :{term})")
             values[term] = to_json(label)
     if wanted.id_suffix is not None:
         conditions.append("substr(id, -length(:suffix)) = :suffix")
         values["suffix"] = wanted.id_suffix
+    if wanted.holding:
+        conditions.append(_MAY_HAVE_SEQUENCE)
     if wanted.retrying:
         conditions.append(_RETRYING)
     if scope.until_ms is not None:

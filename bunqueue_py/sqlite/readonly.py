@@ -32,7 +32,12 @@ from bunqueue_py.core.engine.operations import (
     dead_letter_stats_of,
 )
 from bunqueue_py.core.job import Job, JobManager, not_found_error
-from bunqueue_py.core.model.checks import check_clock, checked_queue_name
+from bunqueue_py.core.model.checks import (
+    PENDING_STATES,
+    UNFINISHED,
+    check_clock,
+    checked_queue_name,
+)
 from bunqueue_py.core.model.codec import (
     LIMIT,
     LOG_KIND,
@@ -120,6 +125,7 @@ from bunqueue_py.core.model.search import (
     linked_among,
     take,
 )
+from bunqueue_py.core.model.sequences import is_open
 from bunqueue_py.core.model.steps import STEP_KIND, JobSteps, StepRow, read_step
 from bunqueue_py.core.serializers import JsonSerializer, Serializer
 from bunqueue_py.core.util.logs import get_logger
@@ -318,25 +324,47 @@ class ReadonlyEngine(Queries):
         job = self.get_job(job_id)
         return JobState.UNKNOWN if job is None else job.state
 
+    def head_before(self, job_id: str) -> Job | None:
+        job = self.get_job(job_id)
+        if job is None or job.sequence is None or not is_open(_record_of(job._row)):
+            return None
+        scope = Scope(job.queue, [*UNFINISHED, JobState.FAILED])
+        wanted = JobFilter(sequence=job.sequence)
+        now = self.clock.timeline_ms()
+
+        def find(connection: Connection) -> str:
+            records = _candidates(connection, scope, wanted, Window(Order.OLDEST, Load.IDS), now)
+            turns = ((each.ensure_own_extras().turn, each.id) for each in records if is_open(each))
+            return min(turns, default=(0, job_id))[1]
+
+        head_id = self._read(find)
+        return None if head_id == job_id else self.get_job(head_id)
+
     def why_waiting(self, job_id: str) -> str | None:
         job = self.get_job(job_id)
         if job is None:
             raise not_found_error(job_id)
-        record = _record_of(job._row)
-        now = self.clock.timeline_ms()
+        obstacles = partial(self._obstacles, job)
+        return explain.why_waiting(_record_of(job._row), job.state, self._describe(job), obstacles)
 
+    def _describe(self, job: Job) -> str:
         def place_of(other_id: str) -> tuple[JobState, str] | None:
             other = self.get_job(other_id)
             return None if other is None else (other.state, other.queue)
 
-        def obstacles() -> list[str]:
-            paused = [name for name in self._read(_paused_groups)[job.queue] if name == job.group]
-            group = explain.GroupFacts(paused[0], True, explain.NO_LIMIT) if paused else None
-            facts = explain.QueueFacts(job.queue, now, self.is_paused(job.queue))
-            return explain.job_obstacles(job.state, facts, group)
+        now = self.clock.timeline_ms()
+        return explain.describe_job(_record_of(job._row), job.state, now, now, place_of)
 
-        description = explain.describe_job(record, job.state, now, now, place_of)
-        return explain.why_waiting(record, job.state, description, obstacles)
+    def _obstacles(self, job: Job) -> list[str]:
+        if job.state not in PENDING_STATES:
+            return []
+        if job.sequence is not None and (head := self.head_before(job.id)) is not None:
+            about_head = [self._describe(head), *self._obstacles(head)]
+            return [explain.behind_head(_record_of(head._row), about_head)]
+        paused = [name for name in self._read(_paused_groups)[job.queue] if name == job.group]
+        group = explain.GroupFacts(paused[0], True, explain.NO_LIMIT) if paused else None
+        facts = explain.QueueFacts(job.queue, self.clock.timeline_ms(), self.is_paused(job.queue))
+        return explain.job_obstacles(job.state, facts, group)
 
     def dependents_above(self, job_id: str) -> dict[str, list[str]]:
         dependents = self._read(_dependents)

@@ -168,8 +168,9 @@ class RowWriter(ABC):
         self._context.follow_retention(self._engine.retention.named)
 
     @abstractmethod
-    def _write_rows(self, rows: OutboxRows) -> None:
-        """Makes the rows part of the application's transaction."""
+    def _write_rows(self, rows: OutboxRows, has_sequence: bool) -> None:
+        """Makes the rows part of the application's transaction. `has_sequence` says whether one of
+        their jobs has a sequence."""
 
     @property
     def _engine(self) -> _OutboxEngine:
@@ -199,7 +200,8 @@ class RowWriter(ABC):
         the id of its last job."""
         self._engine.check_open()
         if units:
-            self._write_rows([(jobs[-1][0][ID], describe_jobs(jobs, flow=flow)) for jobs in units])
+            rows = [(jobs[-1][0][ID], describe_jobs(jobs, flow=flow)) for jobs in units]
+            self._write_rows(rows, any(jobs[0][1].sequence for jobs in units))
 
     def _job_of(self, row: JobRow, *, flow: bool = False) -> UncommittedJob:
         return uncommitted_job(UncommittedJob, self._manager, row, self._id_in_queue, in_flow=flow)
@@ -229,10 +231,10 @@ class OutboxTransaction(RowWriter):
             return self._connection.call(fn, *arguments)
         return fn(self._connection, *arguments)
 
-    def _write_rows(self, rows: OutboxRows) -> None:
+    def _write_rows(self, rows: OutboxRows, has_sequence: bool) -> None:
         self._on_connection(insert_rows, [(row_id, self._target, body) for row_id, body in rows])
         try:
-            relayed = self._engine.watch_outbox(self._database, rows[-1][0])
+            relayed = self._engine.watch_outbox(self._database, rows[-1][0], has_sequence)
         except (StorageError, ManagerClosedError) as error:
             # Only log the error: the rows are written, so the add has succeeded.
             _log.warning(

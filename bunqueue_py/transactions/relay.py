@@ -325,7 +325,7 @@ class Relay:
         self._wake = threading.Event()
         outboxes = state.outboxes
         outboxes.watch = self.watch
-        outboxes.take_committed = self.take_committed
+        outboxes.take_committed = outboxes.take_others = self.take_committed
         outboxes.catch_up = self.catch_up
         if (path := file_of(state.storage)) is not None:
             outboxes.name = path
@@ -376,10 +376,10 @@ class Relay:
         else:
             self._state.faults.end("outbox thread")
 
-    def take_committed(self) -> None:
+    def take_committed(self, but: str | None = None) -> None:
         """Enqueues the outbox rows that are committed now. Raises `StorageError` for a database
         that stays locked; `health()` reports other errors."""
-        for watch in list(self._watches.values()):
+        for watch in [each for each in list(self._watches.values()) if each.database != but]:
             try:
                 self._take_now(watch, _BUSY_TIMEOUT_S)
             except DatabaseLocked as error:

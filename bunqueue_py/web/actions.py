@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 from bunqueue_py._arguments import datetime_to_ms, ms_to_datetime, shown
 from bunqueue_py.core.api.arguments import MAX_PAGE, causes_of, load_in_pages
 from bunqueue_py.core.api.base_manager import BaseManager
-from bunqueue_py.core.job import Job, SearchResult, not_found_error
+from bunqueue_py.core.job import Job, SearchResult, not_found_error, turns_of
 from bunqueue_py.core.model.checks import (
     ALL_STATES,
     FINISHED,
@@ -117,8 +117,8 @@ class DeadLetters:
             changes.skipped["blocked"] = sum(cause.count for cause in self.causes(queue))
         elif spread:
             raise ValidationError(
-                "A dashboard that hides values cannot spread the retries of a tag or a group. "
-                "Retry the jobs all at once, or use the command line."
+                "A dashboard that hides values cannot spread the retries of a tag, a group or a "
+                "sequence. Retry the jobs all at once, or use the command line."
             )
         else:
             changes.retry(self._visible(queue), found_by=job_filter(self._terms))
@@ -151,7 +151,7 @@ class DeadLetters:
 # The jobs that the filters of the Jobs page choose.
 
 
-FILTERS = ("queue", "state", "name", "tag", "group", "cause", "error", "text")
+FILTERS = ("queue", "state", "name", "tag", "group", "sequence", "cause", "error", "text")
 TABS = {**STATES_BY_WORD, "retrying": ("delayed",)}
 
 
@@ -170,6 +170,7 @@ class JobList:
             name=query.get("name"),
             tag=query.get("tag"),
             group=query.get("group"),
+            sequence=query.get("sequence"),
             cause=query.get("cause"),
             error=query.get("error"),
             text=query.get("text"),
@@ -266,11 +267,12 @@ def _retry_matching(changes: Changes, jobs: list[Job]) -> None:
 
 
 def _cancel(changes: Changes, jobs: list[Job]) -> None:
-    changes.cancel({job.id: job.queue for job in jobs}, "in the dashboard")
+    changes.cancel({job.id: job.queue for job in jobs}, turns_of(jobs), "in the dashboard")
 
 
 def _remove(changes: Changes, jobs: list[Job]) -> None:
-    changes.remove_unfinished({job.id: job.queue for job in jobs if job.state in UNFINISHED})
+    unfinished = [job for job in jobs if job.state in UNFINISHED]
+    changes.remove_unfinished({job.id: job.queue for job in unfinished}, turns_of(unfinished))
     for state in FINISHED:
         changes.remove_finished([job.id for job in jobs if job.state is state], state)
 
@@ -376,6 +378,7 @@ def exact_terms(query: Query) -> SearchTerms:
         cause=query.get("cause"),
         tag=query.get("tag"),
         group=query.get("group"),
+        sequence=query.get("sequence"),
     )
 
 

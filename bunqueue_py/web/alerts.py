@@ -15,6 +15,7 @@ from bunqueue_py.core.model.figures import HealthReport, QueueOverview
 from bunqueue_py.core.model.search import JobFilter, Load, Order, Scope, Window
 from bunqueue_py.core.util.display import counted, time_span
 from bunqueue_py.reports.jobs import HungJob, find_later, hung_jobs, other_problems
+from bunqueue_py.reports.sequences import holding_letters
 from bunqueue_py.reports.webhooks import stored_webhook_problems
 from bunqueue_py.sqlite.ownership import read_owner
 from bunqueue_py.sqlite.readonly import ReadonlyManager
@@ -60,6 +61,7 @@ def find_alerts(
     return [
         *_file_not_open(manager, queues),
         *(() if health is None else _of_health(health, hung, waiting)),
+        *_held_sequences(manager, queues, health, hider),
         *_stored_webhooks(manager),
         *_without_workers(waiting),
         *_hanging(hung),
@@ -87,8 +89,32 @@ def _of_health(
                 yield Alert(problem, reason, "See the jobs", _waiting_jobs(queue))
         elif finding is not None and finding.reason.startswith("webhook_"):
             yield _of_webhook(problem)
-        else:
+        elif finding is None or finding.reason != "sequence_held":
             yield Alert(problem)
+
+
+def _held_sequences(
+    manager: BaseManager, queues: Sequence[QueueOverview], health: HealthReport | None, hider: Hider
+) -> Iterator[Alert]:
+    """Reads the jobs instead of quoting `health`, since a sequence's name may be a hidden value.
+    The subject of a finding is a queue, or the id of a deadlocked head."""
+    if health is not None:
+        subjects = {each.subject for each in health.findings if each.reason == "sequence_held"}
+        queues = [queue for queue in queues if queue.name in subjects]
+        for job_id in sorted(subjects - {queue.name for queue in queues}):
+            headline = "The children of a job wait for a later job of its sequence"
+            yield Alert(
+                headline, ". Cancel one of them.", "See the job", link(page="job", id=job_id)
+            )
+    for queue in queues:
+        if jobs := holding_letters(manager, [queue], 2):
+            name = RedactedJob(jobs[0], hider).labels["Sequence"]
+            yield Alert(
+                f"The sequence {name} of {queue.name} is held by a dead letter",
+                ", and so are others." if jobs[1:] else ".",
+                "Retry or remove it",
+                link(page="dead-letters", queue=queue.name),
+            )
 
 
 def _of_webhook(problem: str) -> Alert:

@@ -45,7 +45,7 @@ _NAMES = {state: name for name in STATES_BY_WORD for state in STATES_BY_WORD[nam
     "suspended": "waits in a step",
 }
 
-_TYPED_FILTERS = ("queue", "name", "tag", "group", "cause", "error", "text")
+_TYPED_FILTERS = ("queue", "name", "tag", "group", "sequence", "cause", "error", "text")
 
 MAX_UNBROKEN = 32
 CHART_HEIGHT = 100

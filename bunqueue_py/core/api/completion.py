@@ -12,6 +12,7 @@ from typing import Any, TypeVar
 from bunqueue_py._arguments import shown, timeout_to_ms
 from bunqueue_py.core.api.awaiting import awaiting
 from bunqueue_py.core.api.manager import Manager
+from bunqueue_py.core.api.sequence_waits import hold_before, refuse_own_sequence
 from bunqueue_py.core.job import Job
 from bunqueue_py.core.model.checks import FINISHED, checked_int, checked_iterable
 from bunqueue_py.core.model.events import DirectMailbox, RawEvent
@@ -20,6 +21,7 @@ from bunqueue_py.errors import (
     JobFailedError,
     JobNotFoundError,
     ResultExpiredError,
+    SequenceHeldError,
     SerializationError,
     ValidationError,
     WaitTimeoutError,
@@ -33,6 +35,14 @@ RECHECK_MS = 1_000
 Events alone are not enough: `obliterate`, for example, removes jobs without an event for each.
 Events can also be lost in an outage, or when another process takes over a shared database file."""
 
+_OUTCOMES = (
+    JobFailedError,
+    JobNotFoundError,
+    ResultExpiredError,
+    SequenceHeldError,
+    SerializationError,
+)
+"""The errors with which a wait for a result ends, unless it times out."""
 _ENDINGS = frozenset({"completed", "failed", "cancelled", "removed"})
 
 
@@ -45,7 +55,7 @@ def as_completed(
     If `jobs` is a list, all its jobs are awaited at once. From a generator, at most `window` jobs
     are awaited at a time, so a generator that adds jobs may be of any length. Raises
     `WaitTimeoutError` if jobs are still unfinished after `timeout`, which starts when the first job
-    is taken from `jobs`.
+    is taken from `jobs`, and `SequenceHeldError` if dead letters hold all that are left.
 
     >>> from bunqueue_py import Queue, QueueManager, Worker
     >>> with QueueManager() as manager, Worker("sums", lambda job: sum(job.data), manager=manager):
@@ -111,6 +121,7 @@ class _Watch:
     def add(self, job: Job) -> None:
         if _manager_of(job) is not self._manager:
             raise ValidationError("jobs must all be of one manager")
+        refuse_own_sequence(self._manager.backend, job.id)
         self.pending[job.id] = job
         self._to_read.append(job.id)
 
@@ -128,6 +139,16 @@ class _Watch:
             pause_ms = max(pause_ms, 10 * (self._now() - began))
             self._wait(pause_ms)
 
+    def _first_not_held(self) -> Any:
+        """Raises `SequenceHeldError` if dead letters hold all the jobs that are left."""
+        holds = []
+        for job in self.pending.values():
+            hold = job.sequence and hold_before(self._manager.backend, job.id)
+            if not hold:
+                return job
+            holds.append(hold)
+        raise holds[0].error()
+
     def _wait(self, pause_ms: int) -> None:
         engine = self._manager.backend
         left_ms = None if self._deadline is None else self._deadline - self._now()
@@ -142,12 +163,14 @@ class _Watch:
             # A test `Harness` has no background threads that could finish the jobs. So call
             # `result()` on one pending job: that call runs handlers itself, or raises an error that
             # says why the job can never finish.
-            with suppress(JobFailedError, JobNotFoundError, ResultExpiredError, SerializationError):
-                next(iter(self.pending.values())).result(left_ms and left_ms / 1000)
+            job = self._first_not_held()
+            with suppress(*_OUTCOMES):
+                job.result(left_ms and left_ms / 1000)
         else:
             with awaiting(self.pending):
                 if engine.clock.wait(self._wakeup, min(pause_ms, left_ms or pause_ms)):
                     return
+            self._first_not_held()
         self._to_read.extend(self.pending)
 
 

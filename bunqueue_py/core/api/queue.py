@@ -52,6 +52,7 @@ from bunqueue_py.core.model.options import (
 from bunqueue_py.core.model.search import (
     ALL_JOBS,
     NO_LIMIT,
+    JobFilter,
     Load,
     Order,
     Scope,
@@ -335,7 +336,7 @@ class DeadLetterQueue(QueuePart, Generic[Data, Result]):
         - `reason`: a `FailureReason`.
         - `older_than` and `newer_than`: an age or a time, compared with `entered_at`.
         - `retriable`: whether an automatic retry is scheduled.
-        - `name`, `tag`, `group`, `error`, `cause` and `text`: see `Queue.find`.
+        - `name`, `tag`, `group`, `sequence`, `error`, `cause` and `text`: see `Queue.find`.
 
         With a filter, the call reads all dead letters of the queue.
         """
@@ -345,6 +346,14 @@ class DeadLetterQueue(QueuePart, Generic[Data, Result]):
         window = Window(Order.OLDEST, Load.DATA, offset, limit)
         page = self._engine.select(Scope(self._queue, [JobState.FAILED]), wanted, window)
         return [dlq_entry(job) for job in page.jobs]
+
+    def holding(self, offset: int = 0, limit: int = 100) -> list[Job[Data, Result]]:
+        """Returns a page of the dead letters that hold their sequences, oldest first. Retry or
+        remove such a job to let the later jobs of `job.sequence` run."""
+        check_page(offset, limit)
+        window = Window(Order.OLDEST, Load.DATA, offset, limit)
+        scope = Scope(self._queue, [JobState.FAILED])
+        return list(self._engine.select(scope, JobFilter(holding=True), window).jobs)
 
     def causes(
         self,
@@ -684,6 +693,10 @@ class Queue(Generic[Data, Result]):
         - `deduplication`: a `Deduplication` key that only one job of the queue can own at a time.
         - `group`: the name of the job's group. Groups are served round-robin.
         - `group_limit`: raise `GroupFullError` if this many jobs of the group are already waiting.
+        - `sequence`: the queue's jobs with the same value run one at a time, in the order of their
+          adds, also across retries.
+        - `sequence_on_fail`: whether the job stops its sequence if it becomes a dead letter
+          (`"hold"`, the default) or not (`"continue"`).
         - `lifo`: run before the first-in, first-out jobs of the same priority.
         - `remove_on_complete`: `True` removes the job when it completes; a `KeepJobs` keeps it for
           a limited time or count.
@@ -775,6 +788,7 @@ class Queue(Generic[Data, Result]):
         - `name`: the job's name.
         - `tag`: one of its tags.
         - `group`: its group.
+        - `sequence`: its sequence.
         - `error`: a part of its last error.
         - `cause`: the cause of that error, as in `dlq.causes()`.
         - `text`: a part of its id, custom id, name, last error, or of the first 64 KiB of its
@@ -782,9 +796,9 @@ class Queue(Generic[Data, Result]):
 
         Case does not matter for `error` and `text`.
 
-        `name`, `tag` and `group` are looked for among all jobs. Of the jobs that have them, one
-        call searches the newest `look_at` (1 to 1,000,000). To go on, pass the result's `cursor`
-        until it is `None`. A job that changes its state meanwhile may be missed.
+        `name`, `tag`, `group` and `sequence` are looked for among all jobs. Of the jobs that have
+        them, one call searches the newest `look_at` (1 to 1,000,000). To go on, pass the result's
+        `cursor` until it is `None`. A job that changes its state meanwhile may be missed.
 
         >>> from bunqueue_py import QueueManager
         >>> with QueueManager() as manager:
@@ -805,18 +819,19 @@ class Queue(Generic[Data, Result]):
         name: str | None = None,
         tag: str | None = None,
         group: str | None = None,
+        sequence: str | None = None,
     ) -> Iterator[Job[Data, Result]]:
         """Iterates over all jobs in those states (`None`: all), in no particular order. Reads one
         page at a time, so memory does not grow with the queue.
 
-        `name`, `tag` and `group` select jobs as in `find`. The call then
-        collects the ids of the matching jobs, and reads only those jobs.
+        `name`, `tag`, `group` and `sequence` select jobs as in `find`. The call then collects the
+        ids of the matching jobs, and reads only those jobs.
 
         Jobs may change during the iteration. Each job is returned at most once. Jobs that are
         added, or that change their state or position, during the iteration may be missing.
         """
         chosen = checked_states(states)
-        wanted = job_filter({"name": name, "tag": tag, "group": group})
+        wanted = job_filter({"name": name, "tag": tag, "group": group, "sequence": sequence})
         if wanted == ALL_JOBS:
             self._engine.check_open()
             return self._engine.iter_jobs(self._name, chosen)
@@ -965,7 +980,8 @@ class Queue(Generic[Data, Result]):
         return self._manager.change_delay(job, delay, self._name)
 
     def wait_until_empty(self, timeout: Duration | None = None) -> None:
-        """Waits until no job of the queue is pending or active. Raises `WaitTimeoutError`.
+        """Waits until no job of the queue is pending or active. Raises `WaitTimeoutError`, and
+        `SequenceHeldError` if dead letters hold all the jobs that are left.
         First waits up to 5 s until the queue's schedulers that are due have added their jobs."""
         left_ms = DueSchedulers(self._engine, self._name, timeout_to_ms(timeout)).wait()
         with awaiting(queue=self._name), self._manager._missing_worker.naming_file():
@@ -1017,9 +1033,12 @@ class QueueMirrors:
         name: str | None = None,
         tag: str | None = None,
         group: str | None = None,
+        sequence: str | None = None,
     ) -> Iterator[Job]:
         """See `Queue.iter_jobs`."""
-        return self._queue(queue).iter_jobs(states, name=name, tag=tag, group=group)
+        return self._queue(queue).iter_jobs(
+            states, name=name, tag=tag, group=group, sequence=sequence
+        )
 
     def counts_per_priority(self, queue: Queue | str) -> dict[int, int]:
         """See `Queue.counts_per_priority`."""

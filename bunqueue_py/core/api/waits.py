@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from bunqueue_py._arguments import shown
 from bunqueue_py.core.api.awaiting import check_for_deadlock
+from bunqueue_py.core.api.sequence_waits import hold_before, refuse_own_sequence
 from bunqueue_py.core.job import Job, id_of_job, not_found_error
 from bunqueue_py.core.model.checks import FINISHED, NO_WORKER
 from bunqueue_py.core.model.failure import JobTraceback
@@ -18,6 +19,7 @@ from bunqueue_py.core.model.links import MET
 from bunqueue_py.core.model.rows import CURRENT_JOB, edges_of, retried_error
 from bunqueue_py.core.model.run import fail_fast
 from bunqueue_py.core.model.search import batches
+from bunqueue_py.core.model.sequences import Hold
 from bunqueue_py.core.model.steps import StepRow, read_failure, value_of
 from bunqueue_py.core.util.logs import get_logger
 from bunqueue_py.core.util.threads import spawn
@@ -162,6 +164,7 @@ class StepWait:
         self.timeout_ms = timeout_ms
         self._row: StepRow | None = None
         self._state = JobState.UNKNOWN
+        self._hold: Hold | None = None
 
     def wait(self) -> Any:
         clock = self._manager._engine.clock
@@ -176,7 +179,7 @@ class StepWait:
         return self.outcome()
 
     def is_over(self) -> bool:
-        """Polls once. Returns whether the step is stored or the job has finished."""
+        """Polls once. Returns whether the step is stored, or the job has finished or is held."""
         # The state is read first. Otherwise a job that stores the step and finishes between the
         # two reads would seem to have finished without the step.
         self._state = self._manager.get_state(self._job_id)
@@ -187,7 +190,11 @@ class StepWait:
         named = [row for row in rows if row.name == self._name and row.kind != "result"]
         row = min(named, key=lambda row: row.kind == "signal", default=None)
         self._row = None if row is None or row.status == "open" else row
-        return self._row is not None or self._state in FINISHED
+        self._hold = None
+        if self._row is None and self._state is JobState.WAITING:
+            refuse_own_sequence(self._manager._engine, self._job_id)
+            self._hold = hold_before(self._manager._engine, self._job_id)
+        return self._row is not None or self._state in FINISHED or self._hold is not None
 
     def outcome(self) -> Any:
         """Returns the step's value, as `is_over` last read it. Raises if the step has failed, was
@@ -196,6 +203,8 @@ class StepWait:
         job_id = self._job_id
         name = self._name
         row = self._row
+        if self._hold is not None:
+            raise self._hold.error()
         if row is None and self._state in FINISHED:
             ended = "was cancelled" if self._state is JobState.CANCELLED else f"has {self._state}"
             raise JobStateError(

@@ -43,6 +43,7 @@ from bunqueue_py.core.model.options import (
     check_ttl,
     is_held,
 )
+from bunqueue_py.core.model.sequence_options import refuse_in_flow
 from bunqueue_py.core.model.timing import END_OF_PLANS_MS, Plan
 from bunqueue_py.core.serializers import dumps_many, too_large_error
 from bunqueue_py.core.util.logs import get_logger
@@ -488,6 +489,7 @@ def draft_flow(context: Context, plan: FlowPlan) -> FlowDraft:
             options = node.options
             if "deduplication" in options or "repeat" in options:
                 raise ValidationError("a flow's jobs can have neither deduplication nor repeat")
+            refuse_in_flow(options)
             record, per_job = draft(context, None, node.name, node.data, dict(options))
             for job_id in () if per_job is None else per_job.depends_on:
                 if not isinstance(job_id, str):

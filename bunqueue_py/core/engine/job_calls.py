@@ -36,6 +36,7 @@ from bunqueue_py.core.model.search import (
     Trait,
     Window,
 )
+from bunqueue_py.core.model.sequences import last_turns_first
 from bunqueue_py.errors import (
     BulkAddError,
     BunqueueError,
@@ -81,6 +82,12 @@ def state_error(job_id: str, state: JobState, what: str) -> JobStateError:
     """`what` completes the message "cannot be ..."."""
     hint = "; retry() runs it again" if state in FINISHED else ""
     return JobStateError(f"job {job_id} is {state} and cannot be {what}{hint}", job_id=job_id)
+
+
+def in_sequence_error(job_id: str, what: str) -> JobStateError:
+    """`what` completes the message "cannot be ..."."""
+    why = "the order of the adds alone decides when the jobs of a sequence run"
+    return JobStateError(f"job {job_id} cannot be {what}: {why}", job_id=job_id)
 
 
 def expires_first_error(job_id: str) -> ValidationError:
@@ -315,7 +322,8 @@ class JobCalls(Operations):
     def remove_unstarted(self, job_ids: Sequence[str], /) -> None:
         """Deletes those of the jobs that wait, and have stored no step and used no attempt."""
         scope = Scope(None, WAITING_STATES, skips=("steps", "attempted"))
-        _in_pages(job_ids, lambda page: self.remove_jobs(page, scope))
+        # Go backwards, so that no job of a sequence starts after an earlier one was deleted.
+        _in_pages(reversed(job_ids), lambda page: self.remove_jobs(page, scope))
 
     @once
     def drain(self, queue: str, /, *, delayed: bool) -> int:
@@ -352,7 +360,7 @@ class JobCalls(Operations):
                 old, lambda page: self.remove_jobs(page, any_age, quietly=True), limit
             )
         limit -= len(first)
-        ids = self._first_ids(scope, Order.OLDEST, limit, until_ms)
+        ids = self._first_ids(scope, Order.OLDEST, limit, until_ms, deletes=state not in FINISHED)
         return first + self._remove_all(ids, scope, "cleaned", limit, len(first))
 
     def _old_among(self, requeued: Sequence[str], scope: Scope, limit: int) -> list[str]:
@@ -406,11 +414,10 @@ class JobCalls(Operations):
         scope = Scope(queue, UNFINISHED)
         found = self._select_ids(scope, wanted, Order.OLDEST)
         running = self._select_ids(Scope(queue, [JobState.ACTIVE]), wanted, Order.OLDEST).ids
-        dependencies = {job_id: each.dependencies for job_id, each in found.linked.items()}
         return search.cancel_all(
             lambda page: self.cancel_jobs(page, scope, cancellation(why)),
             found.ids,
-            search.Unfinished(dependencies, set(running)),
+            search.Unfinished(search.dependencies_among(found.linked), set(running)),
         )
 
     @once
@@ -482,11 +489,15 @@ class JobCalls(Operations):
     ) -> Page:
         return self.select(scope, wanted, Window(order, Load.IDS, limit=limit))
 
-    def _first_ids(self, scope: Scope, order: Order, limit: int, until_ms: int) -> Iterator[str]:
+    def _first_ids(
+        self, scope: Scope, order: Order, limit: int, until_ms: int, *, deletes: bool = False
+    ) -> Iterator[str]:
         """Yields the ids of the first `limit` jobs. If the caller needs more, because some of them
-        were skipped, goes on with the other jobs that had entered their state by `until_ms`."""
-        ids = self._select_ids(scope, ALL_JOBS, order, limit).ids
-        yield from ids
+        were skipped, goes on with the other jobs that had entered their state by `until_ms`. If
+        the caller `deletes` jobs that could start, those of sequences come in reverse order."""
+        found = self._select_ids(scope, ALL_JOBS, order, limit)
+        ids = found.ids
+        yield from last_turns_first(ids, search.turns_among(found.linked)) if deletes else ids
         if len(ids) == limit:
             others = self._select_ids(scope._replace(until_ms=until_ms), ALL_JOBS, order).ids
             tried = set(ids)

@@ -320,6 +320,11 @@ class Queries(ABC):
         Raises `JobNotFoundError`."""
 
     @abstractmethod
+    def head_before(self, job_id: str, /) -> Job | None:
+        """The head of the job's sequence, which may lack its data; `None` unless the job exists
+        and is behind that head."""
+
+    @abstractmethod
     def dependents_above(self, job_id: str, /) -> dict[str, list[str]]:
         """Maps the job's id to the ids of its parent and dependents, each of those ids to its own
         parent and dependents, and so on. Leaves out completed dependents, and has no empty
@@ -1005,10 +1010,11 @@ class OutboxOperations(ABC):
 
     @repeatable
     @abstractmethod
-    def watch_outbox(self, database: str, row_id: str, /) -> list[str]:
+    def watch_outbox(self, database: str, row_id: str, has_sequence: bool, /) -> list[str]:
         """Tells the engine that an open transaction has written that outbox row. Returns the ids of
         rows that were enqueued already, which the transaction should delete. If it does not, a
-        later transaction gets those ids."""
+        later transaction gets those ids. If one of the new jobs `has_sequence`, first enqueues the
+        committed rows of other outboxes, which that job must not overtake."""
 
     @repeatable
     @abstractmethod

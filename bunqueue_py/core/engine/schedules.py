@@ -30,6 +30,7 @@ from bunqueue_py.core.model.schedule import (
     option_parts,
     options_of,
 )
+from bunqueue_py.core.model.sequence_options import refuse_in_scheduler
 from bunqueue_py.core.model.timing import CORRECTION_MS, Timing
 from bunqueue_py.core.util.display import counted
 from bunqueue_py.core.util.logs import get_logger
@@ -146,6 +147,7 @@ def define_schedule(
     `max_data_bytes`. Raises `ValidationError` or `SerializationError`."""
     try:
         name = context.options.name(job.name)
+        refuse_in_scheduler(job.options)
         resolved = context.options.resolve(dict(job.options), context.wall)
         parts = option_parts(job.options)
         check_ttl(resolved[0], resolved[2], context.wall)

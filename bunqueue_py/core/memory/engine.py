@@ -106,6 +106,7 @@ class MemoryOperations(JobCalls, OutboxOperations):
     get_state = if_open(query.get_state)
     get_result = if_open(query.get_result)
     why_waiting = if_open(query.why_waiting)
+    head_before = if_open(query.head_before)
     read_steps = with_state(steps.read_steps)
     log_page = with_state(workers.log_page)
     select = if_open(selection.select)
@@ -491,7 +492,8 @@ class MemoryEngine(EngineBase, MemoryOperations):
         """Warns how many unfinished jobs are lost when a manager without a file closes."""
         if self.state.is_stored:
             return
-        left = [q.pending + len(q.blocked) + len(q.active) for q in self.state.queues.values()]
+        queues = self.state.queues.values()
+        left = [q.pending + len(q.behind) + len(q.blocked) + len(q.active) for q in queues]
         if any(left):
             _log.warning(
                 "closed with unfinished jobs, which are lost since they were only in memory: %s. "

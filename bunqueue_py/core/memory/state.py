@@ -329,7 +329,7 @@ _REMEMBERED = 100_000
 
 class Outboxes:
     """Tracks the application's databases that have an outbox table, and which outbox rows have been
-    enqueued. The `Relay` sets `name`, `watch`, `take_committed` and `catch_up`. A lock of
+    enqueued. The `Relay` sets `name` and the functions that watch and take rows. A lock of
     the `Relay` guards `receipts`."""
 
     #: Makes the engine load its `Relay`, unless it has one. The caller holds no lock.
@@ -342,6 +342,8 @@ class Outboxes:
         self.watch: Callable[[str, str], None] = lambda database, row_id: None
         #: Enqueues the jobs of all committed outbox rows now, on the caller's thread.
         self.take_committed: Callable[[], object] = lambda: None
+        #: like `take_committed`, but leaves out one database, which the caller may have locked
+        self.take_others: Callable[[str], object] = lambda database: None
         #: like `take_committed`, but skips a locked database instead of raising; used by lookups
         self.catch_up: Callable[[], object] = lambda: None
         self.databases: set[str] = set()

@@ -401,6 +401,8 @@ _READ_EXTRAS: dict[str, Callable[[Any], Any]] = {
     "lock": read_lock,
     "lapses": _flag,
     "rate_limited": _rate_limited,
+    "sequence": _text_or_none,
+    "turn": _natural,
 }
 """The function that reads each of `_EXTRAS_NAMES`."""
 assert _READ_EXTRAS.keys() == set(_EXTRAS_NAMES), "a field of ExtrasRow has no reader"

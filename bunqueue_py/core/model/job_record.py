@@ -479,6 +479,8 @@ class JobRecord(Generic[QueueT]):
             self.ensure_own_extras().trace = per_job.trace
         if per_job.group is not None:
             self.ensure_own_extras().group = per_job.group
+        if per_job.sequence is not None:
+            self.ensure_own_extras().sequence = per_job.sequence
         # Tags come last, because jobs that have nothing else share their extras.
         if per_job.tags:
             if self.extras is None:
@@ -639,12 +641,15 @@ class JobExtras:
     #: when a worker without a handler for the job first refused it, since its last attempt
     refused_ms: int | None = None
     retired: tuple[tuple[str, bool], ...] = ()
+    sequence: str | None = None
     stall_count: int = 0
     tags: tuple[str, ...] = ()
     #: replaced and never changed, because snapshots and rows have the same tuple
     timeline: tuple[tuple[str, int], ...] | int | None = None
     #: the trace context in which the job was added, if tracing is on
     trace: str | None = None
+    #: orders the jobs of a sequence; see `core/model/sequences.py`
+    turn: int = 0
     step_state: StepState | None = None
     #: not in `ExtrasRow`: steps are stored in rows of their own
     steps: JobSteps | None = None
@@ -690,6 +695,8 @@ class ExtrasRow(NamedTuple):
     first_call_ms: int | None = None
     lapses: bool = False
     rate_limited: tuple[int, int] | None = None
+    sequence: str | None = None
+    turn: int = 0
     last_run: tuple[str, bool] | None = None
     run_lock: RunLock | None = None
     unknown: tuple[tuple[str, Any], ...] = ()
@@ -731,6 +738,8 @@ def extras_row(extras: JobExtras, *, anew: bool = False) -> ExtrasRow:
             extras.first_call_ms,
             extras.lapses,
             extras.rate_limited,
+            extras.sequence,
+            extras.turn,
             extras.retired[-1] if extras.retired else None,
             None,
             extras.unknown,
@@ -774,6 +783,8 @@ def extras_from(row: ExtrasRow, max_timeline: int) -> JobExtras:
         extras.first_call_ms,
         extras.lapses,
         extras.rate_limited,
+        extras.sequence,
+        extras.turn,
         last_run,
         _,
         extras.unknown,

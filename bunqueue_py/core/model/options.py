@@ -15,6 +15,7 @@ from bunqueue_py._arguments import MAX_DURATION_MS, datetime_to_ms, shown, to_ms
 from bunqueue_py.core.model.checks import MAX_NAME, checked_bool, checked_int, checked_name
 from bunqueue_py.core.model.functions import checked_importable, is_replaced
 from bunqueue_py.core.model.links import FAIL, dependency_options
+from bunqueue_py.core.model.sequence_options import check_sequence, checked_on_fail
 from bunqueue_py.core.model.timing import (
     DEFAULT_BACKOFF,
     Backoff,
@@ -142,9 +143,9 @@ _CHILD_POLICIES = {
 _ELSEWHERE = {
     **_CHILD_POLICIES,
     **dict.fromkeys(
-        ("unique", "unique_key", "unique_by", "debounce", "max_wait", "group_by"),
-        "To compute a key or a group from a task's arguments, give @tasks.task(...) unique_by, "
-        "debounce or group_by",
+        ("unique", "unique_key", "unique_by", "debounce", "max_wait", "group_by", "sequence_by"),
+        "To compute a key, a group or a sequence from a task's arguments, give @tasks.task(...) "
+        "unique_by, debounce, group_by or sequence_by",
     ),
     **dict.fromkeys(
         ("rate_limit", "concurrency"),
@@ -215,6 +216,8 @@ class OtherOptions(TypedDict, total=False):
     ttl: Duration | None
     group: str | None
     group_limit: int | None
+    sequence: str | None
+    sequence_on_fail: Literal["hold", "continue"]
     lifo: bool
     remove_on_complete: bool | KeepJobs
     remove_on_fail: bool | KeepJobs
@@ -242,6 +245,10 @@ class JobOptions(OtherOptions, total=False):
     - `deduplication`: a `Deduplication` key that only one job of the queue can own at a time.
     - `group`: the name of the job's group. Groups are served round-robin.
     - `group_limit`: raise `GroupFullError` if this many jobs of the group are already waiting.
+    - `sequence`: the queue's jobs with the same value run one at a time, in the order of their
+      adds, also across retries.
+    - `sequence_on_fail`: whether the job stops its sequence if it becomes a dead letter (`"hold"`,
+      the default) or not (`"continue"`).
     - `lifo`: run before the first-in, first-out jobs of the same priority.
     - `remove_on_complete`: `True` removes the job when it completes; a `KeepJobs` keeps it for a
       limited time or count.
@@ -349,6 +356,7 @@ class Options:
     max_timeline: int = 20
     stall_timeout_ms: int | None = None
     durable: bool = False
+    sequence_on_fail: str = "hold"
     #: the rule for repeating. It has the run's number, so repeating jobs do not share their options
     repeat: Plan | None = None
     #: in the later runs of a job with `repeat`: the id of the first run
@@ -419,6 +427,7 @@ class PerJobOptions(NamedTuple):
     trace: str | None = None
     depends_on: tuple[object, ...] = ()
     on_dependency_failure: int = FAIL
+    sequence: str | None = None
 
 
 ONLY_NAMES = PerJobOptions()
@@ -454,8 +463,12 @@ def per_job_options(
         depends_on, policy = dependency_options(
             given.pop("depends_on", ()), given.pop("on_dependency_failure", "fail")
         )
-    if delay_ms or run_at_ms is not None or group is not None or trace is not None or depends_on:
-        per_job = PerJobOptions(delay_ms, run_at_ms, tags, group, limit, trace, depends_on, policy)
+    if (sequence := given.pop("sequence", None)) is not None:
+        sequence = checked_name(sequence, "sequence")
+    if delay_ms or run_at_ms is not None or group or trace is not None or depends_on or sequence:
+        per_job = PerJobOptions(
+            delay_ms, run_at_ms, tags, group, limit, trace, depends_on, policy, sequence
+        )
     else:
         per_job = _with_tags(tags)
     return per_job, custom_id, key, dedup
@@ -565,6 +578,7 @@ _SHARED: dict[str, tuple[str, Callable[[Any], Any]]] = {
     "stall_timeout": ("stall_timeout_ms", _duration_check("stall_timeout")),
     "durable": ("durable", lambda value: checked_bool(value, "durable")),
     "repeat": ("repeat", checked_plan),
+    "sequence_on_fail": ("sequence_on_fail", checked_on_fail),
     MAP_PROCESS: ("map_process", lambda value: checked_name(value, MAP_PROCESS)),
     MAP_CHECKPOINT: ("map_checkpoint", lambda value: checked_name(value, MAP_CHECKPOINT)),
     MAX_WAIT: ("max_wait_ms", _duration_check("max_wait")),
@@ -582,6 +596,7 @@ _PER_JOB_NAMES = (
     "deduplication",
     "group",
     "group_limit",
+    "sequence",
     "depends_on",
     "on_dependency_failure",
 )
@@ -755,6 +770,8 @@ class OptionsCache:
             return self._settings(given), priority, None, None, None, None
         per_job, custom_id, key, dedup = per_job_options(given, wall)
         shared = self._settings(given) if given else self.default
+        if per_job.sequence is not None:
+            check_sequence(shared, priority, per_job, key)
         return shared, priority, per_job, custom_id, key, dedup
 
     def _settings(self, given: dict[str, Any]) -> Options:

@@ -47,6 +47,7 @@ _UNCHANGED = frozenset(
         "group",
         "group_limit",
         "lifo",
+        "sequence_on_fail",
         "stack_trace_limit",
         "durable",
         TASK_MODULE,

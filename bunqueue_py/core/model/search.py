@@ -26,10 +26,15 @@ from bunqueue_py.core.model.job_record import (
     JobRecord,
     QueueT,
     in_memory,
-    links_of,
 )
 from bunqueue_py.core.model.links import continues_parent, dependencies_first
 from bunqueue_py.core.model.rows import INLINE_BYTES
+from bunqueue_py.core.model.sequences import (
+    Turn,
+    holds_sequence,
+    last_turns_first,
+    with_predecessors,
+)
 from bunqueue_py.core.model.steps import AT_MOST_ONCE
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.types import DlqConfig, Duration, FailureReason, JobState, StallConfig
@@ -49,6 +54,7 @@ class SearchTerms(TypedDict, total=False):
     - `name`: its name.
     - `tag`: one of its tags.
     - `group`: its group.
+    - `sequence`: its sequence.
     - `error`: a part of its last error.
     - `cause`: what `dlq.causes()` calls that error.
     - `text`: its id or at least the last eight characters of that, or a part of its custom id,
@@ -63,6 +69,7 @@ class SearchTerms(TypedDict, total=False):
     text: str | None
     tag: str | None
     group: str | None
+    sequence: str | None
 
 
 class JobFilter(NamedTuple):
@@ -71,6 +78,7 @@ class JobFilter(NamedTuple):
 
     - `id_suffix`: the end of its id.
     - `retrying`: whether only jobs for which `is_retrying` holds match.
+    - `holding`: whether only dead letters that hold their sequences match.
     - `reason`: why a dead letter has failed.
     - `older_ms`: a dead letter has failed at this time or before.
     - `newer_ms`: a dead letter has failed after this time.
@@ -83,8 +91,10 @@ class JobFilter(NamedTuple):
     text: str | None = None
     tag: str | None = None
     group: str | None = None
+    sequence: str | None = None
     id_suffix: str | None = None
     retrying: bool = False
+    holding: bool = False
     reason: str | None = None
     older_ms: int | None = None
     newer_ms: int | None = None
@@ -97,8 +107,10 @@ class JobFilter(NamedTuple):
             name=self.name,
             tag=self.tag,
             group=self.group,
+            sequence=self.sequence,
             id_suffix=self.id_suffix,
             retrying=self.retrying,
+            holding=self.holding,
         )
 
     def has_labels(self, record: JobRecord) -> bool:
@@ -109,6 +121,10 @@ class JobFilter(NamedTuple):
         if self.tag is not None and (extras is None or self.tag not in extras.tags):
             return False
         if self.group is not None and (extras is None or self.group != extras.group):
+            return False
+        if self.sequence is not None and (extras is None or self.sequence != extras.sequence):
+            return False
+        if self.holding and not holds_sequence(record):
             return False
         if self.retrying and not is_retrying(record):
             return False
@@ -159,7 +175,7 @@ class JobFilter(NamedTuple):
 ALL_JOBS = JobFilter()
 _LAYOUT = re.compile(r"""(?<=":)\s+|(?<=[,\[{])\s+(?=["\[{\d-]|true|false|null)|\s+(?=[\]}])""")
 """The white space that indented JSON has between its values."""
-_TERMS = ("name", "error", "cause", "text", "tag", "group")
+_TERMS = ("name", "error", "cause", "text", "tag", "group", "sequence")
 
 SHORT_ID = 8
 """How many of an id's last characters the dashboard and the command show."""
@@ -202,7 +218,8 @@ def job_filter(terms: SearchTerms) -> JobFilter:
 
 def cannot_match(wanted: JobFilter) -> bool:
     """Whether a label has NUL or a surrogate, which no job has and databases refuse."""
-    text = "".join(filter(None, (wanted.name, wanted.tag, wanted.group, wanted.id_suffix)))
+    labels = wanted.name, wanted.tag, wanted.group, wanted.sequence, wanted.id_suffix
+    text = "".join(filter(None, labels))
     return any(character == "\0" or "\ud800" <= character <= "\udfff" for character in text)
 
 
@@ -439,18 +456,34 @@ class Linked(NamedTuple):
 
     dependencies: list[str]
     continues_parent: bool
+    turn: Turn | None = None
 
 
 def linked_among(records: Iterable[JobRecord]) -> dict[str, Linked]:
     """Returns the jobs whose place in a bulk call matters, by id. Needs no lock."""
-    return {
-        # `list()` copies the ids atomically.
-        record.id: Linked(list(links.edges), continues_parent(links))
-        for record in records
-        if record.extras is not None
-        and (links := links_of(record)) is not None
-        and (links.edges or continues_parent(links))
-    }
+    linked = {}
+    for record in records:
+        if (extras := record.extras) is None:
+            continue
+        turn = None
+        if extras.sequence is not None:
+            turn = Turn(record.queue.name, extras.sequence, extras.turn)
+        if (links := extras.links) is not None and (links.edges or continues_parent(links)):
+            # `list()` copies the ids atomically.
+            linked[record.id] = Linked(list(links.edges), continues_parent(links), turn)
+        elif turn is not None:
+            linked[record.id] = Linked([], False, turn)
+    return linked
+
+
+def turns_among(linked: Mapping[str, Linked]) -> dict[str, Turn]:
+    return {job_id: each.turn for job_id, each in linked.items() if each.turn is not None}
+
+
+def dependencies_among(linked: Mapping[str, Linked]) -> Dependencies:
+    """Returns the dependencies by job id. They include the predecessor in the job's sequence."""
+    dependencies = {job_id: each.dependencies for job_id, each in linked.items()}
+    return with_predecessors(dependencies, turns_among(linked))
 
 
 class Taken(NamedTuple, Generic[T]):
@@ -520,6 +553,7 @@ def in_removal_order(
     """Returns the jobs to delete first, and the children with `continue_parent`. Deleting such a
     child lets its parent run, and a parent that also loses a required child must fail instead. The
     two parts must not share a page, because PostgreSQL deletes a page's jobs in any order."""
+    ids = last_turns_first(ids, turns_among(linked))
     last = {job_id: None for job_id, each in linked.items() if each.continues_parent}
     return [job_id for job_id in ids if job_id not in last] if last else ids, list(last)
 
@@ -543,11 +577,12 @@ def retry_batches_by_queue(
     A batch has jobs of only one queue, because each queue has its own spread. To keep the batches
     large, a job joins the round after those of its dependencies in other queues, and each round is
     sorted by queue."""
-    if not any(each.dependencies for each in linked.values()):
+    dependencies = dependencies_among(linked)
+    if not any(dependencies.values()):
         yield from ids_by_queue.items()
         return
     queues = {job_id: queue for queue, ids in ids_by_queue.items() for job_id in ids}
-    needs = {job_id: linked[job_id].dependencies if job_id in linked else () for job_id in queues}
+    needs = {job_id: dependencies.get(job_id, ()) for job_id in queues}
     rounds: dict[str, tuple[int, str]] = {}
     for job_id in dependencies_first(needs):
         queue = queues[job_id]

@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 from logging import DEBUG, INFO
 from typing import Any, Literal, NamedTuple
 
+from bunqueue_py.core.api.sequence_waits import BATCH_HEADS
 from bunqueue_py.core.clock import Clock
 from bunqueue_py.core.engine.context import UNKNOWN_WAIT, FailureLog
 from bunqueue_py.core.engine.interface import Engine
@@ -147,6 +148,7 @@ class RunReporter:
             self.start(jobs[0])
             return
         call_notes(jobs[0])[LAST_JOB] = jobs[-1].id
+        call_notes(jobs[0])[BATCH_HEADS] = [job._id for job in jobs if job.sequence is not None]
         for job in jobs[1:]:
             job._run.notes = call_notes(jobs[0])
         for job in jobs:

@@ -1,5 +1,7 @@
 """A job keeps each value of its own, however it was added. A new option needs no entry here."""
 
+from itertools import product
+
 import pytest
 
 from bunqueue_py import JobOptions, JobSpec, Repeat
@@ -26,8 +28,11 @@ def repeated(queue, options):
     return successor
 
 
-@pytest.mark.parametrize("make", [added, scheduled, repeated])
-@pytest.mark.parametrize("name", NAMES)
+REFUSED = [("sequence", scheduled), ("sequence", repeated)]
+CASES = [case for case in product(NAMES, [added, scheduled, repeated]) if case not in REFUSED]
+
+
+@pytest.mark.parametrize(("name", "make"), CASES)
 def test_a_job_keeps_a_value_that_is_its_only_option(queue, name, make):
     value = NOT_TEXT.get(name, "x")
     assert make(queue, {name: value}).refresh().to_dict()[name] == value

@@ -36,6 +36,8 @@ EXTRAS = {
     "failed_job": "failed_job",
     "lapses": "lapses",
     "rate_limited": "rate_limited",
+    "sequence": "sequence",
+    "turn": "turn",
 }
 """The stored name of each field of `ExtrasRow`."""
 
@@ -47,6 +49,7 @@ SETTINGS = {
     "map_checkpoint",
     "map_process",
     "max_wait_ms",
+    "sequence_on_fail",
     "module",
     "planned_ms",
     "remove_on_complete",
@@ -65,6 +68,7 @@ IN_OUTBOX = {
     "group",
     "group_limit",
     "on_dependency_failure",
+    "sequence",
     "run_at_wall_ms",
     "tags",
     "trace",

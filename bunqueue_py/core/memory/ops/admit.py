@@ -42,6 +42,7 @@ from bunqueue_py.core.memory.ops.marks import emit, mark, mark_held_key
 from bunqueue_py.core.memory.ops.payloads import fill_duplicates
 from bunqueue_py.core.memory.ops.rebuild import rebuild
 from bunqueue_py.core.memory.ops.replacing import inherit_first_call, take_place
+from bunqueue_py.core.memory.ops.sequences import join_sequence
 from bunqueue_py.core.memory.shard import tail as tails
 from bunqueue_py.core.memory.shard.deadlines import TTL
 from bunqueue_py.core.memory.shard.queue_state import QueueState, unfinished_size
@@ -62,6 +63,7 @@ from bunqueue_py.core.model.options import (
     Keep,
     PerJobOptions,
 )
+from bunqueue_py.core.model.sequences import is_open
 from bunqueue_py.core.model.timing import Backoff
 from bunqueue_py.core.util.cpython import call_with_collector_paused
 from bunqueue_py.errors import (
@@ -135,6 +137,8 @@ def admit(
         holder = _apply_per_job_options(state, queue, record, per_job, now)
         if holder is not None:
             return holder, _report_duplicate(state, queue, holder, now)
+        if per_job.sequence is not None:
+            join_sequence(queue, record)
         ready, failure = _place(state, queue, record, now, done_on_file, fresh=fresh)
     # The next lines repeat `grow_backlog`, to save a function call for every added job.
     shard.backlog_bytes += len(record.data) if record.extras is None else unfinished_size(record)
@@ -193,7 +197,7 @@ def _fits_tail(record: JobRecord, per_job: PerJobOptions | None) -> bool:
         and options.repeat is None
         and backoff.fn is None
         and type(backoff) is Backoff
-        and (per_job is None or not (per_job.delay_ms or per_job.depends_on))
+        and (per_job is None or not (per_job.delay_ms or per_job.depends_on or per_job.sequence))
         and (per_job is None or per_job.run_at_wall_ms is None)
     )
 
@@ -317,7 +321,7 @@ def _apply_per_job_options(
     holder = None
     if record.custom_id is not None:
         holder = queue.custom_ids.get(record.custom_id)
-        if holder is not None and holder.state <= ACTIVE:
+        if holder is not None and is_open(holder):
             return holder
     if record.unique_key is not None:
         if record.options.repeat is not None and may_replace_series(record):
@@ -371,7 +375,7 @@ def admission_error(
 
 def _taken_id_error(record: JobRecord, holder: JobRecord | None) -> DuplicateJobError | None:
     """Returns an error if the job of a task would be dropped in favour of other work."""
-    if holder is None or holder.state > ACTIVE or holder.name == record.name:
+    if holder is None or not is_open(holder) or holder.name == record.name:
         return None
     return DuplicateJobError(
         f"custom_id {record.custom_id!r} belongs to job {holder.id} of {holder.name!r}, which is "
@@ -541,7 +545,7 @@ def irreplaceable_holder_error(
 def _is_duplicate(queue: QueueState, record: JobRecord, now: int) -> bool:
     if record.custom_id is not None:
         holder = queue.custom_ids.get(record.custom_id)
-        if holder is not None and holder.state <= ACTIVE:
+        if holder is not None and is_open(holder):
             return True
     return record.unique_key is not None and (
         queue.unique_keys.duplicate_of(record, now) is not None
@@ -683,7 +687,11 @@ def push(
         began_ns = timings.now_ns()
     record, per_job = draft(state, queue, name, data, options, encoded, job_id)
     # The disk must not be read under the lock, so the dependencies are looked up first.
-    done_on_file = NO_INPUTS if per_job is None else _link_dependencies(state, record, per_job)
+    done_on_file = NO_INPUTS
+    if per_job is not None and per_job.depends_on:
+        done_on_file = completed_on_file(state, link_dependencies(record, per_job))
+    elif per_job is not None and per_job.sequence is not None:
+        state.outboxes.take_committed()  # The job must not overtake one that waits in an outbox.
     if state.is_stored and record.options.durable:
         check_storage_writable(state, durable=True)
     shard = shard_of(state, queue_name) if queue is None else queue.shard
@@ -742,6 +750,8 @@ def push_batch(
     run = call_with_collector_paused if len(entries) >= LARGE_BATCH else _call
     drafts, batch = run(draft_batch, state, state.queues.get(queue_name), entries)
     done_on_file = NO_INPUTS if batch is None else completed_on_file(state, set(batch.outside))
+    if state.outboxes.databases and any(own and own.sequence for _, own in drafts):
+        state.outboxes.take_committed()  # As in `push`.
     order = None if batch is None else batch.order
     durable = state.is_stored and any(record.options.durable for record, _ in drafts)
     if durable:
@@ -832,15 +842,6 @@ def _admit_drafts(
 
 
 # -- dependencies of new jobs ----------------------------------------------------------------------
-
-
-def _link_dependencies(state: State, record: JobRecord, per_job: PerJobOptions) -> CompletedInputs:
-    """Links the record to the jobs in its `depends_on` option. Returns the dependencies that have
-    already completed, which may need a read of the database file. Without a file, the result is
-    empty."""
-    if not per_job.depends_on:
-        return NO_INPUTS
-    return completed_on_file(state, link_dependencies(record, per_job))
 
 
 def rename_dependencies(record: JobRecord, alias: dict[str, str]) -> None:

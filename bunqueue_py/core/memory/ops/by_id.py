@@ -46,6 +46,7 @@ from bunqueue_py.core.memory.ops.marks import (
 )
 from bunqueue_py.core.memory.ops.outcomes import is_prefetched_here, take_back, wake_for_job
 from bunqueue_py.core.memory.ops.rebuild import ttl_due
+from bunqueue_py.core.memory.ops.sequences import join_sequence, tell_held_waiters
 from bunqueue_py.core.memory.ops.steps import awaited_step, make_ready, prepare_retry, put_step
 from bunqueue_py.core.memory.shard.deadlines import DEAD_EXPIRY, TTL
 from bunqueue_py.core.memory.shard.queue_state import QueueState, unfinished_size
@@ -64,6 +65,7 @@ from bunqueue_py.core.model.job_record import (
     links_of,
 )
 from bunqueue_py.core.model.search import DlqSettings, Scope, has_changed_since
+from bunqueue_py.core.model.sequences import is_open, sequence_of
 from bunqueue_py.types import JobState
 
 # -- retries ---------------------------------------------------------------------------------------
@@ -76,7 +78,7 @@ def refusal_of_retry(state: State, record: JobRecord, now: int) -> Refusal | Non
     owner = key_conflict(queue, record, now)
     holder = None if record.custom_id is None else queue.custom_ids.get(record.custom_id)
     why: str | None
-    if holder is not None and holder is not record and holder.state <= ACTIVE:
+    if holder is not None and holder is not record and is_open(holder):
         why = (
             f"its custom id {record.custom_id!r} now belongs to live job {holder.id}; wait until "
             "that has finished, or remove it"
@@ -134,6 +136,8 @@ def revive(
     # between, the shard's rebuild could find the key expired and drop it.
     begin_policy(record, now)
     keeps_due_time = failed and _time_left_to_wait(state, record, now) > delay_ms
+    if sequence_of(record) is not None:
+        join_sequence(queue, record)
     record.revive(now, automatic=automatic, delay_ms=delay_ms, keeps_due_time=keeps_due_time)
     if aged:
         # The deadline for deleting the finished job is now obsolete. `count_stale` may purge
@@ -182,6 +186,7 @@ def configure_dead_letters(state: State, queue_name: str, settings: DlqSettings)
                     state.alarm.set(max(due, now))
                 # Its dependency may have been retried already.
                 plan_following_retry(state, record, now)
+                tell_held_waiters(queue, record)
 
     transact_queue(state, queue_name, change)
 
@@ -213,6 +218,7 @@ def apply_dead_letter_deadline(state: State, kind: int, record: JobRecord, now: 
             if follows_dependency(record) and refused.owner is None:
                 dead_letter.next_retry_ms = None  # The next retry of a dependency plans another.
                 mark(queue, record)
+                tell_held_waiters(queue, record)
             else:
                 dead.retry_at(record, now + dead.settings.retry_interval_ms, queue.shard.deadlines)
             emit_skipped(state, record, refused, now)

@@ -25,6 +25,7 @@ from bunqueue_py.core.memory.ops.marks import (
     stays_in_file,
     unblock_schedule,
 )
+from bunqueue_py.core.memory.ops.sequences import hold_or_leave_sequence, leave_sequence
 from bunqueue_py.core.memory.results import Tombstone
 from bunqueue_py.core.memory.shard.deadlines import RETENTION
 from bunqueue_py.core.memory.shard.finished import DeadLetters, pack_history, retained_from_ms
@@ -346,6 +347,8 @@ def unblock(
     if state.events.any:
         job_state = queue.state_of(record, now, state.wall())
         emit(state, queue, "unblocked", record.id, now, {"state": str(job_state)})
+    if not ready:
+        queue.wake_if_idle()  # The job may be behind a dead letter now.
     if queue.waiters.line and not queue.paused:
         if ready:
             queue.wake(1, now)
@@ -385,6 +388,8 @@ def complete(
     else:
         shard.backlog_bytes -= unfinished_size(record)
         has_links = record.extras.links is not None
+        if queue.sequences is not None:
+            leave_sequence(state, queue, record, now)
     queue.completed_total += 1
     shard.completions += 1
     if record.unique_key is not None:
@@ -497,6 +502,8 @@ def fail_permanently(
         delete_record(state, queue, record, remember=True)
     else:
         _keep_dead_letter(state, queue, record, failure, now)
+    if queue.sequences is not None:
+        hold_or_leave_sequence(state, queue, record, now)
     notify_watchers(queue, record.id, "failed", failure)
     queue.freed(now)
     notify_if_empty(state, queue, now)
@@ -704,6 +711,8 @@ def _remove_from_queue(state: State, queue: QueueState, record: JobRecord) -> No
         interrupt(shard, record.delivery, LOCK_LOST)
         remove_from_place(queue, record, state.now())
         shard.backlog_bytes -= unfinished_size(record)
+    if queue.sequences is not None:
+        leave_sequence(state, queue, record, state.now())
     if queue.counted:
         queue.counted[was].pop(record.id, None)
     custom_id = record.custom_id
@@ -788,6 +797,8 @@ def notify_if_empty(state: State, queue: QueueState, now: int) -> None:
     # Return if the queue has unfinished jobs. The test is a faster form of `not queue.is_idle`.
     finished = queue.completed.size + len(queue.dead.records) + len(queue.cancelled.records)
     if queue.admitted - queue.departed != finished:
+        if queue.sequences is not None:
+            queue.wake_if_idle()  # Dead letters may hold all the jobs that are left.
         return
     publish = state.events.empty
     if publish is not None:

@@ -99,6 +99,7 @@ from bunqueue_py.core.model.links import (
 from bunqueue_py.core.model.options import PerJobOptions
 from bunqueue_py.core.model.results import decode
 from bunqueue_py.core.model.rows import RESULT_SIZE
+from bunqueue_py.core.model.sequences import is_open
 from bunqueue_py.core.model.steps import StepRow
 from bunqueue_py.errors import (
     BunqueueError,
@@ -125,7 +126,7 @@ def find_twins(state: State, flow: Sequence[JobRecord]) -> dict[str, str]:
             dependents[job_id].append(record)
         holder = record.queue.custom_ids.get(record.custom_id or "")
         # After Ctrl-C, the holder may be a job of this very flow.
-        if holder is not None and holder.state <= ACTIVE and holder.id not in new:
+        if holder is not None and is_open(holder) and holder.id not in new:
             twins[record.id] = holder.id
     unvisited = list(twins)
     while unvisited:
@@ -312,7 +313,7 @@ def _refuse_drafts(state: State, flow: FlowDraft, now: int, done_on_file: Comple
         if record.custom_id is not None:
             holder = queue.custom_ids.get(record.custom_id)
             name = (queue.name, record.custom_id)
-            if holder is not None and holder.state <= ACTIVE:
+            if holder is not None and is_open(holder):
                 refused = FlowError(
                     f"{flow.plan.path(i)}: custom_id {record.custom_id!r} of queue "
                     f"{queue.name!r} is that of live job {holder.id}; a flow needs jobs of its own"

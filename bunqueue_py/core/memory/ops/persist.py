@@ -256,10 +256,12 @@ def leave_deletion_to_adds(state: State, database: str) -> None:
         wait_for_writer(state)
 
 
-def watch_outbox(state: State, database: str, row_id: str) -> list[str]:
+def watch_outbox(state: State, database: str, row_id: str, has_sequence: bool) -> list[str]:
     check_open(state)
     state.outboxes.load_relay()
     state.outboxes.watch(database, row_id)
+    if has_sequence:
+        state.outboxes.take_others(database)
     taken = state.outboxes.deleted_by_adds.get(database, [])
     if taken:
         state.outboxes.deleted_by_adds[database] = []

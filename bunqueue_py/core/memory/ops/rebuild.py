@@ -24,6 +24,7 @@ from bunqueue_py.core.memory.ops.marks import (
     mark_rewritten,
     rebuild_schedules,
 )
+from bunqueue_py.core.memory.ops.sequences import hold_before, rebuild_sequences
 from bunqueue_py.core.memory.shard.deadlines import (
     LEASE,
     RETENTION,
@@ -51,6 +52,7 @@ from bunqueue_py.core.model.job_record import (
 from bunqueue_py.core.model.links import Links
 from bunqueue_py.core.model.options import Keep
 from bunqueue_py.core.model.rows import JobRow
+from bunqueue_py.core.model.sequences import is_open
 from bunqueue_py.core.storage import StoredTail, StoredTails
 from bunqueue_py.core.util.logs import get_logger
 from bunqueue_py.errors import StorageError
@@ -187,6 +189,7 @@ def _rebuild_queue(
     pending = [record for record in records if record.state == PENDING]
     others = [record for record in records if record.state != PENDING]
     queue.departed = 0
+    rebuild_sequences(queue, records)
     _index_pending(queue, pending, others, now, restored)
     # Listings and `KeepJobs(count=...)` need finished jobs in the order in which they finished.
     others.sort(key=_entered)
@@ -332,6 +335,10 @@ def _place_pending(
     for record in renumbered:
         queue.seq += 1
         record.key = unqueued_key(queue.seq)
+    if queue.sequences is not None:
+        for record in sorted(records, key=_entered):
+            queue.put_behind(record, record.key & _SEQ_MASK)
+        records = [record for record in records if record.id not in queue.behind]
     by_wall_clock: list[JobRecord] = []
     delayed: list[JobRecord] = []
     grouped: list[JobRecord] = []
@@ -481,7 +488,7 @@ def _rebuild_blocked(state: State, queue: QueueState, record: JobRecord) -> None
 def _rebuild_custom_id(queue: QueueState, record: JobRecord) -> None:
     assert record.custom_id is not None
     holder = queue.custom_ids.get(record.custom_id)
-    if holder is None or holder.state > ACTIVE:
+    if holder is None or not is_open(holder):
         queue.custom_ids[record.custom_id] = record
 
 
@@ -512,9 +519,12 @@ def _notify_past_watchers(state: State, shard: Shard) -> None:
     because the interrupted operation did not notify those callers."""
     for job_id in list(shard.watched):
         record = state.index.get(job_id)
-        if record is not None and record.state <= ACTIVE:
+        if record is None or record.state > ACTIVE:
+            kind, value = _outcome(state, job_id, record)
+        elif (hold := hold_before(record)) is not None:
+            kind, value = "held", hold
+        else:
             continue
-        kind, value = _outcome(state, job_id, record)
         for watcher in shard.watched[job_id]:
             watcher.resolve(shard, kind, value)
         del shard.watched[job_id]

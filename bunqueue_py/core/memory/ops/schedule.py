@@ -65,7 +65,7 @@ from bunqueue_py.core.memory.shard.queue_state import QueueState
 from bunqueue_py.core.memory.shard.ready_queue import JobRecord, unqueued_key
 from bunqueue_py.core.memory.state import State
 from bunqueue_py.core.model.failure import describe
-from bunqueue_py.core.model.job_record import ACTIVE, PENDING
+from bunqueue_py.core.model.job_record import PENDING
 from bunqueue_py.core.model.options import ONLY_NAMES, JobSpec, PerJobOptions
 from bunqueue_py.core.model.schedule import (
     Progress,
@@ -76,6 +76,7 @@ from bunqueue_py.core.model.schedule import (
     scheduled_times,
     scheduler_view,
 )
+from bunqueue_py.core.model.sequences import is_open
 from bunqueue_py.core.model.timing import CORRECTION_MS, Timing
 from bunqueue_py.core.storage import longest_in_json
 from bunqueue_py.core.util.logs import get_logger
@@ -509,7 +510,7 @@ def _reason_to_skip(
 ) -> str | None:
     """Why the job cannot be added now; `None` if it can."""
     holder = None if record.custom_id is None else queue.custom_ids.get(record.custom_id)
-    if holder is not None and holder.state <= ACTIVE:
+    if holder is not None and is_open(holder):
         return "duplicate"
     if record.unique_key is not None and queue.unique_keys.duplicate_of(record, now) is not None:
         return "duplicate"

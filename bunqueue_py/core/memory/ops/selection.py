@@ -84,7 +84,7 @@ _SECTIONS = {
     # A delayed job that is due counts as waiting or prioritized. These two states still need not
     # search `DELAYED` and `WALL_CLOCK`, since `_first_position` first moves all due jobs out of
     # them.
-    JobState.WAITING: {LANE, HEAP, GROUP_LANES, GROUP_HEAPS},
+    JobState.WAITING: {pages.BEHIND, LANE, HEAP, GROUP_LANES, GROUP_HEAPS},
     JobState.PRIORITIZED: {HEAP, GROUP_HEAPS},
 }
 
@@ -633,7 +633,7 @@ def _sources(
     if job_state in (JobState.WAITING, JobState.PRIORITIZED):
         high = job_state is JobState.PRIORITIZED
         due = [index.records(at_ms, due=True, prioritized=high) for index, at_ms in indexes]
-        return [*queue.ready_streams(high), *due]
+        return [*queue.ready_streams(high), *due, () if high else queue.behind.values()]
     if job_state is JobState.DELAYED:
         return [
             index.records(at_ms, due=False, prioritized=high)

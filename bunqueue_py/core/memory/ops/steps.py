@@ -2,7 +2,12 @@
 
 from __future__ import annotations
 
-from bunqueue_py.core.engine.job_calls import expires_first_error, not_issued_error, state_error
+from bunqueue_py.core.engine.job_calls import (
+    expires_first_error,
+    in_sequence_error,
+    not_issued_error,
+    state_error,
+)
 from bunqueue_py.core.engine.operations import NOT_ISSUED
 from bunqueue_py.core.job import not_found_error
 from bunqueue_py.core.memory.ops import look_up as archive
@@ -31,6 +36,7 @@ from bunqueue_py.core.memory.shard.queue_state import QueueState
 from bunqueue_py.core.memory.shard.ready_queue import JobRecord
 from bunqueue_py.core.memory.state import State
 from bunqueue_py.core.model.job_record import ACTIVE, BLOCKED, COMPLETED, PENDING, REMOVED
+from bunqueue_py.core.model.sequences import sequence_of
 from bunqueue_py.core.model.steps import (
     MAX_STEPS,
     JobSteps,
@@ -190,6 +196,8 @@ def change_priority(
         if record.state > BLOCKED:
             what = "moved: only a job that waits can change its place"
             raise state_error(job_id, job_state, what)
+        if sequence_of(record) is not None:
+            raise in_sequence_error(job_id, "moved")
         options = record.options
         if lifo is not None:
             options = state.options.with_lifo(options, lifo)
@@ -219,6 +227,8 @@ def change_delay(state: State, job_id: str, queue_name: str | None, delay_ms: in
         job_state = queue.state_of(record, now, state.wall())
         if record.state > PENDING:
             raise state_error(job_id, job_state, "put off: only a job that waits can be")
+        if sequence_of(record) is not None:
+            raise in_sequence_error(job_id, "put off")
         due = now + delay_ms
         if delay_ms and is_expired(record, due):
             raise expires_first_error(job_id)

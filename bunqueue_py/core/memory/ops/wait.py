@@ -27,6 +27,7 @@ from bunqueue_py.core.memory.ops.locking import (
 )
 from bunqueue_py.core.memory.ops.look_up import look_up
 from bunqueue_py.core.memory.ops.query import decode_result
+from bunqueue_py.core.memory.ops.sequences import hold_before, refuse_held_queue
 from bunqueue_py.core.memory.shard.queue_state import QueueState
 from bunqueue_py.core.memory.shard.shard import CLOSED, Shard, Watcher
 from bunqueue_py.core.memory.state import State
@@ -34,6 +35,7 @@ from bunqueue_py.core.model.failure import Failure
 from bunqueue_py.core.model.job_record import ACTIVE, COMPLETED, UNSUCCESSFUL
 from bunqueue_py.core.model.results import decode
 from bunqueue_py.core.model.rows import RESULT_SIZE
+from bunqueue_py.core.model.sequences import Hold
 from bunqueue_py.errors import (
     JobFailedError,
     JobNotFoundError,
@@ -208,6 +210,7 @@ def wait_until_empty(state: State, queue_name: str, timeout_ms: int | None) -> N
 
     def is_idle_or_watch(_: int) -> bool:
         if queue.is_idle:
+            refuse_held_queue(queue)
             return True
         waiter.rearm()
         if waiter not in queue.empty_waiters:
@@ -253,6 +256,8 @@ def _watch(state: State, job_id: str, watcher: Watcher) -> QueueState | None:
             watcher.resolve(queue.shard, "failed", record.extras.failure)
         elif state.index.get(job_id) is not record:
             return None
+        elif queue.sequences is not None and (held_by := hold_before(record)) is not None:
+            watcher.resolve(queue.shard, "held", held_by)
         else:
             queue.shard.watched.setdefault(job_id, []).append(watcher)
         return queue
@@ -321,6 +326,8 @@ def _read_outcome(state: State, job_id: str, watcher: Watcher) -> Any:
     if kind == "failed":
         assert isinstance(value, Failure)
         raise JobFailedError(job_id, str(value.reason), value.error, value.stack)
+    if isinstance(value, Hold):
+        raise value.error()
     if kind == "closed":
         raise ManagerClosedError(f"the manager was closed while job {job_id} was awaited")
     if kind == "evicted":

@@ -8,7 +8,7 @@ from collections import OrderedDict, deque
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import lru_cache
-from itertools import chain, islice
+from itertools import chain, filterfalse, islice
 from typing import Any
 
 from bunqueue_py._arguments import MAX_DURATION_MS
@@ -34,6 +34,7 @@ from bunqueue_py.core.model.job_record import (
     follows_dependency,
 )
 from bunqueue_py.core.model.search import KEEP_EXPIRED_MS, DlqSettings, has_expired
+from bunqueue_py.core.model.sequences import holds_sequence
 
 # -- finished --------------------------------------------------------------------------------------
 # The finished jobs of one queue: `Finished` has the completed ones, and one `DeadLetters` each the
@@ -195,13 +196,15 @@ class DeadLetters:
     `add`, `arm`, `disarm` and `remove` are O(1), plus O(log n) for a deadline.
     """
 
-    __slots__ = ("expired", "records", "settings")
+    __slots__ = ("expired", "holding", "records", "settings")
 
     def __init__(self, settings: DlqSettings | None = None) -> None:
         self.settings = DlqSettings() if settings is None else settings
         self.records: OrderedDict[str, JobRecord] = OrderedDict()
         #: how many of the records have failed because their ttl ran out
         self.expired = 0
+        #: the records that hold their sequences. The settings neither count nor delete them
+        self.holding: OrderedDict[str, JobRecord] = OrderedDict()
 
     def __len__(self) -> int:
         return len(self.records)
@@ -219,6 +222,8 @@ class DeadLetters:
         """
         self.records[record.id] = record
         self.expired += has_expired(record)
+        if holds_sequence(record):
+            self.holding[record.id] = record
         extras = record.ensure_own_extras()
         if extras.dead_letter is None:
             extras.dead_letter = DeadLetterInfo(record.entered_ms)
@@ -233,6 +238,7 @@ class DeadLetters:
         """Removes the record, and returns whether it was there. Leaves its deadlines."""
         was_there = self.records.pop(record.id, None) is not None
         self.expired -= was_there and has_expired(record)
+        self.holding.pop(record.id, None)
         return was_there
 
     def copy(self) -> list[JobRecord]:
@@ -244,8 +250,10 @@ class DeadLetters:
     def excess(self) -> list[JobRecord]:
         """Returns the oldest records beyond `max_entries`, without deleting them."""
         most = self.settings.max_entries
-        too_many = 0 if most is None else len(self.records) - most
-        return list(islice(self.records.values(), too_many)) if too_many > 0 else []
+        too_many = 0 if most is None else len(self.records) - len(self.holding) - most
+        if too_many <= 0:
+            return []
+        return list(islice(filterfalse(holds_sequence, self.records.values()), too_many))
 
     def arm(self, record: JobRecord, deadlines: Deadlines) -> int | None:
         """Schedules the expiry and the automatic retry of a dead letter, if the settings call for
@@ -257,7 +265,7 @@ class DeadLetters:
         # Discard any times that were read from the file, because the settings may have changed.
         dead_letter.expires_ms = dead_letter.next_retry_ms = None
         times_ms = []
-        if settings.max_age_ms is not None:
+        if settings.max_age_ms is not None and record.id not in self.holding:
             dead_letter.expires_ms = dead_letter.since_ms + settings.max_age_ms
         elif _lapses(record) and not settings.keeps_cancelled:
             dead_letter.expires_ms = record.entered_ms + KEEP_EXPIRED_MS

@@ -20,13 +20,14 @@ from bunqueue_py.core.memory.shard.ready_queue import (
 )
 from bunqueue_py.core.model.handler_options import UNBOUNDED, Limits
 from bunqueue_py.core.model.options import Options
+from bunqueue_py.core.model.sequences import sequence_of
 
 # -- overruns --------------------------------------------------------------------------------------
 # An overrun is a worker's run that has timed out or was cancelled, and whose handler may not have
-# returned. It keeps its place in the concurrency limits, and no job with its id, custom id or
-# deduplication key starts beside it. It lasts until the worker reports the handler's return, and at
-# most for one more lease. A file stores the overruns of connected processes, which outlast its
-# owner.
+# returned. It keeps its place in the concurrency limits, and no job with its id, custom id,
+# deduplication key or sequence starts beside it. It lasts until the worker reports the handler's
+# return, and at most for one more lease. A file stores the overruns of connected processes, which
+# outlast its owner.
 
 
 Name = tuple[str, str]
@@ -49,6 +50,7 @@ class Overrun(NamedTuple):
 def names_of(record: JobRecord) -> list[Name]:
     """The values that a job must not share with an overrun."""
     names = {"id": record.id, "custom id": record.custom_id, "key": record.unique_key}
+    names["sequence"] = sequence_of(record)
     return [(kind, name) for kind, name in names.items() if name is not None]
 
 
@@ -130,7 +132,7 @@ deleted groups outnumber the existing ones by more than this number."""
 class Group:
     """One group: its ready jobs, the number of its running ones, and its settings.
 
-    - `delayed`: the number of its delayed jobs by priority.
+    - `delayed`: by priority, the number of its jobs that are delayed or behind in a sequence.
     - `limits`: `None` until the group gets a limit.
     - `number`: higher than the numbers of all groups that were created earlier.
     """
@@ -282,14 +284,14 @@ class Groups:
     # -- jobs --------------------------------------------------------------------------------
 
     def count_in(self, record: JobRecord) -> None:
-        """Counts a delayed job for its group."""
+        """Counts a pending job that is not ready for its group."""
         group = self.of(record)
         if group.delayed is None:
             group.delayed = {}
         group.delayed[record.priority] = group.delayed.get(record.priority, 0) + 1
 
     def count_out(self, record: JobRecord) -> None:
-        """Stops counting a job that was delayed."""
+        """Undoes `count_in`."""
         delayed = self.of(record).delayed
         assert delayed is not None
         _take_one(delayed, record.priority)

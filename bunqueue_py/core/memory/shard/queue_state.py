@@ -27,6 +27,7 @@ from bunqueue_py.core.memory.shard.ready_queue import (
     stamped,
     unqueued_key,
 )
+from bunqueue_py.core.memory.shard.sequences import Sequences
 from bunqueue_py.core.memory.shard.tail import Tail
 from bunqueue_py.core.memory.shard.unique_keys import UniqueKeys
 from bunqueue_py.core.model.checks import checked_bool, checked_int, checked_name
@@ -42,7 +43,7 @@ from bunqueue_py.core.model.search import (
 from bunqueue_py.types import ANY, GroupChoice, JobCounts, JobState
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator, Sequence
+    from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
     from bunqueue_py.core.engine.interface import ClaimSpec
     from bunqueue_py.core.job import Job
@@ -53,6 +54,7 @@ MAX_PROMOTED = 512
 """Maximum number of due jobs that one pull moves to the ready queue."""
 _BYTES_PER_FAILURE = 1000
 """The objects of a dead letter take about this much for its failure, and for each attempt."""
+_NO_JOBS: Mapping[str, JobRecord] = {}
 _STATES = {
     BLOCKED: JobState.WAITING_CHILDREN,
     ACTIVE: JobState.ACTIVE,
@@ -69,6 +71,7 @@ class QueueState:
     - `by_wall_clock`: the jobs that were given a `run_at`, and wait for that time on the wall
       clock.
     - `blocked`: the jobs that wait for other jobs.
+    - `sequences`: `None` until the queue gets a job with a sequence.
     - `admitted`, `departed`: counters whose difference is always the number of records in the
       queue, including those in its tail.
     - `tail`: the ready jobs that are only in the file. Counts include them, but iterators over
@@ -108,6 +111,7 @@ class QueueState:
         "paused_ms",
         "ready",
         "seq",
+        "sequences",
         "shard",
         "stalls",
         "started_ms",
@@ -181,6 +185,7 @@ class QueueState:
         self.by_wall_clock = DelayedIndex()
         self.active: dict[str, JobRecord] = {}
         self.blocked: dict[str, JobRecord] = {}
+        self.sequences: Sequences | None = None
         self.completed = Finished()
         #: For each state, the finished jobs that have a `KeepJobs(count=...)`, oldest first.
         self.counted: defaultdict[int, OrderedDict[str, JobRecord]] = defaultdict(OrderedDict)
@@ -247,7 +252,8 @@ class QueueState:
     def place(
         self, record: JobRecord, now: int, seq: int | None = None, *, in_order: bool = False
     ) -> bool:
-        """Puts a pending record among the ready or delayed jobs; returns whether it is ready.
+        """Puts a pending record among the ready or delayed jobs, or behind the head of its
+        sequence; returns whether it is ready.
 
         - `seq`: the admission (sequence) number that the record had before, which restores its
           position in the queue. With `None`, the record gets the next number.
@@ -258,6 +264,8 @@ class QueueState:
         if seq is None:
             self.seq += 1
             seq = self.seq
+        if self.sequences is not None and self.put_behind(record, seq):
+            return False
         extras = record.extras
         grouped = extras is not None and extras.group is not None
         by_wall_clock = extras is not None and extras.by_wall_clock
@@ -282,6 +290,29 @@ class QueueState:
         else:
             self.ready.push(record, seq, by_time=by_time)
 
+    def put_behind(self, record: JobRecord, seq: int) -> bool:
+        """Puts a pending record behind the head of its sequence, if it has one and is not the head
+        itself. Returns whether it has."""
+        if self.sequences is None or self.sequences.head_before(record) is None:
+            return False
+        record.key = unqueued_key(seq)
+        self.sequences.behind[record.id] = record
+        if record.extras is not None and record.extras.group is not None:
+            self.ensure_groups().count_in(record)
+        return True
+
+    def take_from_behind(self, record: JobRecord) -> None:
+        """Undoes `put_behind`. Keeps the record's group, even if that is empty now."""
+        assert self.sequences is not None
+        del self.sequences.behind[record.id]
+        if record.extras is not None and record.extras.group is not None:
+            self.ensure_groups().count_out(record)
+
+    @property
+    def behind(self) -> Mapping[str, JobRecord]:
+        """The pending jobs that are behind the heads of their sequences, by id."""
+        return _NO_JOBS if self.sequences is None else self.sequences.behind
+
     def block(self, record: JobRecord) -> None:
         """Adds a record that waits for other jobs, with a new admission number."""
         self.seq += 1
@@ -289,7 +320,7 @@ class QueueState:
         self.blocked[record.id] = record
 
     def unplace(self, record: JobRecord, now: int) -> None:
-        """Takes a pending record out of the ready or delayed jobs."""
+        """Takes a pending record out of the place that `place` has given it."""
         groups = None
         if record.extras is not None and record.extras.group is not None:
             groups = self.ensure_groups()
@@ -300,7 +331,9 @@ class QueueState:
                     groups.count_out(record)
                 break
         else:
-            if groups is None:
+            if self.sequences is not None and record.id in self.sequences.behind:
+                self.take_from_behind(record)
+            elif groups is None:
                 self.ready.remove(record)
             else:
                 groups.remove(record, now)
@@ -346,8 +379,8 @@ class QueueState:
         return record
 
     def awaits_handler(self, record: JobRecord) -> bool:
-        """Whether the pending job may not start yet, because a handler with its id, its custom id
-        or its deduplication key is running."""
+        """Whether the pending job may not start yet, because a handler with its id, its custom id,
+        its deduplication key or its sequence is running."""
         return self.unique_keys.has_running_rival(record) or self.overruns.hold_back(record)
 
     def end_overruns(self, tokens: Iterable[str], now: int) -> int:
@@ -533,7 +566,7 @@ class QueueState:
 
     @property
     def pending(self) -> int:
-        """Number of ready and delayed jobs."""
+        """Number of ready and delayed jobs, without those that are `behind`."""
         ready = self.ready
         groups = self.groups
         # This computes `len(ready)` without a method call, because it may run whenever a job ends.
@@ -544,7 +577,7 @@ class QueueState:
 
     @property
     def is_idle(self) -> bool:
-        """Whether nothing is pending, blocked or active."""
+        """Whether nothing is pending, blocked or active, apart from jobs that dead letters hold."""
         return not self.active and not self.blocked and not self.pending
 
     def wake_if_idle(self) -> None:
@@ -598,13 +631,15 @@ class QueueState:
             sums.update(part)
         if self.groups is not None:
             sums.update(self.groups.counts_by_priority())
+        if self.behind:
+            sums[0] += len(self.behind)
         return dict(sorted(sums.items(), reverse=True))
 
     def state_of(self, record: JobRecord, now: int, wall: int) -> JobState:
         """Returns the state that users see."""
         if record.state == PENDING:
             by_wall_clock = record.extras is not None and record.extras.by_wall_clock
-            if record.run_at_ms > (wall if by_wall_clock else now):
+            if record.run_at_ms > (wall if by_wall_clock else now) and record.id not in self.behind:
                 return JobState.DELAYED
             return JobState.PRIORITIZED if record.priority > 0 else JobState.WAITING
         return _STATES.get(record.state, JobState.UNKNOWN)
@@ -628,6 +663,8 @@ class QueueState:
         groups = self.groups
         waiting = len(ready)
         prioritized = ready.heap_high
+        if self.sequences is not None:
+            waiting += len(self.sequences.behind)
         if groups is not None:
             waiting += groups.ready
             prioritized += groups.prioritized
@@ -670,11 +707,11 @@ class QueueState:
 
         if state in (JobState.WAITING, JobState.PRIORITIZED):
             high = state is JobState.PRIORITIZED
+            waiting = self.ready_streams(high, newest_first=newest_first)
+            if self.sequences is not None and not high:
+                waiting.append(self.sequences.jobs_behind(newest_first=newest_first))
             return [
-                *(
-                    map(stamped, taken(s))
-                    for s in self.ready_streams(high, newest_first=newest_first)
-                ),
+                *(map(stamped, taken(s)) for s in waiting),
                 taken(self.delayed.due(now, 0, prioritized=high, newest_first=newest_first)),
                 taken(
                     self.by_wall_clock.due(
@@ -724,6 +761,7 @@ class QueueState:
         for kept in (
             self.delayed.members,
             self.by_wall_clock.members,
+            self.behind,
             self.blocked,
             self.active,
             self.dead.records,

@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections import deque
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from heapq import heappop, heappush, merge, nsmallest
 from itertools import count, dropwhile, islice
 from operator import attrgetter
@@ -268,9 +268,9 @@ class Watcher:
     """A thread or coroutine that waits for a job's outcome.
 
     `outcome` is set once: ("completed", encoded result or None), ("evicted", None),
-    ("failed", Failure), ("removed", None) or ("closed", None). A thread waits on `waiter`. For a
-    coroutine, `loop_call` wakes its event loop. That runs code which is not ours, so it is called
-    after the release of the shard's lock.
+    ("failed", Failure), ("held", Hold), ("removed", None) or ("closed", None). A thread waits on
+    `waiter`. For a coroutine, `loop_call` wakes its event loop. That runs code which is not ours,
+    so it is called after the release of the shard's lock.
     """
 
     __slots__ = ("loop_call", "outcome", "waiter")
@@ -413,6 +413,9 @@ def _ready(queue: QueueState, now: int, wall: int, *, prioritized: bool) -> list
     parts += map(list, queue.ready.heap_streams(prioritized=prioritized, newest_first=True))
     if not prioritized:
         parts.append(_in_lane(queue.ready.lane, now))
+        if queue.sequences is not None:
+            # The iterator of an `OrderedDict` is several times slower, and has the same order.
+            parts.append(reversed(list(dict.values(queue.sequences.behind))))
     if queue.groups is not None:
         parts += map(list, queue.groups.order.entered(prioritized=prioritized, newest_first=True))
     return [
@@ -452,8 +455,8 @@ def _not_due(index: DelayedIndex, now: int) -> Iterator[Stamped]:
 # between pages; a `Cursor` holds the position. Guarded by the shard's lock.
 #
 # The listing visits the states in this order, which is the reverse of a job's usual path: finished,
-# blocked, active, delayed, ready, and ready in a group (first the FIFO lanes of all groups, then
-# their heaps).
+# blocked, active, delayed, behind in a sequence, ready, and ready in a group (first the FIFO lanes
+# of all groups, then their heaps).
 #
 # A job that keeps its state and position is listed exactly once. A job that changes its state is
 # never listed twice, because one of two things happens:
@@ -464,8 +467,8 @@ def _not_due(index: DelayedIndex, now: int) -> Iterator[Stamped]:
 
 
 _ARRIVAL = (1 << SEQ_BITS) - 1
-DONE, DEAD, CANCELLED, BLOCKED, ACTIVE, DELAYED, WALL_CLOCK, LANE, HEAP = range(9)
-GROUP_LANES, GROUP_HEAPS, END = range(9, 12)
+DONE, DEAD, CANCELLED, BLOCKED, ACTIVE, DELAYED, WALL_CLOCK, BEHIND, LANE, HEAP = range(10)
+GROUP_LANES, GROUP_HEAPS, END = range(10, 13)
 
 _PAGES = 32
 """Finished, blocked and active jobs are searched from the start for each page. So they are listed
@@ -542,8 +545,9 @@ def next_page(queue: QueueState, at: Cursor, limit: int) -> tuple[list[JobRecord
         finished = queue.completed if section == DONE else unsuccessful.records
         records = _finished_after(finished, time_ms, key, limit)
         time_ms, last = _finish_order(records[-1]) if records else (-1, None)
-    elif section in (BLOCKED, ACTIVE):
-        records = _admitted_after(queue.blocked if section == BLOCKED else queue.active, key, limit)
+    elif section in (BLOCKED, ACTIVE, BEHIND):
+        members = {BLOCKED: queue.blocked, ACTIVE: queue.active, BEHIND: queue.behind}[section]
+        records = _admitted_after(members, key, limit)
         last = _seq_or_0(records[-1]) if records else None
     elif section in (DELAYED, WALL_CLOCK):
         index = queue.delayed if section == DELAYED else queue.by_wall_clock
@@ -603,7 +607,7 @@ def _admitted_before_listing(records: list[JobRecord], at: Cursor) -> list[JobRe
     return [record for record in records if _seq_or_0(record) <= at.seq]
 
 
-def _admitted_after(members: dict[str, JobRecord], key: int, limit: int) -> list[JobRecord]:
+def _admitted_after(members: Mapping[str, JobRecord], key: int, limit: int) -> list[JobRecord]:
     """Returns the next page of blocked or active jobs. They are listed by admission number, so that
     a job which is requeued and pulled again does not appear twice."""
     later = (record for record in members.values() if _seq_or_0(record) > key)

@@ -15,10 +15,11 @@ create or replace function _pending_state(priority int, delayed boolean) returns
   select case when delayed then 'delayed'::job_state when priority > 0 then 'prioritized' else 'waiting' end
 $$;
 
--- The state that callers see: a delayed job is ready once it is due, even before its row is updated.
+-- The state that callers see: a delayed job is ready once it is due, even before its row is updated,
+-- and a job that is behind the head of its sequence waits.
 create or replace function _seen_state(state job_state, priority int, run_at bigint)
 returns job_state language sql stable as $$
-  select case when state = 'delayed' then _pending_state(priority, run_at > _now()) else state end
+  select case when state = 'delayed' then _pending_state(priority, run_at > _now()) when state = 'behind' then 'waiting' else state end
 $$;
 
 -- The time at which the current run times out or counts as lost.
@@ -81,6 +82,9 @@ create or replace function _save(j job) returns void language plpgsql as $$
 begin
   j.due_ms := _next_deadline(j);
   j.counted := _kept_count(_retention(j)) is not null;
+  if j.extras ? 'sequence' and j.state <= 'delayed' then
+    j.state := case when _head_of(j.queue, j.extras->>'sequence') = j.id then j.state else 'behind' end;
+  end if;
   update job set
     state = j.state, priority = j.priority, rank = _rank(j.priority, j.options),
     place = _place(j.run_at_ms, j.seq, j.options), seq = j.seq, in_line = false,
@@ -165,7 +169,8 @@ create or replace function _begin_overrun(j job) returns void language plpgsql a
 begin
   if j.by_worker then
     insert into overrun values (
-      j.queue, j.token, j.id, j.grp, j.custom_id, j.terms->>0, least(j.beat_ms, _now()) + j.lease_ms, _now() + j.lease_ms);
+      j.queue, j.token, j.id, j.grp, j.custom_id, j.terms->>0, least(j.beat_ms, _now()) + j.lease_ms, _now() + j.lease_ms,
+      null, j.extras->>'sequence');
     -- Claims that wait must learn when the overrun expires.
     perform _note('ready', j.queue);
   end if;
@@ -235,7 +240,7 @@ declare
   since bigint := coalesce((j.extras#>>'{letter,0}')::bigint, j.entered_ms);
   retries int := coalesce((j.extras#>>'{letter,3}')::int, 0);
   century constant bigint := 36500 * 86400000::bigint;
-  expires_at bigint := since + (dlq->>'max_age_ms')::bigint;
+  expires_at bigint := case when not _holds_sequence(j) then since + (dlq->>'max_age_ms')::bigint end;
   retry_at bigint;
 begin
   -- See `KEEP_EXPIRED_MS`.
@@ -305,6 +310,11 @@ begin
   if j.options ? 'planned_ms' then
     perform _unblock_schedule(j.id);
   end if;
+  if _holds_sequence(j) then
+    perform _wake_held(j.queue, j.extras->>'sequence');
+  elsif j.extras ? 'sequence' then
+    perform _leave_sequences(array[_line_row(j.id, j.queue, j.extras)]);
+  end if;
   if ending = 'failed' then
     insert into tally values (j.queue, _now(), 0, 0, 1);
     details := details || jsonb_build_object('attempt', j.attempts_made, 'terminal', true);
@@ -333,7 +343,7 @@ create or replace function _trim_unsuccessful(queue_name text, ending job_state)
 declare
   most int := _keeping(_need_queue(queue_name), ending)->>'max_entries';
   ids text[] := array(
-    select id from listed where queue = queue_name and state = ending and most is not null
+    select id from job where queue = queue_name and state = ending and arrival > 0 and most is not null and not _holds_sequence(job)
     order by entered_ms desc, arrival desc offset most);
 begin
   if ids <> '{}' and ending = 'failed' then
@@ -357,6 +367,7 @@ end $$;
 create or replace function _delete(ids text[], remember boolean) returns void language plpgsql as $$
 declare
   j record;
+  members sequence_line[];
 begin
   -- An age limit erases the result with the job. A caller that waits for it gets a few seconds to read it.
   insert into outcome (id, queue, name, deleted_ms, failure, result, is_erased, readable_until_ms)
@@ -374,7 +385,7 @@ begin
     with gone as (
       delete from job where id = any(ids)
       returning id, queue, state, grp, terms, token, awaited, extras ? 'step_totals' has_steps,
-        options ? 'planned_ms' is_scheduled)
+        options ? 'planned_ms' is_scheduled, case when extras ? 'sequence' then _line_row(id, queue, extras) end member)
     select * from gone where state <> 'completed' or has_steps
   loop
     if j.has_steps then
@@ -382,6 +393,9 @@ begin
       continue when j.state = 'completed';
     end if;
     perform _note_loss(j.id, j.queue), _free_key(j.id, j.queue, j.terms);
+    if (j.member).job is not null then
+      members := members || j.member;
+    end if;
     continue when j.state >= 'failed';
     if j.is_scheduled then
       perform _unblock_schedule(j.id);
@@ -396,4 +410,7 @@ begin
       perform _note('outcome', j.id);
     end if;
   end loop;
+  if members is not null then
+    perform _leave_sequences(members);
+  end if;
 end $$;

@@ -311,9 +311,9 @@ begin
       -- Read the job again, since the update of an earlier dependent may have changed it.
       select * into j from job where id = j.id;
       -- Usually only this edge changes. Reviewing all would make a bulk retry quadratic.
-      if j.state <= 'delayed' and _has_failed_child(j.id) then
+      if j.state <= 'behind' and _has_failed_child(j.id) then
         update edge set status = 'skipped' where other = other_id and job = j.id;
-      elsif j.state <= 'delayed' then
+      elsif j.state <= 'behind' then
         perform _settle_pending(j.id);
       elsif was_failed_child and not _has_failed_child(j.id) then
         perform _settle_waiting(j, _review(j.id));
@@ -365,7 +365,7 @@ begin
   select array(select other from dropped order by number), exists (select from dropped where status = 'failed_child')
   into ids, had_failed_child;
   update job set extras = jsonb_set(extras, '{links,0}', 'null') where id = any(ids) and extras#>>'{links,0}' = job_id;
-  if had_failed_child and j.state <= 'delayed' then
+  if had_failed_child and j.state <= 'behind' then
     perform _follow_dependencies(job_id);
   else
     perform _settle_waiting(j);
@@ -474,7 +474,7 @@ begin
   perform _add_edges(j.id, parent->'edges');
   j.has_edges := true;
   j.extras := '{"links": [null, 0, []]}' || j.extras;
-  if j.state <= 'delayed' then
+  if j.state <= 'behind' then
     j := _enter(_add_step(j, 'waiting-children'), 'waiting-children');
   end if;
   perform _save(j);

@@ -78,7 +78,8 @@ begin
   return (
     select coalesce(jsonb_object_agg(state, n), '{}') from (
       select state, sum(n) n from (
-        select state, count(*) n from listed where queue = queue_name group by state
+        select case state when 'behind' then 'waiting' else state end state, count(*) n
+        from listed where queue = queue_name group by listed.state
         union all
         select moved.* from job, lateral (values (state, -1), (_pending_state(priority, false), 1)) moved
         where queue = queue_name and state = 'delayed' and run_at_ms <= now
@@ -142,10 +143,19 @@ begin
 end $$;
 
 -- Like `get_outcome`, but also marks an unfinished job as awaited, so that its end sends a
--- notification. The tag is 'busy' if the job is locked and the caller must call again.
+-- notification. The tag is 'busy' if the job is locked and the caller must call again, and 'held' if a dead
+-- letter holds its sequence (`fields` is the `Hold`).
 create or replace function await_outcome(job_id text) returns setof sent_job language plpgsql as $$
+declare
+  is_new boolean;
+  hold jsonb;
 begin
-  if (select state <= 'active' and not awaited from job where id = job_id) then
+  select not awaited, case when extras ? 'sequence' then hold_before(id) end into is_new, hold
+  from job where id = job_id and (state <= 'active') is true;
+  if hold is not null then
+    return next (job_id, 'held', null, hold::text)::sent_job;
+    return;
+  elsif is_new then
     perform _commit_lazily();
     -- Make claims wait until this call ends. Otherwise they would skip the job that it locks.
     perform pg_advisory_xact_lock(_lock_id('settings', queue)) from job where id = job_id and state < 'active';
@@ -203,6 +213,8 @@ create or replace function find_problems() returns text[] language sql stable as
     union all
     select 'the deduplication key %L outlasts its job', key from unique_key
     where not held and (_standing(job)).kind <> 'live' and (queue, key) not in (table left_key)
+    union all
+    select * from _sequence_problems()
     union all
     select 'webhook %s has the wrong count of its deliveries', id from webhook w where (undelivered, dead) <> (
       select count(*), count(*) filter (where state = 'failed') from listed where queue = _delivery_queue(w.id))

@@ -118,7 +118,7 @@ declare
 begin
   if unit ? 'custom_id' then
     select id into duplicate_of from job
-    where queue = unit->>'queue' and custom_id = unit->>'custom_id' and state <= 'active';
+    where queue = unit->>'queue' and custom_id = unit->>'custom_id' and (state <= 'active' or _holds_sequence(job));
   end if;
   by_key := duplicate_of is null;
   while by_key loop
@@ -215,7 +215,8 @@ declare
   group_name text := more->>'group';
   level int := unit->'priority';
   run_at bigint := coalesce((unit->'run_at')::bigint, now + (unit->'delay')::bigint, now);
-  first_state job_state := case when waits then 'waiting-children' else _pending_state(level, run_at > now) end;
+  first_state job_state := case when waits then 'waiting-children' when unit ? 'has_sequences' then 'behind'
+    else _pending_state(level, run_at > now) end;
   first_rank int := _rank(level, settings);
   lined boolean := first_state = 'waiting' and first_rank = 1 and run_at = now and group_name is null
     and not unit ? 'seq';
@@ -229,13 +230,19 @@ begin
     max_timeline, in_line, has_edges, unreviewed, grp, custom_id, options, terms, extras)
   select j->>0, j->>1, substr(payloads, (j->2)::int, (j->3)::int), queue_name, first_state, level, first_rank,
     _place(run_at, coalesce(own_seq, base + n), settings), coalesce(own_seq, base + n), base + n, now, now, run_at, due,
-    steps, lined, unit ? 'edges', to_review, group_name, unit->>'custom_id', settings, unit->'terms', more
+    steps, lined, unit ? 'edges', to_review, group_name, unit->>'custom_id', settings, unit->'terms',
+    case when j->4 is null then more else more || jsonb_build_object('sequence', j->4, 'turn', base + n) end
   from jsonb_array_elements(unit->'jobs') with ordinality given (j, n);
+  if first_state = 'behind' then
+    perform _join_sequences(array(
+      select (queue_name, j->>4, base + n, j->>0)::sequence_line from jsonb_array_elements(unit->'jobs') with ordinality given (j, n)));
+  end if;
   if _is_heard(queue_name, 'pushed') then
     perform _emit_each(
-      queue_name, 'pushed', _texts(jsonb_path_query_array(unit, '$.jobs[*][0]')), jsonb_build_object('state', first_state));
+      queue_name, 'pushed', _texts(jsonb_path_query_array(unit, '$.jobs[*][0]')),
+      jsonb_build_object('state', _seen_state(first_state, level, run_at)));
   end if;
-  if group_name is not null and not waits then
+  if group_name is not null and first_state <= 'delayed' then
     perform _touch_lanes(queue_name, array[group_name]);
   end if;
 end $$;
@@ -419,7 +426,8 @@ create or replace function _retire_custom_id(unit jsonb) returns void language p
 begin
   if unit ? 'custom_id' then
     perform _delete(array[id], true) from (
-      select id from job where queue = unit->>'queue' and custom_id = unit->>'custom_id' and state > 'active' for update
+      select id from job where queue = unit->>'queue' and custom_id = unit->>'custom_id' and state > 'active'
+        and not _holds_sequence(job) for update
     ) finished;
   end if;
 end $$;

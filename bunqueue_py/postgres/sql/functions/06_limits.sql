@@ -17,6 +17,8 @@ returns table (priority int) language sql stable as $$
     select priority, state from job where queue = queue_name and grp = group_name and state in ('delayed', 'active')
     offset 0
   ) others where state = 'delayed'
+  union all
+  select priority from (select priority, grp from listed where queue = queue_name and state = 'behind' offset 0) behind where grp = group_name
 $$;
 
 -- The overruns that have not expired. Each counts against the concurrency limits of its queue and group.
@@ -51,10 +53,17 @@ begin
     or exists (select from lasting_overrun where key = terms->>0 and queue || '' = queue_name);
 end $$;
 
+-- Whether the handler of an earlier job of the sequence may still be running.
+create or replace function _awaits_sequence(queue_name text, sequence_name text) returns boolean language plpgsql stable as $$
+begin
+  return exists (select from lasting_overrun where sequence = sequence_name and queue || '' = queue_name);
+end $$;
+
 -- The ready jobs that wait for no handler. The first test spares most jobs a function call.
 select _define_view('startable', $$
 select * from job where state <= 'prioritized' 
-  and (num_nonnulls(terms, custom_id, retired) = 0 or not _awaits_handler(id, queue, custom_id, terms))$$);
+  and (num_nonnulls(terms, custom_id, retired) = 0 or not _awaits_handler(id, queue, custom_id, terms))
+  and (not extras ? 'sequence' or not _awaits_sequence(queue, extras->>'sequence'))$$);
 
 create or replace function _active(queue_name text, lane_name text) returns int language plpgsql stable as $$
 begin
@@ -276,6 +285,7 @@ create or replace function group_names(queue_name text) returns text[] language 
   select array(
     select grp from job where queue = queue_name and grp is not null and state <= 'prioritized'
     union select grp from job where queue = queue_name and grp is not null and state in ('delayed', 'active')
+    union select grp from (select grp from listed where queue = queue_name and state = 'behind' offset 0) behind where grp is not null
     union select name from lane where queue = queue_name and name <> '' and _has_settings(lane)
     order by 1)
 $$;

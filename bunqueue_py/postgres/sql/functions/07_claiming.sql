@@ -38,7 +38,8 @@ select queue, grp, state, in_line, rank, place, seq, (
   due_ms is not null or options ? 'timeout_ms' or extras ? 'lost_unstarted' or coalesce(extras->'stalls' > '0', false),
   terms->>0
 )::candidate as candidate from job
-where num_nonnulls(terms, custom_id, retired) = 0 or not _awaits_handler(id, queue, custom_id, terms)$$);
+where (num_nonnulls(terms, custom_id, retired) = 0 or not _awaits_handler(id, queue, custom_id, terms))
+  and (not extras ? 'sequence' or not _awaits_sequence(queue, extras->>'sequence'))$$);
 
 -- Locks the next jobs without a group. The search among the `in_line` jobs begins after `after_seq`,
 -- because the index keeps a dead entry for each claimed job as long as an older transaction is open.
@@ -146,6 +147,7 @@ begin
     select wanted from jsonb_array_elements_text(names) wanted
     where (select paused_ms from queue where name = wanted) is null and (
       exists (select from listed where queue = wanted and state <= 'prioritized' offset 0)
+      or exists (select from sequence_change where queue = wanted offset 0)
       or exists (select from job where queue = wanted and state = 'delayed' and run_at_ms <= _now() + soon offset 0)));
 end $$;
 
@@ -325,7 +327,7 @@ begin
   elsif q.limited then
     wanted := least(most, (select _room(lane) from lane where queue = queue_name and name = ''));
   end if;
-  perform _promote_due(queue_name, 5000);
+  perform _choose_heads(queue_name), _promote_due(queue_name, 5000);
   startable_jobs := (
     select count(*) from (
       (select from claimable where queue = queue_name and in_line order by seq limit wanted)
@@ -376,6 +378,7 @@ begin
       and exists (select from queue where name = queue_name and paused_ms is null and not limited)
       and not exists (select from job where queue = queue_name and state = 'delayed' and run_at_ms <= now)
       and not exists (select from job where queue = queue_name and state <= 'prioritized' and grp is null and not in_line)
+      and not exists (select from sequence_change where queue = queue_name)
       and not exists (select from interest where type = 'active' and queue in (queue_name, ''))
     order by seq limit most for no key update skip locked) locked;
   if are_plain and (cardinality(ids) = most or not _has_group_work(queue_name)) then
@@ -410,6 +413,7 @@ declare
   taken text[] := '{}';
   starts int;
   wait bigint;
+  lacks_head boolean;
 begin
   if sent_before then
     perform _lock_settings(queue_name);
@@ -427,6 +431,7 @@ begin
   end if;
   q := _need_queue(queue_name);
   if q.paused_ms is null and taken = '{}' then
+    lacks_head := _choose_heads(queue_name);
     if q.limited then
       perform _lock_lanes(q);
       select * into queue_lane from lane where queue = queue_name and name = '';
@@ -436,7 +441,7 @@ begin
     c := _claim_ready(q, c, only_group);
     taken := c.started_ids;
     if taken = '{}' then
-      wait := case when c.stopped_early then 0 else _next_start(q) - _now() end;
+      wait := case when c.stopped_early or lacks_head then 0 else _next_start(q) - _now() end;
     elsif queue_lane.max_starts is not null then
       select count(*) into starts from job where id = any(taken) and not extras ? 'free_start';
       perform _count_starts(queue_name, array_fill(''::text, array[starts]));
@@ -473,11 +478,11 @@ begin
   end if;
   perform _commit_lazily(), pg_advisory_xact_lock_shared(_lock_id('settings', queue_name));
   q := _need_queue(queue_name);
-  perform _promote_due(queue_name, 5000);
+  perform _choose_heads(queue_name), _promote_due(queue_name, 5000);
   perform _lock_lanes(q);
   select * into j from job
   where id = job_id and queue = queue_name and state <= 'prioritized' and q.paused_ms is null
-    and not _awaits_handler(id, queue, custom_id, terms)
+    and not _awaits_handler(id, queue, custom_id, terms) and not _awaits_sequence(queue, extras->>'sequence')
     and not exists (
       select from lane where queue = queue_name and name in ('', job.grp)
         and _room(lane, case when name <> '' then q.group_concurrency end) = 0)

@@ -102,7 +102,8 @@ begin
         counted = _kept_count(options->'remove_on_complete') is not null,
         extras = case when extras ? 'timeline' then _with_step(extras - 'retries', 'completed', max_timeline) else extras end
       where id = any(accepted)
-      returning id, queue, grp is not null or terms is not null or awaited or options ?| '{repeat,remove_on_complete,planned_ms}' as more)
+      returning id, queue, grp is not null or terms is not null or awaited or extras ? 'sequence'
+        or options ?| '{repeat,remove_on_complete,planned_ms}' as more)
     select queue, array_agg(id::text) ids, bool_or(more) more from done group by queue
   loop
     -- Usually there is no listener, no dependent and no limit, and one look saves five queries.
@@ -146,11 +147,12 @@ declare
   j record;
   groups text[] := '{}';
   unwanted text[] := '{}';
+  members sequence_line[];
   kept int;
 begin
   for j in
     select id, grp, terms, awaited, options->'remove_on_complete' retention, runs->id->4 successor,
-      options ? 'planned_ms' is_scheduled
+      options ? 'planned_ms' is_scheduled, case when extras ? 'sequence' then _line_row(id, queue, extras) end member
     from job where id = any(ids) order by arrival
   loop
     -- A series that has lost its key ends, or its next run would replace the job that has replaced it.
@@ -171,6 +173,9 @@ begin
     if j.grp is not null then
       groups := groups || j.grp::text;
     end if;
+    if (j.member).job is not null then
+      members := members || j.member;
+    end if;
     if j.successor <> 'null' then
       if _admit(j.successor, (select data || '' from job where id = j.id)) is null then
         perform _count_added(queue_name, 1);
@@ -185,6 +190,9 @@ begin
   end loop;
   if groups <> '{}' then
     perform _touch_lanes(queue_name, groups);
+  end if;
+  if members is not null then
+    perform _leave_sequences(members);
   end if;
   perform _delete_finished(unwanted), _keep_newest(queue_name, 'completed', kept);
 end $$;
@@ -466,6 +474,7 @@ begin
       o.grp,
       (select grp from job where id = o.job),
       (select grp from job where queue = queue_name and custom_id = o.custom_id),
+      (select grp from job where id = _head_of(queue_name, o.sequence)),
       (select grp from job where id = key_owner(queue_name, o.key))]::text[], null));
     perform _reschedule(j, 0) from (
       select job j from job where id = any(o.calls) and state::text = 'delayed' and started_ms is null for update) held;

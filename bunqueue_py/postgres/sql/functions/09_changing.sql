@@ -187,6 +187,11 @@ begin
     due := j.run_at_ms;
     ttl_from := greatest(ttl_from, (j.extras->>'retried')::bigint);
   end if;
+  -- A dead letter that holds its sequence keeps its turn. Any other job joins the end.
+  if j.extras ? 'sequence' and not _holds_sequence(j) then
+    j.extras['turn'] := nextval('positions');
+    perform _join_sequences(array[_line_row(j.id, j.queue, j.extras)]);
+  end if;
   j := _add_step(j, 'retried');
   if j.extras ? 'step_totals' then
     j := _prepare_retry(j, fresh or not failed);
@@ -254,6 +259,10 @@ begin
       end if;
     end if;
   end loop;
+  -- A job with a delay shows as delayed only once it is the head. This call holds jobs, so it must not wait for a claim.
+  if delays <> '[]' and pg_try_advisory_xact_lock(_lock_id('sequences', j.queue)) then
+    perform _choose_heads(j.queue);
+  end if;
   return refused;
 end $$;
 
@@ -299,8 +308,9 @@ end $$;
 
 create or replace function change_delay(job_id text, queue_name text, delay bigint) returns boolean language plpgsql as $$
 declare
-  j job := _find_waiting(job_id, queue_name, 'delayed', 'put off: only a job that waits can be');
+  j job := _find_waiting(job_id, queue_name, 'behind', 'put off: only a job that waits can be');
 begin
+  perform _refuse_in_sequence(j, 'put off');
   if delay > 0 and _now() + delay >= _ttl_deadline(j.options, j.extras, j.created_ms, j.started_ms) then
     perform _raise(_error('ValidationError', format('job %s would expire before it is due, because its ttl does not move '
       'with its delay. Choose a shorter delay, or add the job again', job_id)));
@@ -313,6 +323,7 @@ returns boolean language plpgsql as $$
 declare
   j job := _find_waiting(job_id, queue_name, 'waiting-children', 'moved: only a job that waits can change its place');
 begin
+  perform _refuse_in_sequence(j, 'moved');
   lifo := coalesce(lifo, j.options ? 'lifo');
   if j.priority = level and lifo = (j.options ? 'lifo') then
     return false;

@@ -100,8 +100,8 @@ declare
 begin
   perform _commit_lazily();
   for q in select * from queue where (name = queue_name) is not false order by name loop
-    if exists (select from lane_change where queue = q.name) then
-      perform pg_advisory_xact_lock_shared(_lock_id('settings', q.name));
+    if exists (select from lane_change where queue = q.name) or exists (select from sequence_change where queue = q.name) then
+      perform pg_advisory_xact_lock_shared(_lock_id('settings', q.name)), _choose_heads(q.name);
       perform _lock_lanes(_need_queue(q.name));
     end if;
     earliest := least(earliest, _next_start(q));

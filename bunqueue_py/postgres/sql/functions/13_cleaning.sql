@@ -123,7 +123,8 @@ end $$;
 create or replace function untidy_queues(empty_after bigint) returns text[] language sql as $$
   select array(
     select name from queue q where unused_since_ms <= _now() - empty_after or _is_unused(q) = (unused_since_ms is null)
-      or exists (select from lane where queue = q.name) or exists (select from lane_change where queue = q.name))
+      or exists (select from lane where queue = q.name) or exists (select from lane_change where queue = q.name)
+      or exists (select from sequence_change where queue = q.name))
 $$;
 
 create or replace function tidy_queue(queue_name text, empty_after bigint) returns void language plpgsql as $$
@@ -136,7 +137,7 @@ begin
   if not found then
     return;
   end if;
-  perform _lock_lanes(q);
+  perform _choose_heads(queue_name), _lock_lanes(q);
   now_ms := _now();
   update lane set max_starts = null, per_ms = null, rate_ends_ms = null where queue = queue_name and rate_ends_ms <= now_ms;
   -- Claims wait for this call, so read only the expired starts of each lane. A lane without a rate

@@ -31,3 +31,15 @@ alter table outcome add column name text, add column readable_until_ms bigint;
 -- the last run among the rows that were summed. `passed_over_ms`: see `note_passed_over_groups`.
 alter table tally add column ran boolean;
 alter table queue add column worked_ms bigint, add column passed_over_ms bigint;
+
+-- Sequences; `17_sequences.sql` explains them. A job's `extras` have its `sequence` and `turn`.
+alter type job_state add value if not exists 'behind' after 'delayed';
+create table sequence_head (queue label, name label, job label not null, primary key (queue, name)) with (fillfactor = 70);
+create table sequence_line (queue label, name label, turn bigint, job label not null, primary key (queue, name, turn))
+with (autovacuum_vacuum_scale_factor = 0.02, autovacuum_vacuum_threshold = 1000, autovacuum_vacuum_cost_delay = 0);
+-- `number` only orders the notices, so it may repeat, as after logical replication.
+create table sequence_change (queue label not null, number bigint generated always as identity, name label not null);
+create index sequence_change_order on sequence_change (queue, number);
+alter table sequence_change replica identity full;
+alter table overrun add column sequence label;
+create index overrun_sequence on overrun (sequence) where sequence is not null;
