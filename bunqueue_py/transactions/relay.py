@@ -21,7 +21,7 @@ from bunqueue_py.core.memory.ops.admit import (
     rename_dependencies,
 )
 from bunqueue_py.core.memory.ops.finish import fail_permanently
-from bunqueue_py.core.memory.ops.flows import add_drafts, find_twins, is_same_flow, separate_flows
+from bunqueue_py.core.memory.ops.flows import add_drafts
 from bunqueue_py.core.memory.ops.locking import (
     NO_WAIT,
     check_storage_writable,
@@ -59,6 +59,7 @@ from bunqueue_py.transactions.outbox_table import (
     lock_and_delete,
     read_rows,
 )
+from bunqueue_py.transactions.repeated_rows import without_repeated
 from bunqueue_py.types import FailureReason
 
 # -- outbox rows -----------------------------------------------------------------------------------
@@ -119,39 +120,44 @@ def take_row(
     shards = {record.queue.shard for record in records}
     dirty = records[0].queue.shard.dirty
 
-    def add(now: int) -> None:
+    def add(
+        new: Sequence[tuple[JobRecord, PerJobOptions]],
+        twins: dict[str, str],
+        is_last_try: bool,
+        now: int,
+    ) -> bool:
         for record in records:
             replace_deleted_queue(state, record)
-        twins = _repeated_jobs(state, records) if is_flow and row_id not in state.index else {}
-        new = [job for job in jobs if job[0].id not in twins]
-        aliases = {own_id: twin for own_id, twin in twins.items() if twin is not None}
         job_id = row_id
         # An earlier call may have added the jobs, if Ctrl-C kept it from storing the receipt.
         if new and new[-1][0].id not in state.index:
+            if is_flow and not is_last_try and _has_taken_custom_id(new):
+                return False  # Another thread may have just added the same flow.
             awaited = outside & postponed if is_final else outside
             if unknown := first_unknown_error(state, awaited, done_on_file):
                 raise MissingDependencyError(str(unknown))
             last_id = _add_jobs(state, new, is_flow, done_on_file, now)
             job_id = last_id if new[-1][0].id == row_id else job_id
+        aliases = {own_id: twin for own_id, twin in twins.items() if own_id not in state.index}
         job_id = aliases.pop(row_id, job_id)
         _store_aliases(state, dirty, aliases)
         if dirty is not None:
             dirty.mark_metadata(RECEIPT_KIND, row_id, [database, job_id])
         state.outboxes.add_receipt(row_id, database, job_id)
+        return True
 
-    transact_all(state, shards, add, NO_WAIT)
+    for is_last_try in (False, True):
+        new, twins = without_repeated(state, jobs) if is_flow else (jobs, {})
+        if transact_all(state, shards, partial(add, new, twins, is_last_try), NO_WAIT):
+            break
     postponed -= own_ids
     return len(jobs)
 
 
-def _repeated_jobs(state: State, records: Sequence[JobRecord]) -> dict[str, str | None]:
-    """Returns the ids of the records whose flows exist already, each with the id of the existing
-    job, if there is one. A row of `add_bulk` may have new flows beside repeated ones."""
-    repeated: dict[str, str | None] = {}
-    for flow in separate_flows(records) if any(record.custom_id for record in records) else ():
-        if (twins := find_twins(state, flow)) and is_same_flow(state, flow, twins):
-            repeated |= {record.id: twins.get(record.id) for record in flow}
-    return repeated
+def _has_taken_custom_id(jobs: Sequence[tuple[JobRecord, PerJobOptions]]) -> bool:
+    holders = (record.queue.custom_ids.get(record.custom_id or "") for record, _ in jobs)
+    own_ids = {record.id for record, _ in jobs}  # After Ctrl-C, one of them may be the holder.
+    return any(each and each.state <= ACTIVE and each.id not in own_ids for each in holders)
 
 
 def _store_aliases(state: State, dirty: Dirty | None, aliases: dict[str, str]) -> None:
@@ -170,7 +176,6 @@ def _add_jobs(
     now: int,
 ) -> str:
     """Adds a job or a flow, and returns the id of the last job or of its original."""
-    records = [record for record, _ in jobs]
     last, per_job = jobs[-1]
     try:
         if is_flow:
@@ -179,7 +184,7 @@ def _add_jobs(
         check_admission(state, last.queue, last, per_job, now, done_on_file)
     except (FlowError, DuplicateJobError) as error:
         # The other cause is an unknown dependency, which fails its job as that is admitted.
-        if isinstance(error, DuplicateJobError) or (is_flow and find_twins(state, records)):
+        if isinstance(error, DuplicateJobError) or (is_flow and _has_taken_custom_id(jobs)):
             _add_as_dead_letters(state, jobs, str(error), done_on_file, now)
             return last.id
     for record, options in jobs[:-1]:

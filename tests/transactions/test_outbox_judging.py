@@ -1,7 +1,7 @@
 """An outbox row is judged once, as a direct add would have been at the commit."""
 
 import sqlite3
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, nullcontext
 
 import pytest
 
@@ -14,6 +14,8 @@ from bunqueue_py import (
     Queue,
     QueueManager,
 )
+from bunqueue_py.transactions import relay
+from bunqueue_py.transactions.repeated_rows import without_repeated
 
 
 @pytest.fixture
@@ -48,11 +50,10 @@ def add_order(manager, named="receipt"):
     return jobs
 
 
-@pytest.mark.parametrize("named", ["receipt", "charge", "reserve"])
-def test_a_duplicate_flow_resolves_to_the_existing_jobs(manager, transaction, clock, named):
-    first = add_order(manager, named)
+def test_a_duplicate_flow_resolves_to_the_existing_jobs(manager, transaction, clock):
+    first = add_order(manager)
     with transaction():
-        second = add_order(manager, named)
+        second = add_order(manager)
         with pytest.raises(JobStateError):
             _ = second["pack"].id
         follower = manager.push("after", depends_on=[second["pack"]])
@@ -86,6 +87,59 @@ def test_a_bulk_adds_its_new_flows_beside_a_repeated_one(manager, transaction, n
     assert [tree.job.duplicate for tree in trees] == [number == 1 for number in numbers]
     counts = manager.counts()
     assert (counts.waiting, counts.total) == (len(numbers), 2 * len(numbers))
+
+
+@pytest.mark.parametrize("named", ["charge", "reserve"])
+def test_a_repetition_that_a_direct_add_refuses_becomes_dead_letters(manager, transaction, named):
+    add_order(manager, named)
+    with pytest.raises(FlowError):
+        add_order(manager, named)
+    with transaction():
+        jobs = add_order(manager, named)
+    assert {job.refresh().state for job in jobs.values()} == {"failed"}
+
+
+def test_a_repeated_flow_finds_its_finished_and_deleted_jobs(manager, transaction):
+    def add():
+        children = [FlowNode("q", "kept"), FlowNode("q", "deleted", remove_on_complete=True)]
+        return FlowProducer(manager).add(FlowNode("end", "end", children=children, custom_id="x"))
+
+    first = add()
+    while job := manager.pull("q"):
+        manager.ack(job)
+    manager.flush()
+    with transaction():
+        second = add()
+    assert (second.job.id, second.children[0].job.id) == (first.job.id, first.children[0].job.id)
+    assert manager.counts().total == 2
+
+
+def test_a_repeated_chain_adds_nothing(manager, transaction):
+    def add():
+        last = FlowNode("q", "last", children=[FlowNode("q", "input")], custom_id="x")
+        return FlowProducer(manager).chain([FlowNode("q", "a"), FlowNode("q", "b"), last])
+
+    first = add()
+    with transaction():
+        second = add()
+    assert [job.id for job in second] == [job.id for job in first]
+    assert manager.counts().total == 4
+
+
+def test_a_flow_that_is_added_during_the_import_is_found(manager, transaction, monkeypatch):
+    first = {}
+
+    def judge_and_add(state, jobs):
+        judged = without_repeated(state, jobs)
+        if not first:
+            first.update(add_order(manager))
+        return judged
+
+    monkeypatch.setattr(relay, "without_repeated", judge_and_add)
+    with transaction():
+        second = add_order(manager)
+    assert second["receipt"].id == first["receipt"].id
+    assert manager.counts().total == 4
 
 
 @pytest.mark.parametrize("kind", ["other parent", "bulk"])
@@ -164,3 +218,25 @@ def test_a_dependency_in_another_outbox_is_taken_first(manager, transaction):
     with transaction("a.db"):
         second = manager.push("q", depends_on=[first])
     assert second.refresh().state == "waiting-children"
+
+
+@pytest.mark.parametrize("in_transaction", [False, True])
+@pytest.mark.parametrize("numbers", [(1, 2), (2, 1), (1, 2, 3)])
+def test_new_flows_that_share_a_node_with_a_repeated_one_get_their_own(
+    manager, transaction, numbers, in_transaction
+):
+    def add(*numbers):
+        shared = FlowNode("q", "rates", children=[FlowNode("q", "fetch")])
+        ends = [FlowNode("q", "bill", children=[shared], custom_id=f"o{n}") for n in numbers]
+        return dict(zip(numbers, FlowProducer(manager).add_bulk(ends), strict=True))
+
+    first = add(1)[1]
+    with transaction() if in_transaction else nullcontext():
+        trees = add(*numbers)
+    assert trees.pop(1).job.id == first.job.id
+    (rates,) = {tree.job.refresh().children_ids[0] for tree in trees.values()}
+    assert rates != first.children[0].job.id
+    assert manager.get_job(rates).parent_id == trees[2].job.id
+    while job := manager.pull("q"):
+        manager.ack(job)
+    assert manager.counts().completed == manager.counts().total == 4 + len(numbers)

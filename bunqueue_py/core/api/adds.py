@@ -416,37 +416,47 @@ def add_unless_repeated(
 ) -> list[Job]:
     """Calls `add` for the flows that do not exist yet, and returns a job for each node. The entry
     is `None` if the existing flow has no job for that node, as after the job's deletion."""
-    ends = plan.keyed_ends(chain)
-    if not ends:
+    if not plan.keyed_ends(chain):
         return add(plan)
     # The flow that has caused a refusal may finish before it is found, so try once more.
     for is_last_try in (False, True):
         try:
             return add(plan)
         except (FlowError, GroupFullError):
-            holders = {i: job for i in ends if (job := _holder(engine, plan.nodes[i])) is not None}
-            if holders:
+            found, rest = find_repeated(engine, plan, chain)
+            if found:
                 break
             if is_last_try:
                 raise
-    found: dict[int, Job] = {}
-    for i, holder in holders.items():
-        _find_jobs(engine, plan, i, holder, found)
-    if chain:
-        _find_earlier_links(engine, plan, found)
-    elif new := [plan.nodes[i] for i in plan.roots if i not in holders]:
-        rest = plan_flow(new, plan.what)
+    if rest.nodes:
         added = add_unless_repeated(engine, rest, chain, add)
         by_node = dict(zip(map(id, rest.nodes), added, strict=True))
         found |= {i: by_node[id(node)] for i, node in enumerate(plan.nodes) if id(node) in by_node}
     return [cast(Job, found.get(i)) for i in range(len(plan))]
 
 
+def find_repeated(
+    engine: FlowReader, plan: FlowPlan, chain: bool, *, is_pipeline: bool = False
+) -> tuple[dict[int, Job], FlowPlan]:
+    """Returns the jobs of the flows that exist already, by the positions of their nodes, and a plan
+    of the other flows. A node that both kinds share is added again, for the new flows.
+    `is_pipeline`: any job of the same name may hold the id, since pipelines lack `ends_flow`."""
+    found: dict[int, Job] = {}
+    for i in plan.keyed_ends(chain):
+        holder = _holder(engine, plan.nodes[i])
+        if holder is not None and (is_pipeline or (holder._extras and holder._extras.ends_flow)):
+            _find_jobs(engine, plan, i, holder, found)
+    if not found:
+        return found, plan
+    if chain:
+        _find_earlier_links(engine, plan, found)
+    new = [] if chain else [plan.nodes[i] for i in plan.roots if i not in found]
+    return found, plan_flow(new, plan.what)
+
+
 def _holder(engine: FlowReader, node: FlowNode) -> Job | None:
     job = engine.get_by_custom_id(node.queue, node.options["custom_id"])
-    if job is None or job.state in FINISHED or job.name != node.name:
-        return None
-    return job if job._extras is not None and job._extras.ends_flow else None
+    return None if job is None or job.state in FINISHED or job.name != node.name else job
 
 
 def _find_jobs(engine: FlowReader, plan: FlowPlan, i: int, job: Job, found: dict[int, Job]) -> None:
