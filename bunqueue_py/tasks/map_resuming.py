@@ -6,6 +6,7 @@ import os
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing, suppress
+from datetime import timedelta
 from functools import cache, partial
 from hashlib import sha256
 from shutil import rmtree
@@ -23,13 +24,7 @@ from bunqueue_py.core.model.search import Scope, batches
 from bunqueue_py.core.util.display import counted
 from bunqueue_py.core.util.locks import unranked_lock
 from bunqueue_py.core.util.logs import get_logger
-from bunqueue_py.core.workers.map_rows import (
-    PARKED_MS,
-    note_use,
-    open_checkpoints,
-    serves,
-    this_process,
-)
+from bunqueue_py.core.workers.map_rows import note_use, open_checkpoints, serves, this_process
 from bunqueue_py.default_manager import is_harness
 from bunqueue_py.errors import (
     BunqueueError,
@@ -61,6 +56,8 @@ if TYPE_CHECKING:
 _LOOK_AT = 10_000
 """How many of the task's newest jobs a map searches when it opens. It finds an older job of its own
 checkpoint when it reads that job's row."""
+_PARKED_BY_0_20 = timedelta(milliseconds=86_400_017)
+"""The delay by which 0.20 marked a parked row."""
 
 
 def custom_id_of(job_prefix: str, key: bytes) -> str:
@@ -69,8 +66,10 @@ def custom_id_of(job_prefix: str, key: bytes) -> str:
 
 def is_parked(job: Job) -> bool:
     """Whether a worker has left the row to a resumed map."""
-    delay_ms = round((job.run_at - job.entered_at).total_seconds() * 1000)
-    return job.state is JobState.DELAYED and delay_ms == PARKED_MS
+    if job.state is not JobState.DELAYED or job._extras is None:
+        return False
+    is_marked = job._extras.parked_until_ms == job._run_at_ms
+    return is_marked or job.run_at - job.entered_at == _PARKED_BY_0_20
 
 
 class Leftovers:

@@ -98,7 +98,7 @@ CHANGES: dict[str, Step] = {
     "release": lambda w: w.m.release(w.active),
     "release_rate_limited": lambda w: w.engine.release_rate_limited(w.active.id, w.active.token, 1),
     "give_up": lambda w: w.engine.give_up(w.active.id, w.active.token),
-    "refuse_job": lambda w: w.engine.refuse_job(w.active.id, w.active.token, 1_000),
+    "refuse_job": lambda w: w.engine.refuse_job(w.active.id, w.active.token, 1_000, True),
     "release_unstarted": lambda w: w.engine.release_unstarted([(w.active.id, w.active.token)]),
     "release_owner": lambda w: w.m.release_owner("me"),
     "update_progress": lambda w: w.m.update_progress(w.active, 50),

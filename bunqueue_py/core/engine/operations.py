@@ -556,10 +556,10 @@ class Operations(Queries):
 
     @ends_run(if_ended=True)
     @abstractmethod
-    def refuse_job(self, job_id: str, token: str | None, delay_ms: int, /) -> bool:
+    def refuse_job(self, job_id: str, token: str | None, delay_ms: int, parks: bool, /) -> bool:
         """Like `release`, for a worker that has no handler for the job. The run does not count as
         a start, not even for the rate limits of its queue and group. The job keeps the time of its
-        first refusal until it uses an attempt."""
+        first refusal until it uses an attempt. `parks`: the job is a row that waits for its map."""
 
     @abstractmethod
     def release_unstarted(self, items: Sequence[tuple[str, str | None]], /) -> None:

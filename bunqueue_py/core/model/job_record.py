@@ -633,6 +633,9 @@ class JobExtras:
     packed: tuple[bytes, bytes] | None = None
     #: whether a process was lost while it held the job and had not reported its start
     lost_unstarted: bool = False
+    #: in a row that a worker has left to its map: the due time that it got. It waits for the map as
+    #: long as it is delayed until that time
+    parked_until_ms: int | None = None
     progress: int | float = 0
     progress_event_ms: int | None = None
     progress_message: str | None = None
@@ -697,6 +700,7 @@ class ExtrasRow(NamedTuple):
     rate_limited: tuple[int, int] | None = None
     sequence: str | None = None
     turn: int = 0
+    parked_until_ms: int | None = None
     last_run: tuple[str, bool] | None = None
     run_lock: RunLock | None = None
     unknown: tuple[tuple[str, Any], ...] = ()
@@ -740,6 +744,7 @@ def extras_row(extras: JobExtras, *, anew: bool = False) -> ExtrasRow:
             extras.rate_limited,
             extras.sequence,
             extras.turn,
+            extras.parked_until_ms,
             extras.retired[-1] if extras.retired else None,
             None,
             extras.unknown,
@@ -785,6 +790,7 @@ def extras_from(row: ExtrasRow, max_timeline: int) -> JobExtras:
         extras.rate_limited,
         extras.sequence,
         extras.turn,
+        extras.parked_until_ms,
         last_run,
         _,
         extras.unknown,

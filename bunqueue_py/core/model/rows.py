@@ -547,6 +547,7 @@ def _moved_extras(extras: ExtrasRow, by_ms: int) -> ExtrasRow:
         dead_letter=letter,
         timeline=timeline,
         refused_ms=moved(extras.refused_ms, by_ms),
+        parked_until_ms=moved(extras.parked_until_ms, by_ms),
         first_call_ms=moved(extras.first_call_ms, by_ms),
         rate_limited=streak and (max(0, streak[0] + by_ms), streak[1]),
     )

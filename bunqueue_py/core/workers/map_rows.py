@@ -26,9 +26,8 @@ if TYPE_CHECKING:
     from bunqueue_py.core.api.base_manager import BaseManager
 
 
-PARKED_MS = 86_400_017
-"""The delay of a row that is left to a resumed map. No other delay has this length, so the map can
-tell it from a back-off or a sleep."""
+_PARKED_MS = 86_400_000
+"""After this time, workers look again at a row that they have left to a resumed map."""
 _PACE_MS = 4
 """A worker spaces the rows that it postpones by this time. However many there are, they then come
 back at a rate that costs little, and a single row comes back at once."""
@@ -70,11 +69,13 @@ open_checkpoints: WeakKeyDictionary[object, _Use] = WeakKeyDictionary()
 
 
 class ForeignRowError(Exception):
-    """Makes the worker postpone a row without using an attempt."""
+    """Makes the worker postpone a row without using an attempt. With `parks`, the row waits until
+    a map resumes it."""
 
-    def __init__(self, delay_ms: int) -> None:
+    def __init__(self, delay_ms: int, *, parks: bool = False) -> None:
         super().__init__("the row must not run in this worker now")
         self.delay_ms = delay_ms
+        self.parks = parks
 
 
 def note_use(open_map: object, job_prefix: str, watch: RowWatch | None) -> None:
@@ -168,7 +169,7 @@ class RowGate:
             is_retried = job._extras is not None and job._extras.last_retry_ms is not None
             if job._options.map_checkpoint is None or is_retried:
                 return None
-            raise ForeignRowError(PARKED_MS)
+            raise ForeignRowError(_PARKED_MS, parks=True)
         refused_ms = None if job._extras is None else job._extras.refused_ms
         if refused_ms is not None and now - refused_ms >= _YOUNG_MS:
             return 0

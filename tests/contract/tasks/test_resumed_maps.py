@@ -5,6 +5,7 @@ from unittest.mock import patch
 import pytest
 
 from bunqueue_py import Queue, Tasks, WaitTimeoutError
+from bunqueue_py.tasks.map_resuming import is_parked
 from bunqueue_py.tasks.mapping import MapJobs
 from tests.support.waiting import TIMEOUT, until
 
@@ -48,3 +49,34 @@ def test_a_dead_row_runs_when_it_is_retried_after_its_map_has_ended(manager, tmp
         manager.get_job(error.job_id).retry()
         assert manager.wait_for(error.job_id, timeout=TIMEOUT) == "late"
         assert run_map() == ["late"]
+
+
+@pytest.mark.parametrize("parked_by", ["a worker", "0.20"])
+def test_a_row_waits_for_its_map_and_says_so(manager, tmp_path, parked_by):
+    tasks, file = Tasks(manager, queue="q"), tmp_path / "answers.db"
+
+    @tasks.task
+    def ask(row):
+        return row
+
+    manager.pause("q")
+    with tasks.workers(), patch.object(MapJobs, "close"), pytest.raises(WaitTimeoutError):
+        list(ask.map([7], checkpoint=file, timeout=0))
+    manager.resume("q")
+    (job,) = manager.get_jobs("q", "waiting")
+    if parked_by == "0.20":
+        manager.backend.refuse_job(job.id, manager.pull("q").token, 86_400_017, False)
+    with tasks.workers():
+        until(lambda: is_parked(job.refresh()), "the row is parked")
+        if parked_by == "a worker":
+            assert "until a map with its checkpoint resumes it" in job.why_waiting()
+        assert list(ask.map([7], checkpoint=file, timeout=TIMEOUT)) == [7]
+
+
+def test_a_row_that_was_parked_is_not_resumed_out_of_a_later_delay(manager):
+    job = manager.push("q")
+    manager.backend.refuse_job(job.id, manager.pull("q").token, 60_000, True)
+    assert is_parked(job.refresh())
+    job.promote()
+    manager.release(manager.pull("q"), delay=3600)
+    assert not is_parked(job.refresh())

@@ -75,7 +75,7 @@ def test_a_refused_start_leaves_the_later_starts_their_times(h):
     h.advance(seconds=10)
     assert h.manager.pull("q")
     assert h.manager.pull("q")
-    h.manager.backend.refuse_job(refused.id, refused.token, 3_600_000)
+    h.manager.backend.refuse_job(refused.id, refused.token, 3_600_000, False)
     h.advance(seconds=10)
     assert h.manager.pull("q")
     h.advance(seconds=85)

@@ -21,6 +21,7 @@ EXTRAS = {
     "progress": "progress",
     "progress_message": "message",
     "refused_ms": "refused",
+    "parked_until_ms": "parked",
     "last_run": "last_run",
     "run_lock": "lock",
     "stall_count": "stalls",

@@ -154,9 +154,10 @@ def give_up(state: State, job_id: str, token: str | None) -> bool:
     return change_run(state, job_id, token, requeue, ENDS_RUN).applied
 
 
-def refuse_job(state: State, job_id: str, token: str | None, delay_ms: int) -> bool:
+def refuse_job(state: State, job_id: str, token: str | None, delay_ms: int, parks: bool) -> bool:
     def requeue(record: JobRecord, now: int) -> None:
         extras = record.ensure_own_extras()
+        extras.parked_until_ms = now + delay_ms if parks else None
         if extras.refused_ms is None:
             extras.refused_ms = now
         _forget_start(record)

@@ -354,7 +354,7 @@ begin
 end $$;
 
 -- `release` for a worker that has no handler for the job. Keeps the time of the first refusal.
-create or replace function refuse_job(job_id text, run_token text, delay bigint) returns boolean language plpgsql as $$
+create or replace function refuse_job(job_id text, run_token text, delay bigint, parks boolean) returns boolean language plpgsql as $$
 declare
   j job;
   rated text[] := array(
@@ -370,7 +370,10 @@ begin
     return false;
   end if;
   perform _forget_start(j.queue, name, j.started_ms) from unnest(rated) name;
-  j.extras := jsonb_build_object('refused', _now()) || j.extras;
+  j.extras := jsonb_build_object('refused', _now()) || (j.extras - 'parked');
+  if parks then
+    j.extras := j.extras || jsonb_build_object('parked', _now() + delay);
+  end if;
   perform _give_back(_begin(j), delay, started => false);
   return true;
 end $$;

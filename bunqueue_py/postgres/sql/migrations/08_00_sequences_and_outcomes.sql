@@ -1,8 +1,8 @@
 -- Version 8 locks out the processes of 0.20.
 
 -- Schedulers keep their blocked times, and a series records that its key was released. In 0.20, the key's
--- row was merely missing although the key had not expired.
-drop function if exists put_schedule, remove_schedule, _reason_to_skip, _fire_schedule, _has_lost_key;
+-- row was merely missing although the key had not expired. `refuse_job` gains a parameter.
+drop function if exists put_schedule, remove_schedule, _reason_to_skip, _fire_schedule, _has_lost_key, refuse_job;
 update job set terms = jsonb_set(terms, '{4}', '0')
 where state <= 'active' and options ? 'repeat' and terms is not null
   and not exists (select from unique_key k where k.job = job.id and k.queue = job.queue and k.key = job.terms->>0)
