@@ -19,6 +19,7 @@ from tests.crashes.once_rounds import run_rounds as run_once_rounds
 from tests.crashes.payload_rounds import run_rounds as run_payload_rounds
 from tests.crashes.pipeline_rounds import run_rounds as run_pipeline_rounds
 from tests.crashes.rounds import Totals, play, play_one
+from tests.crashes.sequence_rounds import run_rounds as run_sequence_rounds
 from tests.crashes.share_rounds import play as play_shared
 from tests.crashes.step_rounds import run_rounds as run_step_rounds
 from tests.crashes.tail_rounds import run_rounds as run_tail_rounds
@@ -170,6 +171,12 @@ def test_handlers_get_their_long_payloads_despite_kills(slow_rounds):
 @pytest.mark.parametrize("group", [None, "g"])
 def test_kills_lose_double_and_reorder_nothing_in_a_long_queue(slow_rounds, group):
     assert run_tail_rounds(slow_rounds(3, 30), seed=1, group=group)
+
+
+@pytest.mark.slow
+@pytest.mark.posix
+def test_sequences_keep_their_order_despite_kills(slow_rounds):
+    assert run_sequence_rounds("file", slow_rounds(3, 60), seed=1)["failed"]
 
 
 @pytest.mark.slow

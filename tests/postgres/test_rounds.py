@@ -5,6 +5,7 @@ import pytest
 from tests.crashes.failure_rounds import run_rounds as run_failure_rounds
 from tests.crashes.once_rounds import run_rounds as run_once_rounds
 from tests.crashes.pipeline_rounds import run_rounds as run_pipeline_rounds
+from tests.crashes.sequence_rounds import run_rounds as run_sequence_rounds
 from tests.crashes.step_rounds import run_rounds as run_step_rounds
 from tests.postgres.rounds import run_rounds
 from tests.support.postgres_server import needs_programs
@@ -29,6 +30,10 @@ def test_kills_repeat_no_finished_step(slow_rounds):
 
 def test_no_job_with_at_most_once_starts_twice_despite_kills(slow_rounds):
     assert run_once_rounds("postgres", slow_rounds(1, 100), seed=1)["jobs interrupted"]
+
+
+def test_sequences_keep_their_order_despite_kills(slow_rounds):
+    assert run_sequence_rounds("postgres", slow_rounds(2, 40), seed=1)["failed"]
 
 
 def test_every_dead_letter_reaches_on_failure_despite_kills(slow_rounds):

@@ -38,6 +38,8 @@ _VALUES: dict[str, list[Any]] = {
     ],
     "group": list(GROUPS),
     "group_limit": [1, 3],
+    "sequence": ["s", "s", "t"],
+    "sequence_on_fail": ["continue"],
     "custom_id": ["x", "y"],
     "deduplication": _KEYS,
     "remove_on_complete": _KEEPS,
@@ -50,6 +52,8 @@ _VALUES: dict[str, list[Any]] = {
 }
 _WEIGHT = {
     "group": 4,
+    "sequence": 6,
+    "sequence_on_fail": 4,
     "priority": 2,
     "custom_id": 4,
     "attempts": 2,
@@ -57,12 +61,17 @@ _WEIGHT = {
     "timeout": 2,
     "debounce": 4,
 }
+_NOT_IN_SEQUENCES = "priority lifo delay run_at ttl group_limit deduplication debounce".split()
 _NAMES = [name for name in _VALUES for _ in range(_WEIGHT.get(name, 1))]
 
 
 def options_of(chosen: list[tuple[str, Any]]) -> dict[str, Any]:
     """The options as one dictionary, without invalid combinations."""
     options = dict(chosen)
+    if "sequence" in options:
+        options = {name: value for name, value in options.items() if name not in _NOT_IN_SEQUENCES}
+        if "remove_on_fail" in options:
+            options["sequence_on_fail"] = "continue"
     if "debounce" in options:
         options["delay"], options[MAX_WAIT] = options.pop("debounce")
         options["deduplication"] = Deduplication("k", mode="replace")

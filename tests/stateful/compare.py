@@ -71,6 +71,7 @@ def compare_job(seen: Job, job: ModelJob, now: int, wall: int) -> None:
         seen.failed_reason,
         seen.data,
         seen.group,
+        seen.sequence,
         seen.custom_id,
         seen.deduplication_key,
     )
@@ -86,6 +87,7 @@ def compare_job(seen: Job, job: ModelJob, now: int, wall: int) -> None:
         job.reason if job.state in ("failed", "cancelled") else None,
         job.data,
         job.group,
+        job.sequence,
         job.custom_id,
         job.key,
     )
@@ -108,6 +110,8 @@ def _compare_dead(manager: QueueManager, model: Model, queue: ModelQueue) -> Non
     dead = model.of(queue.name, "failed")
     dlq = queue_without_creating(queue.name, manager).dlq
     assert len(dlq) == len(dead)
+    holding = {job.id for job in dead if job.holds_sequence()}
+    assert {job.id for job in dlq.holding(limit=1000)} == holding, "held sequences"
     if not dead:
         return
     entries = dlq.entries(limit=1000)

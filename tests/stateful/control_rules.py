@@ -7,7 +7,13 @@ from typing import Any
 from hypothesis import strategies as st
 from hypothesis.stateful import rule
 
-from bunqueue_py import JobFailedError, JobNotFoundError, ResultExpiredError, WaitTimeoutError
+from bunqueue_py import (
+    JobFailedError,
+    JobNotFoundError,
+    ResultExpiredError,
+    SequenceHeldError,
+    WaitTimeoutError,
+)
 from tests.stateful.base import STATISTICS, Base, needs, seldom
 from tests.stateful.choices import FILTER, GROUP, LIMIT, PICK, PRIORITY, QUEUE
 from tests.stateful.compare import compare_result
@@ -169,7 +175,12 @@ class LookRules(Base):
             answer = "completed"
         except JobFailedError as error:
             answer, reason = "failed", error.reason
-        except (ResultExpiredError, WaitTimeoutError, JobNotFoundError) as problem:
+        except (
+            ResultExpiredError,
+            WaitTimeoutError,
+            JobNotFoundError,
+            SequenceHeldError,
+        ) as problem:
             answer = type(problem).__name__
         STATISTICS[f"wait_for: {answer}"] += 1
         if job is None:
@@ -180,6 +191,8 @@ class LookRules(Base):
             compare_result(self.manager, self.model, job_id)
         elif job.state in ("failed", "cancelled"):
             assert (answer, reason) == ("failed", job.reason)
+        elif self.model.is_held(job):
+            assert answer == "SequenceHeldError"
         else:
             assert answer == "WaitTimeoutError"
 

@@ -48,6 +48,21 @@ class PostgresModel(Model):
         job.by_wall_clock = False
         return job
 
+    #: the tokens of the runs that were active when their manager closed
+    orphans: frozenset[str | None] = frozenset()
+
+    def end_run(self, job: ModelJob, cause: str, *, by_sweep: bool) -> None:
+        """A lost run whose manager has closed keeps its place, and has no back-off."""
+        keeps_place, place = by_sweep and job.token in self.orphans, (job.run_at, job.number)
+        super().end_run(job, cause, by_sweep=by_sweep)
+        if keeps_place:
+            job.run_at, job.number = place
+
+    def become_head(self, job: ModelJob) -> None:
+        """A job keeps its time of entry if no claim had made its predecessor the head."""
+        super().become_head(job)
+        job.vague = True
+
     def configure_dlq(self, queue: str, settings: Dlq) -> None:
         if settings != self.queue(queue).dlq:
             super().configure_dlq(queue, settings)
@@ -170,6 +185,7 @@ class PostgresMachine(OnPostgres, MemoryMachine):
     def close_and_open(self) -> None:
         self.tick()
         STATISTICS["close"] += 1
+        self.model.orphans |= {job.token for job in self.model.jobs if job.state == "active"}
         self.manager.close()
         of_deleted_queues = self.gone, self.counted_before
         self.open()

@@ -84,6 +84,12 @@ class PushRules(Base):
     def push_another(self, queue: str, options: Chosen) -> None:
         self.push_one(queue, options)
 
+    @precondition(has_room)
+    @rule(queue=QUEUE, batch=st.lists(OPTIONS, min_size=2, max_size=3))
+    def push_to_one_sequence(self, queue: str, batch: list[Chosen]) -> None:
+        for options in batch:
+            self.push_one(queue, [("attempts", 1), *options, ("sequence", "s")])
+
     def push_one(self, queue: str, chosen: Chosen) -> None:
         self.tick()
         self.serial += 1

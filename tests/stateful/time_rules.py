@@ -135,7 +135,9 @@ class WatchRules(Base):
         STATISTICS["health"] += 1
         # Ignore the report that no job has started. In these tests, minutes can pass without a
         # pull.
-        wrong = [text for text in report.problems if "none has started since" not in text]
-        assert not wrong
+        wrong = {text for text in report.problems if "none has started since" not in text}
+        held = {f.subject: f.message for f in report.findings if f.reason == "sequence_held"}
+        assert wrong == set(held.values())
+        assert set(held) == {job.queue.name for job in self.model.jobs if job.holds_sequence()}
         assert report.ok is not bool(report.problems)
         assert all(not task.failures for task in report.tasks), report.tasks

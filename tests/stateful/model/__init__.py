@@ -14,13 +14,13 @@ entered their state in the same millisecond, when a job that is ready by a jump 
 became so, and whether a job whose ttl expired fails at a pull or at the next background pass.
 """
 
-from .counts import Counts
 from .jobs import Dlq as Dlq
 from .jobs import Limits as Limits
 from .jobs import ModelJob as ModelJob
 from .jobs import ModelQueue as ModelQueue
 from .jobs import Stalls as Stalls
+from .sequences import Sequences
 
 
-class Model(Counts):
+class Model(Sequences):
     """The complete model, on the `clock` of the engine."""

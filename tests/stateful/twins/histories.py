@@ -18,6 +18,8 @@ OPTIONS = [
     "custom_id='<x|y>'",
     "group='<g|h|i>'",
     "group='<g|h>', group_limit=2",
+    "sequence='<s|s|t>'",
+    "sequence='s', sequence_on_fail='continue'",
     "tags=['t']",
     "remove_on_complete=<True|KeepJobs(age=60)|KeepJobs(count=2)>",
     "remove_on_fail=KeepJobs(<age=60|count=2>)",
