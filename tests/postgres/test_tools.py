@@ -175,7 +175,8 @@ def test_every_dashboard_action_works(storage):
         assert do("remove-selected", dead.id) == "unknown"
         assert left == {
             *("purge", "retry-all"),
-            # The contract tests of flows and lists cover these actions.
+            # The contract tests of flows, lists and webhooks cover these actions.
+            *("retry-webhook", "enable-webhook"),
             *("retry-flow", "cancel-flow", "promote-selected", "cancel-selected"),
             *("promote-matching", "cancel-matching", "retry-matching", "remove-matching"),
         }
