@@ -329,12 +329,17 @@ def load(monkeypatch, name, tasks, most):
     return module
 
 
-def test_a_model_that_no_longer_validates_is_a_dead_letter_until_it_does(h, tasks, monkeypatch):
+def test_a_model_that_no_longer_validates_is_a_dead_letter_until_it_does(
+    h, tasks, monkeypatch, engine
+):
     shop = load(monkeypatch, "shop_of_test", tasks, most=9)
     job = shop.take.delay(shop.Item(count=5))
     with tasks.workers():
         load(monkeypatch, "shop_of_test", tasks, most=3)
         h.run_until_idle(raise_errors=False)
+        if engine == "shared":  # The owner's process may be of another release.
+            assert job.refresh().state == "delayed"
+            h.advance(minutes=6, raise_errors=False)
         assert (job.refresh().state, job.failed_reason) == ("failed", "undecodable")
         assert "count: Assertion failed, too many" in job.error
         load(monkeypatch, "shop_of_test", tasks, most=9)

@@ -102,11 +102,14 @@ def test_parameters_may_have_any_name_and_defaults_any_value(h, tasks):
 
 
 @pytest.mark.parametrize("data", [{"recipient": "ada"}, None, ["ada"]])
-def test_a_job_that_does_not_match_its_function_signature_fails_permanently(h, tasks, data):
+def test_a_job_that_does_not_match_its_function_signature_fails_permanently(h, tasks, data, engine):
     tasks.task(greet)
     job = h.queue("q").add("greet", data)
     with tasks.workers():
         h.run_until_idle(raise_errors=False)
+        if engine == "shared":  # The owner's process may be of another release.
+            assert job.refresh().state == "delayed"
+            h.advance(minutes=6, raise_errors=False)
     h.assert_failed(job, "unrecoverable")
     assert "function may have changed" in job.refresh().error
 
