@@ -16,6 +16,7 @@ from contextlib import suppress
 
 from bunqueue_py.core.job import Job
 from bunqueue_py.core.util.locks import unranked_lock
+from bunqueue_py.core.workers.map_rows import was_retried
 from bunqueue_py.errors import UnrecoverableError
 
 SUSPECT, DEADLY = 2, 3
@@ -23,6 +24,8 @@ SUSPECT, DEADLY = 2, 3
 _TURN_MS = 10_000
 """For how long the other rows keep back for a suspect whose job has not returned, as it may have
 been removed."""
+#: The file is never truncated, or a kill at that moment would erase the counts.
+_FLAGS = os.O_WRONLY | os.O_CREAT | getattr(os, "O_BINARY", 0)
 
 
 class DeadlyRows:
@@ -45,9 +48,8 @@ class DeadlyRows:
         if self.is_needed:
             with suppress(OSError, ValueError, TypeError, AttributeError):  # as after a power cut
                 self._kills = self._read(id_prefix)
-        # The file is not truncated, or a kill right now would erase the counts.
-        flags = os.O_WRONLY | os.O_CREAT | getattr(os, "O_BINARY", 0)
-        self._file: int | None = os.open(path, flags, 0o600)
+        self._is_closed = False
+        os.close(os.open(path, _FLAGS, 0o600))
         self._write()
 
     def _read(self, id_prefix: str) -> dict[str, int]:
@@ -59,22 +61,22 @@ class DeadlyRows:
         return {row: min(int(n), most) for row, n in kills.items() if row.startswith(id_prefix)}
 
     def _write(self) -> None:
-        """Overwrites the first line with one call, which a kill cannot divide."""
-        if self._file is not None:
-            running = [job.custom_id for job in self._running.values()]
-            with suppress(OSError):  # A full disk must not fail the rows.
-                os.lseek(self._file, 0, os.SEEK_SET)
-                os.write(
-                    self._file, f"{json.dumps([self._version, running, self._kills])}\n".encode()
-                )
+        """Overwrites the first line with one call, which a kill cannot divide. The file does not
+        stay open, because a forked child would inherit it."""
+        if self._is_closed:
+            return
+        running = [job.custom_id for job in self._running.values()]
+        line = f"{json.dumps([self._version, running, self._kills])}\n".encode()
+        # A full disk must not fail the rows.
+        with suppress(OSError), open(os.open(self._path, _FLAGS, 0o600), "wb", 0) as file:
+            file.write(line)
 
     def is_suspect(self, job: Job) -> bool:
         return self._kills.get(job.custom_id or "", 0) >= SUSPECT
 
     def enter(self, job: Job) -> bool:
         with self._lock:
-            is_retried = job._extras is not None and job._extras.last_retry_ms is not None
-            if self._kills.get(job.custom_id or "") == DEADLY and not is_retried:
+            if self._kills.get(job.custom_id or "") == DEADLY and not was_retried(job):
                 raise UnrecoverableError(
                     "the process has died several times while this row ran, at last without any "
                     f"other row. To run it again, pass a new version, or delete {self._path}"
@@ -105,9 +107,7 @@ class DeadlyRows:
             self._running = {}
             self._kills = {row: kills for row, kills in self._kills.items() if kills >= SUSPECT}
             self._write()
-            if self._file is not None:
-                os.close(self._file)
-                self._file = None
+            self._is_closed = True
             if not self._kills:
-                with suppress(OSError):  # Another map may have deleted it, or still have it open.
+                with suppress(OSError):  # Another map may have deleted it.
                     os.remove(self._path)

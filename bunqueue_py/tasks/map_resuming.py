@@ -24,7 +24,13 @@ from bunqueue_py.core.model.search import Scope, batches
 from bunqueue_py.core.util.display import counted
 from bunqueue_py.core.util.locks import unranked_lock
 from bunqueue_py.core.util.logs import get_logger
-from bunqueue_py.core.workers.map_rows import note_use, open_checkpoints, serves, this_process
+from bunqueue_py.core.workers.map_rows import (
+    note_use,
+    open_checkpoints,
+    serves,
+    this_process,
+    was_retried,
+)
 from bunqueue_py.default_manager import is_harness
 from bunqueue_py.errors import (
     BunqueueError,
@@ -187,6 +193,7 @@ class ResumableCalls:
         self._job_prefix = ""
         self._version = resuming.version
         self._deadly_rows: DeadlyRows | None = None
+        self._own_retries: set[str] = set()
         self._digests = Digests(task.queue, task._fn, manager.backend.serializer)
         self._code = AcceptedCode(task, resuming, self._digests)
         self.jobs = MapJobs(task, manager, size, reports_ends=True)
@@ -318,7 +325,7 @@ class ResumableCalls:
 
     def _note_use(self) -> None:
         if (rows := self._deadly_rows) is not None:
-            note_use(self, self._job_prefix, rows if rows.is_needed else None)
+            note_use(self, self._job_prefix, rows if rows.is_needed else None, self._own_retries)
 
     def _save_leftovers(self, file: Checkpoint) -> int:
         """Saves the results that an earlier map has left in its jobs, and returns how many. The map
@@ -326,6 +333,8 @@ class ResumableCalls:
         engine = self._manager.backend
         saved = []
         for key, job in self._leftovers.completed(self._job_prefix):
+            if self._is_foreign_retry(job):
+                continue
             with suppress(*_NO_RESULT, WaitTimeoutError):
                 data = engine.encode(job.result(0))
                 with file.transaction():
@@ -390,6 +399,12 @@ class ResumableCalls:
             self.jobs.note_end(number)
         return True
 
+    def _is_foreign_retry(self, job: Job) -> bool:
+        """Whether a completed row may have run with other globals: any worker runs a retried row
+        whose map has ended."""
+        is_private = job._options.map_checkpoint is not None
+        return is_private and was_retried(job) and job.id not in self._own_retries
+
     def _must_rerun(self, job: Job) -> bool:
         if self._rerun is None or job.state is not JobState.COMPLETED:
             return False
@@ -445,6 +460,9 @@ class ResumableCalls:
     def _save_results(self, file: Checkpoint) -> None:
         # The listener adds results from other threads, and may be late for a forgotten job.
         results = {n: data for n, data in self.jobs.results.copy().items() if n in self.jobs.added}
+        for number in [n for n in results if self._is_foreign_retry(self.jobs.added[n])]:
+            del results[number]
+            self.jobs.add_again(number, self._unfinished[number].spec)
         if not results:
             return
         if self._task._stubs and not self._is_test:

@@ -60,9 +60,10 @@ class _Use(NamedTuple):
     job_prefix: str
     moment: int
     watch: RowWatch | None
+    own_retries: set[str]
 
 
-_WITHOUT_CHECKPOINT = _Use(0, "", 0, None)
+_WITHOUT_CHECKPOINT = _Use(0, "", 0, None, set())
 #: The last use of each open map that has a checkpoint and workers of its own. These workers also
 #: run the rows that earlier maps of that checkpoint have left.
 open_checkpoints: WeakKeyDictionary[object, _Use] = WeakKeyDictionary()
@@ -78,10 +79,18 @@ class ForeignRowError(Exception):
         self.parks = parks
 
 
-def note_use(open_map: object, job_prefix: str, watch: RowWatch | None) -> None:
+def note_use(
+    open_map: object, job_prefix: str, watch: RowWatch | None, own_retries: set[str]
+) -> None:
     """Lets the workers that exist now run the rows of the map's checkpoint. A later worker may have
-    other code, as in a notebook whose cell has abandoned the map and runs again."""
-    open_checkpoints[open_map] = _Use(os.getpid(), job_prefix, next(_moments), watch)
+    other code, as in a notebook whose cell has abandoned the map and runs again. The workers add
+    the ids of the retried rows that they run for the map to `own_retries`."""
+    open_checkpoints[open_map] = _Use(os.getpid(), job_prefix, next(_moments), watch, own_retries)
+
+
+def was_retried(job: Job) -> bool:
+    """Whether the job has been a dead letter or has otherwise ended, and was retried."""
+    return job._extras is not None and job._extras.last_retry_ms is not None
 
 
 def this_process() -> str:
@@ -140,7 +149,11 @@ class RowGate:
         return call_async if is_async else call
 
     def _run(self, handler: Callable[[Any], Any], job: Job, use: _Use | None) -> Any:
-        watch = None if use is None else use.watch
+        if use is None or use is _WITHOUT_CHECKPOINT:
+            return handler(job)
+        if was_retried(job):
+            use.own_retries.add(job.id)
+        watch = use.watch
         if watch is None:
             return handler(job)
         if not watch.enter(job):
@@ -166,8 +179,8 @@ class RowGate:
         now = self._manager.backend.clock.timeline_ms()
         if job._options.map_process == this_process() or not self._is_served(job, now):
             # Whoever retries a dead row wants it to run, although no map is waiting for it.
-            is_retried = job._extras is not None and job._extras.last_retry_ms is not None
-            if job._options.map_checkpoint is None or is_retried:
+            # The checkpoint does not take that answer, which may be of other globals.
+            if job._options.map_checkpoint is None or was_retried(job):
                 return None
             raise ForeignRowError(_PARKED_MS, parks=True)
         refused_ms = None if job._extras is None else job._extras.refused_ms

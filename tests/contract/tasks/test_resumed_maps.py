@@ -1,5 +1,6 @@
 """What a map with a checkpoint does with the jobs that an earlier one has left."""
 
+import threading
 from unittest.mock import patch
 
 import pytest
@@ -48,7 +49,40 @@ def test_a_dead_row_runs_when_it_is_retried_after_its_map_has_ended(manager, tmp
         answers.append("late")
         manager.get_job(error.job_id).retry()
         assert manager.wait_for(error.job_id, timeout=TIMEOUT) == "late"
-        assert run_map() == ["late"]
+        answers.append("of the map")  # The retry may have run with other globals.
+        assert run_map() == ["of the map"]
+
+
+@pytest.mark.parametrize("starts_in_map", [False, True])
+def test_a_map_takes_the_answer_of_a_retried_row_only_if_it_was_open_at_the_start(
+    manager, tmp_path, starts_in_map
+):
+    tasks, queue = Tasks(manager, attempts=1), Queue("default", manager)
+    answers, started, may_end = [], threading.Event(), threading.Event()
+
+    @tasks.task
+    def ask(row):
+        if row == "fails":
+            answer = answers.pop()
+            started.set()
+            may_end.wait(TIMEOUT)
+            return answer
+        may_end.set()
+
+    def rows():
+        yield "fails"
+        queue.resume()
+        yield "lets it end"
+
+    options = {"checkpoint": tmp_path / "a.db", "return_exceptions": True, "timeout": TIMEOUT}
+    with tasks.workers(concurrency=2):
+        (error,) = ask.map(["fails"], **options)
+        answers += ["second", "first"]
+        if starts_in_map:
+            queue.pause()
+        manager.get_job(error.job_id).retry()
+        assert starts_in_map or started.wait(TIMEOUT)
+        assert list(ask.map(rows(), **options)) == ["first" if starts_in_map else "second", None]
 
 
 @pytest.mark.parametrize("parked_by", ["a worker", "0.20"])
