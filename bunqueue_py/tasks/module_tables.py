@@ -66,9 +66,13 @@ def _flattened(block: ast.AST) -> Iterator[ast.stmt]:
 
 
 def _last_definition(statements: list[ast.stmt], name: str) -> list[ast.stmt]:
-    """A cell that runs again replaces what it has defined before."""
+    """A cell that runs again replaces what it has defined before, and its changes count once."""
     places = [place for place, each in enumerate(statements) if _binds(each, name)]
-    return statements[places[-1] :] if places else []
+    if not places:
+        return []
+    changes = [each for each in statements[places[-1] + 1 :] if _changes(each, name)]
+    latest_first = {ast.dump(each): each for each in reversed(changes)}
+    return [statements[places[-1]], *reversed(latest_first.values())]
 
 
 def _source_in(statements: list[ast.stmt], name: str) -> TableSource | None:

@@ -202,6 +202,22 @@ def test_an_edit_of_a_dict_in_a_notebook_raises(manager, file):
         run_cell("SET = {'model': 'l'}")
 
 
+@pytest.mark.engine_independent
+def test_a_cell_that_changes_a_dict_may_run_again(manager, file):
+    notebook = {"_ih": [], "tasks": Tasks(manager)}
+
+    def run_cell(source):
+        notebook["_ih"].append(source)
+        exec(source, notebook)
+        with notebook["tasks"].workers():
+            return list(notebook["ask"].map([0], checkpoint=file, timeout=TIMEOUT))
+
+    run_cell("SET = {}\nSET['model'] = 's'\n@tasks.task\ndef ask(row): return SET['model']")
+    assert run_cell("SET['model'] = 's'") == ["s"]
+    with pytest.raises(ValidationError, match="the source of SET"):
+        run_cell("SET['model'] = 'l'")
+
+
 def test_a_new_version_keeps_the_results_and_a_later_edit_raises_again(run, paid):
     run(1)
     warm = '"dry"', '"warm", more=1'
