@@ -11,6 +11,7 @@ from __future__ import annotations
 import dataclasses
 import json
 from collections.abc import Iterator
+from contextlib import suppress
 from importlib import import_module
 from typing import Any
 
@@ -31,6 +32,8 @@ from bunqueue_py.core.util.pydantic_models import (
     is_default,
     is_model,
     is_row,
+    is_same,
+    parts_of,
 )
 
 
@@ -138,22 +141,44 @@ class _Change:
         """Validates the old values, as they are or as JSON. `is_lean` leaves out the defaults,
         which may be invalid, or be forbidden as extra values."""
         cls = self._cls
-        data, needed = self._input(as_json, is_lean)
+        data, needed, keys = self._input(as_json, is_lean)
         validate = cls.model_validate
         if as_json:
             data = import_module("pydantic_core").to_jsonable_python(data, inf_nan_mode="constants")
             needed = [_with_text_keys(data, path) for path in needed]
+            keys = [_with_text_keys(data, path) for path in keys]
             validate = lambda each: cls.model_validate_json(json.dumps(each))  # noqa: E731
         model = validate(copy_of(data))
-        refuse_dropped(validate, cls.model_validate, data, needed)
+        refuse_dropped(validate, cls.model_validate, data, needed + self._lost_keys(model, keys))
+        self._refuse_new_extras(model)
         self._restore(model)
         return model
 
-    def _input(self, as_json: bool, is_lean: bool) -> tuple[Any, list[Path]]:
-        """Returns the input for the validation, and the paths that it must not ignore."""
+    def _lost_keys(self, model: Any, keys: list[Path]) -> list[Path]:
+        """Leaves out the keys that a dict or a dataclass still has. Each other key costs a
+        validation."""
+        changed = [value for name, value in parts_of(model).items() if name not in self._unchanged]
+        parts = deep_parts(changed if keys else None)
+        owners = (p for p in parts if isinstance(p, dict) or dataclasses.is_dataclass(type(p)))
+        kept = {str(key) for owner in owners for key in parts_of(owner)}
+        return [path for path in keys if str(path[-1]) not in kept]
+
+    def _refuse_new_extras(self, model: Any) -> None:
+        """A model that allows extra values takes the value of a renamed field as one of them."""
+        old = self._stored.shape.fields
+        if self._shape.fields.keys() - old <= model.model_fields_set:
+            return
+        for name in old.keys() - self._shape.fields.keys() - self._optional:
+            if old[name].alias in (model.__pydantic_extra__ or ()):
+                raise ModelError(f"no field takes the value of {name}. Give a field that alias")
+
+    def _input(self, as_json: bool, is_lean: bool) -> tuple[Any, list[Path], list[Path]]:
+        """Returns the input for the validation, and the paths that it must not ignore: those of
+        fields, and those of the keys of plain dicts."""
         stored, fields = self._stored, self._cls.model_fields
         data: dict[Any, Any] = dict(stored.extra)
         needed: list[Path] = [(name,) for name in stored.extra]
+        keys: list[Path] = []
         # The fields that are gone come first, since the others have a choice of keys.
         for name in sorted(stored.values, key=fields.__contains__):
             is_default = name in (
@@ -166,9 +191,10 @@ class _Change:
                 value = value_of_field(self._cls, name, value)
             else:
                 value = _plain(value)
-            inner = [] if name in self._unchanged else list(_needed_paths(value))
+            changed = None if name in self._unchanged else value
+            inner, inner_keys = (list(_needed_paths(changed, kind)) for kind in (Fields, dict))
             if stored.shape.is_root:
-                return value, inner
+                return value, inner, inner_keys
             path = self._path_for(name, data)
             owner = data
             for key in path[:-1]:
@@ -176,9 +202,10 @@ class _Change:
             owner[path[-1]] = value
             if name in fields or not is_default:
                 needed += [(*path, *each) for each in inner]
+                keys += [(*path, *each) for each in inner_keys]
             if name not in fields and not is_default:
                 needed.append(path)
-        return data, needed
+        return data, needed, keys
 
     def _path_for(self, name: str, data: dict[Any, Any]) -> Path:
         """Where the value of an old field belongs in the input `data`."""
@@ -197,14 +224,25 @@ class _Change:
         """Gives the unchanged fields their stored values again, since a validator may change a
         value each time. But a validator for the whole model may be meant to convert them."""
         cls, stored = self._cls, self._stored
-        converts = self._shape.validators != stored.shape.validators or may_rewrite_input(cls)
+        kept = set() if self._shape.validators != stored.shape.validators else self._unchanged
+        if kept and may_rewrite_input(cls):
+            kept = _rewritten_again(model, kept)
         for name in self._unchanged:
             is_left_out = name not in model.model_fields_set
-            if is_left_out or not converts or "validator " in field_text(cls, name):
+            if is_left_out or name in kept or "validator " in field_text(cls, name):
                 vars(model)[name] = value_of_field(cls, name, stored.values[name])
         model.model_fields_set.difference_update(stored.unset)
         for name in stored.attributes.keys() & self._shape.attributes:
             model.__pydantic_private__[name] = stored.attributes[name]
+
+
+def _rewritten_again(model: Any, names: set[str]) -> set[str]:
+    """The fields that another validation of the model changes. A validator that converts an old
+    shape would leave them alone, unlike one that, say, turns each amount into cents."""
+    with suppress(Exception):  # The validators may raise anything.
+        again = type(model).model_validate(copy_of(_plain(model)))
+        return {name for name in names if not is_same(vars(model)[name], vars(again)[name])}
+    return set()
 
 
 def _accepted_paths(cls: Any, name: str) -> list[Path]:
@@ -255,17 +293,18 @@ def _fields_of(instance: Any) -> Fields:
     return Fields(values, needed)
 
 
-def _needed_paths(value: Any, path: Path = ()) -> Iterator[Path]:
+def _needed_paths(value: Any, kind: type, path: Path = ()) -> Iterator[Path]:
+    """The paths of the values that the producer has set in containers of that `kind`."""
     if isinstance(value, dict):
         for key, part in value.items():
             if type(value) is Fields and key not in value.needed:
                 continue
-            if type(value) is Fields:
+            if type(value) is kind:
                 yield (*path, key)
-            yield from _needed_paths(part, (*path, key))
+            yield from _needed_paths(part, kind, (*path, key))
     elif type(value) in (list, tuple):
         for index, part in enumerate(value):
-            yield from _needed_paths(part, (*path, index))
+            yield from _needed_paths(part, kind, (*path, index))
 
 
 def _with_text_keys(data: Any, path: Path) -> Path:

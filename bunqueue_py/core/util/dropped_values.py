@@ -109,6 +109,9 @@ def refuse_dropped_from_json(adapter: Any, value: Any, text: str, unset: Unset) 
             options = {"by_alias": by_alias, "round_trip": True, "warnings": False}
             kept = json.loads(adapter.dump_json(value, exclude_unset=True, **options))
             missing = set(_missing_paths(data, kept))
+            if missing:  # A field that reads no such key may still have that value, as its default.
+                whole = json.loads(adapter.dump_json(value, **options))
+                missing = {path for path in missing if not _has_same_at(data, whole, path)}
             suspects = missing if suspects is None else suspects & missing
         if suspects == set():
             return
@@ -134,6 +137,12 @@ def _missing_paths(data: Any, kept: Any, path: Path = ()) -> Iterator[Path]:
         items = dict(enumerate(kept)) if type(kept) is list else {}
         for index, part in enumerate(data):
             yield from _missing_paths(part, items.get(index), (*path, index))
+
+
+def _has_same_at(data: Any, other: Any, path: Path) -> bool:
+    with suppress(LookupError, TypeError):
+        return bool(_at(data, path) == _at(other, path))
+    return False
 
 
 def _loosely(path: str) -> str:

@@ -457,6 +457,8 @@ class Tags:
         if (omitted := _OMITTED.get()) is not None:
             return self._build_for_display(node, omitted, around)
         try:
+            if defaults:
+                defaults = _droppable(self._class(node[1], "dataclass"), node, defaults)
             return self._object(node, defaults)
         except SerializationError as error:
             if around is not None and node[0] == "dataclass":
@@ -931,6 +933,15 @@ def _model(
     pydantic_models.read_json_fields(cls, notes, stored, check)
     notes["unset"].setdefault("", []).extend(_add_defaults(cls, cls.model_fields, stored, others))
     return pydantic_models.load_fields(cls, notes, stored)
+
+
+def _droppable(cls: Any, node: list[Any], defaults: set[str]) -> set[str]:
+    """If a dataclass has gained a field, one that it has lost may have been renamed. Its value
+    must stay then, since the producer may have passed the default on purpose."""
+    fields = declared_fields(cls)
+    if defaults <= fields.keys() or fields.keys() <= _dataclass_values(node).keys():
+        return defaults
+    return defaults & fields.keys()
 
 
 def _instance(cls: Any, node: list[Any], defaults: Collection[str]) -> Any:

@@ -19,6 +19,7 @@ from dataclasses import dataclass, field
 from datetime import *
 from typing import *
 from pydantic import *
+from typing_extensions import TypedDict
 
 def judge(value):
     assert not IS_WORKER, "a validator has run"
@@ -145,6 +146,19 @@ def as_inner(source):
             as_inner(RENAMED) + model("items: list[Inner] = Field(alias='parts')"),
         ),
         (record("dry_run: bool = False"), "M(True)", record("simulate: bool = False")),
+        (model("parts: list[dict]"), "M(parts=[{'dry_run': True}])", as_inner(RENAMED) + IN_LIST),
+        (
+            model("dry_run: bool", name="Keys", base="TypedDict") + model("keys: Keys"),
+            "M(keys={'dry_run': True})",
+            model("simulate: bool", name="Keys", base="TypedDict, total=False")
+            + model("keys: Keys"),
+        ),
+        (
+            record("dry_run: bool = True", name="Inner") + IN_LIST,
+            "M(parts=[{'dry_run': True}])",
+            record("simulate: bool = False", name="Inner") + IN_LIST,
+        ),
+        (record("dry_run: bool = True"), "M(dry_run=True)", record("simulate: bool = False")),
         (
             record("dry_run: bool = False", name="Inner") + IN_LIST,
             "M(parts=[{'dry_run': True}])",
@@ -157,6 +171,13 @@ def test_a_value_that_was_set_is_never_dropped(read, old, value, new, as_in_0_20
         read(old, value, new, as_in_0_20)
 
 
+def test_a_renamed_field_does_not_become_an_extra_value(read):
+    allows = "    model_config = ConfigDict(extra='allow')"
+    with pytest.raises(SerializationError, match="dry_run"):
+        read(PURGE + allows, "M(dry_run=True)", RENAMED + allows)
+    assert read(PURGE + allows, "M(dry_run=True)", model("pass") + allows)[0].dry_run
+
+
 def test_a_list_that_was_filled_in_place_counts_as_set(release):
     old = release(model("tags: list[str] = Field(default_factory=list)"))
     value = old.M()
@@ -167,6 +188,7 @@ def test_a_list_that_was_filled_in_place_counts_as_set(release):
 
 
 CHOICES = "simulate: bool = Field(False, validation_alias=AliasChoices('simulate', 'dry_run'))"
+FOR_OUTPUT = model("n: int = Field(1, serialization_alias='number')")
 MODE = "class Mode(enum.Enum):\n    {} = 'dry'\n"
 
 
@@ -191,6 +213,15 @@ MODE = "class Mode(enum.Enum):\n    {} = 'dry'\n"
             "M()",
         ),
         (model("n: str"), "M(n='7')", model("n: int"), "M(n=7)"),
+        (model("n: dict"), "M(n={'7': 1})", model("n: dict[int, float]"), "M(n={7: 1})"),
+        (FOR_OUTPUT, "M()", FOR_OUTPUT, "M()"),
+        (FOR_OUTPUT, "M()", FOR_OUTPUT + "    m: int = 2", "M()"),
+        (
+            model("n: int", *converter("pass")),
+            "M(n=3)",
+            model("n: int", "v: int = 2", *converter("if 'v' not in data: data['n'] *= 100")),
+            "M(n=300, v=2)",
+        ),
         (model("n: date"), "M(n='2030-01-01')", model("n: str"), "M(n='2030-01-01')"),
         (
             as_inner(PURGE) + IN_LIST,
@@ -219,6 +250,7 @@ def test_a_changed_model_converts_the_old_shape(read, old, value, new, expected,
 
 FORBIDS = "model_config = ConfigDict(extra='forbid')"
 CENTS = "n: Annotated[int, AfterValidator(lambda euros: euros * 100)]"
+TO_CENTS = converter("data['n'] *= 100")
 
 
 @pytest.mark.parametrize(
@@ -235,6 +267,12 @@ CENTS = "n: Annotated[int, AfterValidator(lambda euros: euros * 100)]"
         (PURGE, "M()", model("dry_run: bool = True", "n: int = 1"), {"dry_run": False, "n": 1}),
         (model("n: Judged"), "M(n=1)", model("n: Judged", "m: int = 2"), {"n": 1, "m": 2}),
         (model(CENTS), "M(n=3)", model(CENTS, "m: int = 2"), {"n": 300, "m": 2}),
+        (
+            model("n: int", *TO_CENTS),
+            "M(n=3)",
+            model("n: int", "m: int = 2", *TO_CENTS),
+            {"n": 300, "m": 2},
+        ),
         (
             record("n: int", "a: int = 1", "b: list = field(default_factory=list)"),
             "M(5)",
