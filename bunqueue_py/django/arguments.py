@@ -8,6 +8,7 @@ under "args" is read too.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterator
 from functools import lru_cache
 from inspect import Parameter
@@ -56,10 +57,12 @@ def for_present_parameters(
     if all(old == new for old, new in zip(stored, parameters.labels(), strict=False)):
         return args, kwargs
     pairs = list(zip(stored, args, strict=True))
-    by_name = {name: value for name, value in pairs if name in parameters.names}
+    # A name with several values was that of `*args`, so a plain parameter cannot take them.
+    kept = parameters.names & {name for name, count in Counter(stored).items() if count == 1}
+    by_name = {name: value for name, value in pairs if name in kept}
     rest = []
     for position, (name, value) in enumerate(pairs):
-        if name in parameters.names:
+        if name in kept:
             continue
         if name == parameters.rest or position >= len(parameters.positional):
             rest.append(value)
@@ -95,12 +98,12 @@ class _Parameters(NamedTuple):
     positional: list[Parameter]
     #: the names of all parameters that take one value
     names: frozenset[str]
-    #: the name for any further positional argument
-    rest: str
+    #: the name of the parameter that takes any further positional argument
+    rest: str | None
 
     def labels(self) -> Iterator[str]:
         """Yields the name under which each positional argument is stored."""
-        return chain((each.name for each in self.positional), repeat(self.rest))
+        return chain((each.name for each in self.positional), repeat(self.rest or "args"))
 
 
 @lru_cache(maxsize=1024)
@@ -110,4 +113,4 @@ def _parameters_of(fn: Callable[..., Any], takes_context: bool) -> _Parameters:
     keywords = [each for each in parameters if each.kind is each.KEYWORD_ONLY]
     rest = (each.name for each in parameters if each.kind is each.VAR_POSITIONAL)
     names = frozenset(each.name for each in positional + keywords)
-    return _Parameters(positional, names, next(rest, "args"))
+    return _Parameters(positional, names, next(rest, None))

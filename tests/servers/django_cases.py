@@ -713,6 +713,14 @@ class ChangedParameters(TestCase):
         rest = self.bound(with_rest, ("user", 7), ("more", 1), ("more", 2))
         assert rest == {"user": 7, "site": "site", "more": (1, 2)}
 
+    def test_values_that_were_stored_as_args_go_by_position_if_that_name_is_gone(self):
+        for first in ("args", "person"):
+            assert self.bound(renamed, (first, 7), ("args", True)) == {"person": 7, "fresh": True}
+
+    def test_a_parameter_that_has_lost_its_star_drops_no_value(self):
+        with pytest.raises(TypeError, match="too many positional"):
+            self.bound(removed, ("is_new", 1), ("is_new", 2))
+
     def test_a_value_without_a_parameter_raises(self):
         for fn in (removed, renamed_and_inserted):
             with pytest.raises(TypeError, match="unexpected keyword"):
