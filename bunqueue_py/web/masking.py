@@ -39,7 +39,22 @@ def _spellings(secret: str) -> Iterator[str]:
         yield from secret.splitlines()  # A stack trace keeps only its last lines.
         # `_UrlDecoded` has one character for each byte, and a form writes a space as a plus.
         as_bytes = secret.encode(errors="replace").decode("latin-1")
-        yield from (as_bytes, as_bytes.replace(" ", "+"))
+        for spelling in (as_bytes, as_bytes.replace(" ", "+")):
+            # It also decodes the escapes that are part of the secret itself.
+            yield from (spelling, _without_escapes(spelling))
+
+
+def _without_escapes(text: str) -> str:
+    return _URL_ESCAPE.sub(lambda escape: chr(int(escape[1], 16)), text)
+
+
+def _candidates(wanted: set[str], sizes: Iterable[int], text: str) -> set[str]:
+    """Returns at least those wanted texts that the text contains. `sizes` are their lengths. Data
+    can have thousands of secrets and of short texts, and trying every pair would take seconds."""
+    starts = {size: range(len(text) - size + 1) for size in sizes}
+    if sum(map(len, starts.values())) >= len(wanted):
+        return wanted
+    return wanted & {text[start : start + size] for size in starts for start in starts[size]}
 
 
 class Secrets:
@@ -51,6 +66,7 @@ class Secrets:
     ) -> None:
         long_enough = (value for value in values if len(value) >= shortest)
         self._texts = {t for value in long_enough for t in _spellings(value) if len(t) >= shortest}
+        self._sizes = set(map(len, self._texts))
         self._may_be_cut = may_be_cut
 
     def __bool__(self) -> bool:
@@ -80,7 +96,7 @@ class Secrets:
         return "".join([*pieces, text[position:]])
 
     def _find(self, text: str) -> Iterator[Span]:
-        for secret in self._texts:
+        for secret in _candidates(self._texts, self._sizes, text):
             start = text.find(secret)
             while start >= 0:
                 yield start, start + len(secret)
@@ -101,7 +117,7 @@ class _Beginnings:
         self._max_size = max(map(len, self._sorted))
 
     def find(self, text: str) -> Iterator[Span]:
-        for head in self._heads:
+        for head in _candidates(self._heads, [SHORTEST_SECRET], text):
             start = text.find(head)
             while start >= 0:
                 end = start + self._common_size(text[start : start + self._max_size])
@@ -121,7 +137,7 @@ class _UrlDecoded:
     """A text in which each URL escape is replaced by one character."""
 
     def __init__(self, original: str) -> None:
-        self.text = _URL_ESCAPE.sub(lambda escape: chr(int(escape[1], 16)), original)
+        self.text = _without_escapes(original)
         #: the position after each replaced escape, and by how much the text has shrunk until there
         self._positions = [0]
         self._shrunk = [0]

@@ -46,6 +46,29 @@ def test_an_error_that_quotes_a_secret_in_another_form_hides_it(manager, quoted)
     assert not is_found(manager, job, "k7Qz")
 
 
+@pytest.mark.engine_independent
+@pytest.mark.parametrize("secret", ["xK%3fT9q!z", "ab%2Fcd%3Def gh%2Bij%3D"])
+@pytest.mark.parametrize("encode", [str, quote, quote_plus])
+def test_a_secret_that_has_escapes_of_its_own_is_hidden_in_an_address(secret, encode):
+    assert Secrets([secret]).replace_in(f"/?key={encode(secret)}&a=b") == "/?key=(hidden)&a=b"
+
+
+@pytest.mark.engine_independent
+def test_a_short_text_is_not_searched_once_for_each_of_many_secrets():
+    searches = []
+
+    class Text(str):
+        def find(self, *args):
+            searches.append(args)
+            return super().find(*args)
+
+    dice = random.Random(1)
+    tokens = [dice.randbytes(16).hex() for _ in range(2000)]
+    text = Text(f"{tokens[0]}, {tokens[1][:9]}, {tokens[2]}")
+    assert Secrets(tokens).replace_in(text) == "(hidden), (hidden), (hidden)"
+    assert len(searches) < 100
+
+
 def test_other_fields_lose_only_the_long_text_of_a_secret_key(manager):
     data = {
         "email": "ada@example.com",
