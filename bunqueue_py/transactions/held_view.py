@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from bunqueue_py.core.job import Job, UncommittedJob, id_of_job
@@ -44,12 +45,13 @@ class HeldView:
 
     def _change_stored(self, job: Job | str, change: Callable[[], bool]) -> bool:
         """Ends a stored job at once. Held adds with its custom id were duplicates of it, and must
-        not take its place."""
+        not take its place, unless another held job waits for them."""
         stored = self._manager.backend.get_job(id_of_job(job), False)
         is_changed = change()
         if is_changed and stored and stored.custom_id and stored.state not in FINISHED:
             duplicates = self._find("custom id", stored.queue, stored.custom_id)
-            self._withdraw(duplicates)
+            with suppress(JobStateError):  # The change has taken effect, so it must not raise.
+                self._withdraw(duplicates)
         return is_changed
 
     def _with_stand_ins(self, job: HeldJob) -> list[HeldJob]:

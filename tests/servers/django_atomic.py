@@ -306,6 +306,14 @@ class InEveryTest(WithManager):
                 self.remind(hours)
             assert self.reminders() == [hours]
 
+    def test_a_stored_job_is_cancelled_although_a_held_job_waits_for_its_duplicate(self):
+        stored = self.queue.add("remind", 1, custom_id="reminder", delay=3600)
+        with transaction.atomic():
+            again = self.queue.add("remind", 2, custom_id="reminder", delay=3600)
+            self.queue.add("after", depends_on=[again])
+            assert stored.cancel()
+        assert self.reminders() == [2]
+
     def test_withdrawing_a_job_with_a_key_keeps_only_its_replacement(self):
         def add(data, mode):
             return self.queue.add(
