@@ -209,6 +209,20 @@ def test_declared_options_combine_with_the_flags_and_each_queue_keeps_its_close_
         assert worker.process.poll() is None
 
 
+def test_the_flag_gives_all_queues_one_pool():
+    write_app(APP + 'tasks.worker_options("mail", weight=5)')
+    with service(*RUN, "--pool-size", "2") as worker:
+        assert "queue 'default', concurrency 2 on threads" in worker.log
+        assert "queue 'mail', options: pool=2 slots, weight=5" in worker.log
+        push("default", "wait"), push("default", "wait")
+        until(lambda: worker.log.count("the task waits") == 2, "both slots are taken")
+        job = push("mail", "block")
+        with QueueManager("jobs.db", share="join") as manager:
+            until(lambda: "pool" in str(manager.get_job(job.id).why_waiting()), "the job waits")
+            Path("go").touch()
+            manager.get_job(job.id).result(TIMEOUT)
+
+
 def test_the_start_names_the_declared_limits() -> None:
     lines: list[str] = []
     with QueueManager() as manager:

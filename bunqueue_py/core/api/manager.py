@@ -31,6 +31,7 @@ from bunqueue_py.core.engine.interface import Engine
 from bunqueue_py.core.job import Job
 from bunqueue_py.core.model.events import CLOSE_TIMEOUT, EventMailbox, Inbox
 from bunqueue_py.core.model.figures import HealthReport, TaskRuns, WorkerInfo
+from bunqueue_py.core.model.run import Wait
 from bunqueue_py.core.util import cpython, forks
 from bunqueue_py.core.util.cpython import call_with_collector_paused
 from bunqueue_py.core.util.locks import MANAGER, make_lock
@@ -66,6 +67,7 @@ class ClosingWorker(Protocol):
     @property
     def is_closed(self) -> bool: ...
     def _closing_with_manager(self, timeout_ms: int | None, *, at_exit: bool) -> WorkersClosing: ...
+    def _note_wait(self) -> None: ...
     def _refuse_deadlock(self, job: Job) -> None: ...
 
 
@@ -456,6 +458,12 @@ class Manager(BaseManager):
         self._open_workers: dict[ClosingWorker, None] = {}
         super().__init__(engine)
         self._events = EventHub(self)
+
+    def _note_wait(self, job: Job, wait: Wait, begins: bool) -> None:
+        super()._note_wait(job, wait, begins)
+        if begins:
+            for worker in self._open_workers.copy():
+                worker._note_wait()
 
     def _refuse_deadlock(self, job: Job) -> None:
         if self._engine.runs_threads:

@@ -193,6 +193,8 @@ class HungHandlers:
         #: for the token of each job whose handler hangs: True if the handler no longer counts
         #: against `concurrency`
         self.runs: dict[str | None, bool] = {}
+        #: the runners whose handlers have hung for a whole `lock_duration`
+        self.lapsed: list[Any] = []
         #: whether hung handlers kept the worker from starting any job at the last `check`
         self.is_stuck = False
         #: whether it is stuck, and only a restart of the process can be expected to help
@@ -217,6 +219,12 @@ class HungHandlers:
             for runner, job in hung.items()
             if self._hung_from_ms[job.token] + wait_ms <= now
         }
+        lapse_ms = max(0, self._options.lease_ms - HUNG_AFTER_MS)
+        self.lapsed = [
+            runner
+            for runner, job in hung.items()
+            if self._hung_from_ms[job.token] + lapse_ms <= now
+        ]
         is_blocked = any(map(runners.blocks_all_slots, hung))
         for runner, job in replaceable.items():
             has_room = len(self._replaced) < most and not is_blocked
@@ -237,7 +245,8 @@ class HungHandlers:
             self._log_stuck(is_blocked)
         if self.needs_restart and not needed_restart:
             self._on_stuck()
-        times_ms = [ms + later for ms in self._hung_from_ms.values() for later in (0, wait_ms)]
+        delays_ms = 0, wait_ms, lapse_ms
+        times_ms = [ms + later for ms in self._hung_from_ms.values() for later in delays_ms]
         return min((ms for ms in times_ms if ms > now), default=None)
 
     @property

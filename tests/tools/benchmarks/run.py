@@ -30,6 +30,7 @@ BENCHMARKS = {
     "push": "push",
     "workers": "workers",
     "latency": "latency",
+    "pools": "pools_and_sequences",
     "schedules": "schedules",
     "memory": "memory",
     "backlog": "large_backlog",
