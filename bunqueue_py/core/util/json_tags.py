@@ -65,6 +65,8 @@ writes the same bytes for the values that both accept.
 
 Shapes = dict[type, int]
 """The models in the value that is being encoded, each with its number."""
+Versions = dict[type, type]
+"""For the payload that is being decoded, the chosen version of each class that has several."""
 
 _DICTS = frozenset({dict, Counter, OrderedDict, defaultdict})
 _MICROSECOND = timedelta(microseconds=1)
@@ -236,12 +238,14 @@ class Tags:
         """Returns the value that `encode` has converted into `tree`, and changes `tree` on the way.
         Raises `SerializationError` for an unknown tag or class."""
         models = None
+        versions: Versions = {}
         if type(tree) is list and len(tree) == 3 and tree[0] == "shapes":
             _import_model_tags()
             from bunqueue_py.core.util.model_tags import ModelReader
 
             with _malformed_as("shapes"):
-                models, tree = ModelReader(tree[1], partial(self._class, tag="model")), tree[2]
+                class_named = partial(self._class, tag="model", versions=versions)
+                models, tree = ModelReader(tree[1], class_named), tree[2]
         holder = [tree]
         # The last item of each entry says whether the node is inside a model.
         arrays: list[tuple[Any, Any, bool]] = []
@@ -259,7 +263,7 @@ class Tags:
                 continue
             pending.extend((node, k, is_inside) for k, v in parts if type(v) in (dict, list))
         for parent, key, is_inside in reversed(arrays):  # inner arrays first
-            parent[key] = self._build(parent[key], models, is_inside)
+            parent[key] = self._build(parent[key], models, is_inside, versions)
         return holder[0]
 
     def _advance(self, top: _OpenContainer, mode: Mode, shapes: Shapes) -> _OpenContainer | None:
@@ -426,7 +430,9 @@ class Tags:
                 with suppress(ValidationError):
                     self.declare(cls)
 
-    def _build(self, node: list[Any], models: ModelReader | None, is_inside: bool) -> Any:
+    def _build(
+        self, node: list[Any], models: ModelReader | None, is_inside: bool, versions: Versions
+    ) -> Any:
         """Decodes one tagged array, whose items are decoded already. `is_inside` says whether it is
         a part of a model."""
         tag = node[0] if node else None
@@ -434,7 +440,7 @@ class Tags:
             if models is not None and tag in ("values", "field json"):
                 return models.build(node, is_inside, _OMITTED.get())
             if type(tag) is str and (tag in _KINDS or tag == "defaulted"):
-                return self._build_object(node, models if is_inside else None)
+                return self._build_object(node, models if is_inside else None, versions)
             if type(tag) is str and tag in _BUILDERS:
                 return _BUILDERS[tag](*node[1:])
             builders = numpy_pandas.BUILDERS if _OMITTED.get() is None else numpy_pandas.FOR_DISPLAY
@@ -448,7 +454,7 @@ class Tags:
             "knows. Was it written by another serializer, or by a newer version?"
         )
 
-    def _build_object(self, node: list[Any], around: ModelReader | None) -> Any:
+    def _build_object(self, node: list[Any], around: ModelReader | None, versions: Versions) -> Any:
         """`around` is given if the node is a part of a model."""
         defaults: set[str] = set()
         if node[0] == "defaulted":
@@ -458,8 +464,8 @@ class Tags:
             return self._build_for_display(node, omitted, around)
         try:
             if defaults:
-                defaults = _droppable(self._class(node[1], "dataclass"), node, defaults)
-            return self._object(node, defaults)
+                defaults = _droppable(self._class(node[1], "dataclass", versions), node, defaults)
+            return self._object(node, versions, defaults)
         except SerializationError as error:
             if around is not None and node[0] == "dataclass":
                 return around.unread_dataclass(node[1], _dataclass_values(node), defaults, error)
@@ -467,9 +473,9 @@ class Tags:
                 return around.unread_member(node[1], node[3], error)
             raise
 
-    def _object(self, node: list[Any], defaults: Collection[str] = ()) -> Any:
+    def _object(self, node: list[Any], versions: Versions, defaults: Collection[str] = ()) -> Any:
         tag = node[0]
-        cls = self._class(node[1], node[0])
+        cls = self._class(node[1], node[0], versions)
         if tag == "enum":
             return _member(cls, node[2])
         if tag == "dataclass":
@@ -506,16 +512,16 @@ class Tags:
             if around is not None:
                 return around.shown_dataclass(values)
         try:
-            return self._object(node)
+            return self._object(node, {})
         except SerializationError:
             return node[2] if node[0] == "enum" else values
 
     def _with_field_keys(self, shown: Any, class_name: str) -> Any:
         with suppress(SerializationError):  # A tool may lack the class.
-            return with_field_keys(shown, synonyms_in(self._class(class_name, "model")))
+            return with_field_keys(shown, synonyms_in(self._class(class_name, "model", {})))
         return shown
 
-    def _class(self, name: str, tag: str) -> type:
+    def _class(self, name: str, tag: str, versions: Versions) -> type:
         cls = self._classes.get(name) or self._moved_class(name)
         if cls is None:
             self._declare_implied_classes()
@@ -530,7 +536,9 @@ class Tags:
         if isinstance(newest, type) and newest not in self._names and _replaces(newest, cls):
             self.declare(cls := newest, may_replace=True)
         if self._replaced and self._names[cls] in self._replaced:
-            cls = version_for_handler(cls)
+            if cls not in versions:  # The search reads all of the handler's globals.
+                versions[cls] = version_for_handler(cls)
+            cls = versions[cls]
             self._names[cls] = f"{cls.__module__}.{cls.__qualname__}"
         if _kind_of(cls) != ("model" if tag == "fields" else tag):
             raise SerializationError(

@@ -6,6 +6,7 @@ from types import ModuleType
 import pytest
 
 from bunqueue_py import Tasks, ValidationError
+from bunqueue_py.core.util import json_tags
 
 CLASSES = {
     "enum": ("class Mode(enum.Enum):\n    DRY = 1", "Mode.DRY"),
@@ -39,6 +40,19 @@ def test_a_waiting_job_gets_the_new_class(h, cell, kind, decorator):
         h.run_until_idle()
     assert notebook.job.result() is True
     assert notebook.serializer.registered() == ["notebook_of_test:Mode"] * bool(decorator)
+
+
+@pytest.mark.engine_independent
+def test_the_version_of_a_class_is_searched_once_for_a_payload(h, cell, monkeypatch):
+    for _ in range(2):
+        cell("class Mode(enum.Enum):\n    DRY = 1")
+        notebook = cell("@tasks.task\ndef count(modes: list[Mode]):\n    return len(modes)")
+        job = notebook.count.delay([notebook.Mode.DRY] * 50)
+    searches = []
+    monkeypatch.setattr(json_tags, "version_for_handler", lambda cls: searches.append(cls) or cls)
+    with notebook.tasks.workers():
+        h.run_until_idle()
+    assert (job.result(), searches) == (50, [notebook.Mode] * 2)
 
 
 @pytest.mark.engine_independent
