@@ -321,7 +321,8 @@ class Closing:
         claiming = self._calls.claiming()
         handlers = list(self._handlers(self._workers))
         overdue = [each for each in handlers if each.jobs and not self._has_time(each)]
-        if overdue or elapsed.monotonic() >= self._next_search:
+        # Without handlers, no search is skipped: the close gives up calls that do not start soon.
+        if overdue or not handlers or elapsed.monotonic() >= self._next_search:
             self._offer_awaited_jobs(handlers)
         for handler in overdue:
             if not self._has_time(handler):  # The search may have extended its deadline.

@@ -2,14 +2,18 @@
 
 import signal
 import threading
+from itertools import count
+from math import inf
 
 import pytest
 
-from bunqueue_py import KeepJobs, Queue, QueueManager, Tasks, Worker, current_job
+from bunqueue_py import JobInterrupted, KeepJobs, Queue, QueueManager, Tasks, Worker, current_job
 from bunqueue_py.core.model.search import ALL_JOBS
 from bunqueue_py.core.workers import failure_calls
+from bunqueue_py.core.workers.closing import Closing
+from bunqueue_py.core.workers.threads import ThreadExecutor
 from bunqueue_py.testing import Harness, hang
-from tests.support.waiting import Gate, until
+from tests.support.waiting import TIMEOUT, Gate, until
 
 
 @pytest.fixture
@@ -59,6 +63,71 @@ def test_the_call_starts_when_the_handler_returns(manager, serve, end):
         finally:
             gate.open.set()
     assert called.is_set()  # The close has waited for it.
+
+
+@pytest.mark.threads
+def test_a_close_offers_the_call_although_an_earlier_search_was_slow(manager, serve, monkeypatch):
+    def slow_search(closing, handlers):
+        search(closing, handlers)
+        closing._next_search = inf
+        gate.open.set()
+
+    search = Closing._offer_awaited_jobs
+    monkeypatch.setattr(Closing, "_offer_awaited_jobs", slow_search)
+    gate, called = Gate(), []
+    worker, add = serve(manager, gate, called.append, lock_duration=3_600)
+    with worker:
+        job = add()
+        gate.await_begun()
+        job.cancel()
+    assert called == [job]
+
+
+@pytest.mark.threads
+@pytest.mark.parametrize("end", ["return", "ack of another thread", "stop for the close"])
+def test_a_close_runs_the_call_although_the_notice_of_the_cancellation_is_late(
+    manager, serve, monkeypatch, end
+):
+    def handler(job):
+        gate.begun.release()
+        assert has_looked.wait(TIMEOUT)
+        if end == "stop for the close":
+            raise JobInterrupted("closing")
+
+    def look(closing):
+        must_wait = serve_handlers(closing)
+        has_looked.set()
+        is_idle = is_taken.is_set() and not any(closing._handlers(closing._workers))
+        if is_idle and (not must_wait or next(looks)):
+            gate.open.set()
+        return must_wait
+
+    def leave_ack_to_heartbeat(executor, slot, job, data):
+        if is_taken.is_set():
+            return report_completed(executor, slot, job, data)
+        executor._acks.hold(slot, (job, data))
+        until(lambda: executor._engine.beat_at(0) or is_taken.is_set(), "the heartbeat")
+
+    def slow_ack(executor, batch):
+        is_taken.set()
+        assert gate.open.wait(TIMEOUT)
+        return send_acks(executor, batch)
+
+    gate, called, looks = Gate(), [], count()
+    has_looked, is_taken = threading.Event(), threading.Event()
+    serve_handlers, report_completed = Closing._serve_handlers, ThreadExecutor._report_completed
+    send_acks = ThreadExecutor._send_acks
+    monkeypatch.setattr(Closing, "_serve_handlers", look)
+    monkeypatch.setattr(ThreadExecutor, "_note_run_end", lambda *args: None)
+    if end == "ack of another thread":
+        monkeypatch.setattr(ThreadExecutor, "_report_completed", leave_ack_to_heartbeat)
+        monkeypatch.setattr(ThreadExecutor, "_send_acks", slow_ack)
+    worker, add = serve(manager, handler, called.append, lock_duration=3_600)
+    with worker:
+        job = add()
+        gate.await_begun()
+        job.cancel()
+    assert called == [job]
 
 
 def test_the_call_waits_for_a_hung_handler_for_one_lock(h, serve):
