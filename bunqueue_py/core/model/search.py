@@ -357,8 +357,15 @@ def has_changed_since(record: JobRecord, seen_ms: int) -> bool:
     unfinished job passes through its other states by itself, which does not count."""
     if record.entered_ms <= seen_ms:
         return False
-    retried_ms = None if record.extras is None else record.extras.last_retry_ms
-    return record.state > ACTIVE or (retried_ms is not None and retried_ms > seen_ms)
+    if record.state > ACTIVE:
+        return True
+    extras = record.extras
+    if extras is None or extras.last_retry_ms is None or extras.last_retry_ms <= seen_ms:
+        return False
+    # That is the retry's due time, so ask the timeline when it was made. A retry always stores one,
+    # but its entry may have been dropped since.
+    steps = extras.timeline if isinstance(extras.timeline, tuple) else ()
+    return any(ms > seen_ms and (i == 0 or step == "retried") for i, (step, ms) in enumerate(steps))
 
 
 def has_expired(record: JobRecord) -> bool:

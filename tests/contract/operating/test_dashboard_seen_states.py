@@ -5,7 +5,7 @@ from urllib.parse import quote
 
 import pytest
 
-from bunqueue_py import Backoff, Deduplication
+from bunqueue_py import Backoff, Deduplication, Queue
 from bunqueue_py.reports.changes import Changes
 from bunqueue_py.reports.seen import Seen
 from bunqueue_py.web.actions import ON_SELECTED
@@ -314,6 +314,29 @@ def test_a_job_that_was_retried_before_it_was_shown_is_cancelled_while_it_runs(h
     h.advance(seconds=1)
     h.manager.pull("q")
     assert "Cancelled 1 job." in post(web, button)
+
+
+@pytest.mark.parametrize("way", ["selected", "matching"])
+def test_retries_that_were_spread_before_they_were_shown_are_cancelled_once_due(h, way):
+    jobs = [fail(h.manager, "no") for _ in range(3)]
+    Queue("q", h.manager).dlq.retry_all(spread=60)
+    web = client(h.manager)
+    question = tick_all(web, "cancel") if way == "selected" else "?page=confirm&do=cancel-matching"
+    button = button_of(web, question)
+    h.advance(seconds=61)
+    h.manager.pull_batch("q", 3)
+    assert "Cancelled 3 jobs." in post(web, button)
+    assert states(h.manager, jobs) == ["cancelled"] * 3
+
+
+def test_a_retry_is_noticed_after_it_has_left_the_timeline(h):
+    job = h.manager.push("q", attempts=20, backoff=0)
+    changes = Changes(h.manager.backend, Seen.of(job).entered_ms)
+    cancel_and_retry(h, job)
+    for _ in range(11):
+        h.manager.fail(h.manager.pull("q"), "busy")
+    ON_SELECTED["cancel-selected"].run(changes, [job.refresh()])
+    assert (changes.done, changes.skipped) == (0, {"changed": 1})
 
 
 def test_the_list_shows_its_last_page_after_an_action_has_emptied_a_later_one(manager):

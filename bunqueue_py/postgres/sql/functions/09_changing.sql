@@ -19,13 +19,24 @@ begin
   return exists (select from step where job = job_id and starts_with(name, 'at_most_once:'));
 end $$;
 
+-- See `has_changed_since`.
+create or replace function _was_retried_since(extras jsonb, seen_ms bigint) returns boolean language plpgsql immutable as $$
+begin
+  if ((extras->>'retried')::bigint > seen_ms and jsonb_typeof(extras->'timeline') = 'array') is not true then
+    return false;
+  end if;
+  return exists (
+    select from jsonb_array_elements(extras->'timeline') with ordinality steps (entry, n)
+    where (entry->>1)::bigint > seen_ms and (n = 1 or entry->>0 = 'retried'));
+end $$;
+
 -- The SQL form of `Scope`. A job whose time of entry is in the future has entered before the clock was set back.
 create or replace function _is_in_scope(j job, scope jsonb) returns boolean language sql stable as $$
   select j.queue = coalesce(scope->>'queue', j.queue)
     and scope->'states' ? _seen_state(j.state, j.priority, j.run_at_ms)::text
     and (j.entered_ms > (scope->>'until_ms')::bigint and j.entered_ms <= _now()) is not true
     and (j.entered_ms > (scope->>'seen_ms')::bigint and j.entered_ms <= _now()
-      and (j.state > 'active' or (j.extras->>'retried')::bigint > (scope->>'seen_ms')::bigint)) is not true
+      and (j.state > 'active' or _was_retried_since(j.extras, (scope->>'seen_ms')::bigint))) is not true
     and not (scope->'skips' ? 'steps' and j.state <= 'active' and j.extras ? 'steps')
     and not (scope->'skips' ? 'failure_call' and j.state <= 'active' and j.extras ? 'failed_job')
     and not (scope->'skips' ? 'attempted' and j.attempts_made > 0)
