@@ -447,6 +447,7 @@ class PostgresOperations(JobCalls):
     group_of = if_open(query.group_of)
     group_names = sql_read(Operations.group_names, "group_names")
     take_failure_calls = if_open(take_failure_calls)
+    pending_failure_calls = if_open(query.pending_failure_calls)
     configure_stalls = if_open(configure_stalls)
     get_stall_settings = if_open(query.get_stall_settings)
 

@@ -30,7 +30,7 @@ from tests.support.webhook_server import ANSWERS, HookServer
 NOTHING_TO_STORE = {
     # These operations only read or wait.
     *("dependency_results", "failed_dependencies", "ignored_failures", "unprocessed_children"),
-    "names_of_deleted",
+    *("names_of_deleted", "pending_failure_calls"),
     *("key_owner", "limits_of", "group_of", "group_names", "get_stall_settings", "id_in_queue"),
     *("get_dlq_settings", "manager_stats", "read_metrics", "worker_infos", "webhooks.list"),
     *("wait_for_result", "wait_for_result_async", "wait_until_empty", "flush", "hung_runs"),

@@ -896,6 +896,15 @@ class Operations(Queries):
         """Makes the queue get a job for each permanent failure in the queue that it is named after;
         see `core/model/failure.py`. `obliterate` ends that, unless a worker serves the queue."""
 
+    @repeatable
+    @abstractmethod
+    def pending_failure_calls(
+        self, queue: str, names: Sequence[str], are_held: bool, limit: int, /
+    ) -> list[str]:
+        """The ids of up to `limit` calls of `on_failure` with these names, in a queue of tasks: the
+        next ready ones, or with `are_held` those that wait for an overrun. Does not search the
+        queue's backlog."""
+
     @resent
     @abstractmethod
     def configure_stalls(self, queue: str, settings: StallSettings, /) -> None:

@@ -216,6 +216,7 @@ class MemoryOperations(JobCalls, OutboxOperations):
     group_of = with_state(workers.group_of)
     group_names = with_state(workers.group_names)
     take_failure_calls = with_state(workers.take_failure_calls)
+    pending_failure_calls = if_open(query.pending_failure_calls)
     configure_stalls = with_state(expiry.configure_stalls)
     get_stall_settings = if_open(expiry.get_stall_settings)
 

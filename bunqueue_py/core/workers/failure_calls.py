@@ -24,7 +24,7 @@ from bunqueue_py.core.engine.interface import Engine
 from bunqueue_py.core.job import Job
 from bunqueue_py.core.model.checks import READY, checked_name
 from bunqueue_py.core.model.failure import FAILURE_CALL_SUFFIX, queue_of_failure_calls
-from bunqueue_py.core.model.search import JobFilter, Load, Order, Scope, Trait, Window
+from bunqueue_py.core.model.search import ALL_JOBS, NO_LIMIT, Load, Order, Scope, Window
 from bunqueue_py.errors import BunqueueError
 from bunqueue_py.types import JobState
 
@@ -104,11 +104,11 @@ class CallsAtClose:
         is_hurried = after_signal and not engine.is_in_memory
         until_ms = self._now() + AFTER_SIGNAL_MS if is_hurried else inf
         #: the workers that run calls, each with the names of those jobs; `None` stands for all
-        self._names: dict[Worker, Sequence[str | None]] = {}
+        self._names: dict[Worker, Sequence[str] | None] = {}
         for worker in workers:
             if names := [n for n in worker._handler_names if str(n).endswith(FAILURE_CALL_SUFFIX)]:
                 self._names[worker] = names
-        self._names.update(dict.fromkeys(_failure_workers_of(workers), (None,)))
+        self._names.update(dict.fromkeys(_failure_workers_of(workers)))
         self._until_ms = {worker: min(deadlines[worker], until_ms) for worker in self._names}
         self._offered: set[str] = set()
         self._ended_runs = 0
@@ -121,7 +121,7 @@ class CallsAtClose:
         """Returns the workers whose claim of a call may be under way."""
         return [worker for worker in self._names if worker._executor.may_hold_claim]
 
-    def to_offer(self) -> dict[str, list[str]]:
+    def to_offer(self) -> dict[str, Sequence[str]]:
         """Returns the ids of the calls that should start now, by queue."""
         ready = {}
         for worker in self._able_workers():
@@ -144,7 +144,7 @@ class CallsAtClose:
                 if self._held_ids(worker):
                     return True
                 is_coming = is_storing or worker in claiming or self._ready_ids(worker)
-                if is_coming or self._offered.intersection(self._ids(worker, [JobState.ACTIVE])):
+                if is_coming or self._has_offered_call_started(worker):
                     return self._has_patience()
         return False
 
@@ -176,22 +176,24 @@ class CallsAtClose:
             and not self._engine.is_paused(worker._queue)
         ]
 
-    def _ready_ids(self, worker: Worker) -> list[str]:
-        # A call has the highest priority, so the backlog of a queue of tasks need not be searched.
-        return self._ids(worker, READY if None in self._names[worker] else [JobState.PRIORITIZED])
+    def _ready_ids(self, worker: Worker) -> Sequence[str]:
+        if (names := self._names[worker]) is None:
+            return self._ids(Scope(worker._queue, READY))
+        return self._engine.pending_failure_calls(worker._queue, names, False, MAX_IDS)
 
-    def _held_ids(self, worker: Worker) -> list[str]:
+    def _held_ids(self, worker: Worker) -> Sequence[str]:
         """Returns the calls that may be waiting for a handler of one of the closing workers."""
         if not any(each._executor.has_overruns for each in self._all_workers):
             return []
-        return self._ids(worker, [JobState.DELAYED], skips=("attempted",))
+        if (names := self._names[worker]) is None:
+            return self._ids(Scope(worker._queue, [JobState.DELAYED], skips=("attempted",)))
+        return self._engine.pending_failure_calls(worker._queue, names, True, MAX_IDS)
 
-    def _ids(
-        self, worker: Worker, states: Sequence[JobState], skips: tuple[Trait, ...] = ()
-    ) -> list[str]:
-        scope = Scope(worker._queue, states, skips=skips)
-        window = Window(Order.OLDEST, Load.IDS, limit=MAX_IDS)
-        pages = (
-            self._engine.select(scope, JobFilter(name), window) for name in self._names[worker]
-        )
-        return [job_id for page in pages for job_id in page.ids]
+    def _has_offered_call_started(self, worker: Worker) -> bool:
+        """Whether a call that this close has offered is active."""
+        active = Scope(worker._queue, [JobState.ACTIVE])
+        return bool(self._offered) and not self._offered.isdisjoint(self._ids(active, NO_LIMIT))
+
+    def _ids(self, scope: Scope, limit: int = MAX_IDS) -> Sequence[str]:
+        window = Window(Order.OLDEST, Load.IDS, limit=limit)
+        return self._engine.select(scope, ALL_JOBS, window).ids

@@ -8,6 +8,7 @@ from math import inf
 import pytest
 
 from bunqueue_py import JobInterrupted, KeepJobs, Queue, QueueManager, Tasks, Worker, current_job
+from bunqueue_py.core.model.options import MAX_PRIORITY
 from bunqueue_py.core.model.search import ALL_JOBS
 from bunqueue_py.core.workers import failure_calls
 from bunqueue_py.core.workers.closing import Closing
@@ -189,6 +190,33 @@ def test_a_close_runs_all_ready_calls(manager, serve):
         jobs = [add(delay=3_600) for _ in range(20)]
         manager.backend.cancel_matching("default", ALL_JOBS, None)
     assert sorted(job.id for job in called) == sorted(job.id for job in jobs)
+
+
+@pytest.mark.threads
+def test_a_close_finds_the_calls_in_order_without_a_search_of_the_backlog(
+    manager, serve, monkeypatch
+):
+    def select(scope, wanted, window):
+        searches.append((scope.queue, *scope.states))
+        return unwatched(scope, wanted, window)
+
+    def work(job):
+        gate.begun.release()
+        until(lambda: job.cancelled.reason, "the close has begun")
+
+    gate, called, searches, unwatched = Gate(), [], [], manager.backend.select
+    worker, add = serve(manager, work, called.append, prefetch=1)
+    with worker:
+        add()
+        gate.await_begun()
+        jobs = []
+        for priority in 5, MAX_PRIORITY, 0, 7, 1:
+            add(priority=priority)
+            jobs.append(add(delay=3_600))
+            jobs[-1].cancel()
+        monkeypatch.setattr(manager.backend, "select", select)
+    assert called == jobs
+    assert {search for search in searches if search[0] == "default"} <= {("default", "active")}
 
 
 @pytest.mark.threads

@@ -81,10 +81,15 @@ def _retention_of_call(failed: JobRecord) -> bool | KeepJobs:
     return KeepJobs(count=keep.count, age=None if keep.age_ms is None else keep.age_ms / 1000)
 
 
+def is_held_call(call: JobRecord, now: int) -> bool:
+    """Whether one of the `calls` of an overrun still waits for it."""
+    return call.state == PENDING and call.started_ms is None and call.run_at_ms > now
+
+
 def start_held_calls(state: State, call_ids: Iterable[str], now: int) -> None:
     """Makes the calls ready that have waited for a handler. Called under the shard's lock."""
     for call in filter(None, map(state.index.get, call_ids)):
-        if call.state == PENDING and call.started_ms is None and call.run_at_ms > now:
+        if is_held_call(call, now):
             queue = call.queue
             queue.move_to(call, now, now, "promoted")
             mark(queue, call)

@@ -429,6 +429,19 @@ class ReadyQueue:
             return False
         return self.heap[0] < heap_place(record, record.key) << SEQ_BITS
 
+    def with_highest_priority(self) -> Iterator[JobRecord]:
+        """Iterates over the records with `MAX_PRIORITY`, the next first. O(log n) for each."""
+        heap = self.heap
+        end = (TOP - MAX_PRIORITY + 1) << (RANK_SHIFT + SEQ_BITS)
+        # The next key is always a child, in the heap's tree, of one that has been visited.
+        candidates = [(key, 0) for key in heap[:1]]
+        while candidates and candidates[0][0] < end:
+            key, at = heappop(candidates)
+            if (record := self._at(key)) is not None:
+                yield record
+            for child in range(2 * at + 1, min(2 * at + 3, len(heap))):
+                heappush(candidates, (heap[child], child))
+
     def entered(
         self, *, prioritized: bool, newest_first: bool = False
     ) -> list[Iterator[JobRecord]]:
