@@ -11,7 +11,7 @@ from typing import Any
 
 import bunqueue_py.testing
 from bunqueue_py.core.job import Job
-from bunqueue_py.core.model.events import JobEvent, RawEvent
+from bunqueue_py.core.model.events import JobEvent, RawEvent, shown_field
 from bunqueue_py.core.model.rows import EXTRAS, ID, NAME, OPTIONS, QUEUE
 
 # -- history ---------------------------------------------------------------------------------------
@@ -91,8 +91,8 @@ def _event_text(event: JobEvent) -> str:
         text += f": {event.error}"
     if event.retry_at is not None:
         text += f", to run again at {event.retry_at.isoformat()}"
-    if event.result is not None:
-        text += f": {event.result!r}"
+    if (result := shown_field(event, "result")) is not None:
+        text += f": {result!r}"
     return text
 
 

@@ -13,7 +13,7 @@ from bunqueue_py._arguments import ms_to_datetime, optional_datetime
 from bunqueue_py.core.model.results import decode
 from bunqueue_py.core.util.locks import LEAF, check_no_lock_held, make_lock
 from bunqueue_py.core.util.threads import ExitForkedChild, LogThrottle, join_thread, spawn
-from bunqueue_py.errors import ManagerClosedError
+from bunqueue_py.errors import ManagerClosedError, ResultNotStoredError
 
 # -- events ----------------------------------------------------------------------------------------
 # Events: what the engine records (`RawEvent`), and what listeners get (`JobEvent`).
@@ -179,16 +179,24 @@ class JobEvent:
         return hash(self._raw[:5])
 
     def __repr__(self) -> str:
-        fields = ((name, getattr(self, name)) for name in FIELDS)
+        fields = ((name, shown_field(self, name)) for name in FIELDS)
         return f"JobEvent({', '.join(f'{k}={v!r}' for k, v in fields if v is not None)})"
 
     def __reduce__(self) -> tuple[Any, ...]:
         # Pickle the decoded result, because the serializer cannot be pickled.
-        return _copied, (self._raw, self.result)
+        return _copied, (self._raw, shown_field(self, "result"))
 
 
 FIELDS = tuple(name for name, part in vars(JobEvent).items() if isinstance(part, property))
 """The names of all properties of an event."""
+
+
+def shown_field(event: JobEvent, name: str) -> Any:
+    """Returns the property, or for a result that could not be stored, the error that says so."""
+    try:
+        return getattr(event, name)
+    except ResultNotStoredError as error:
+        return error.with_traceback(None)
 
 
 def event_of(raw: RawEvent, loads: Callable[[bytes], Any]) -> JobEvent:

@@ -2,6 +2,7 @@
 
 import asyncio
 import io
+import pickle
 
 import pytest
 
@@ -64,6 +65,18 @@ def test_no_reader_gets_none_for_a_result_that_was_not_stored():
         for read in (job.result, lambda: job.return_value, lambda: event.result):
             with pytest.raises(ResultNotStoredError, match=job.id):
                 read()
+
+
+def test_the_event_of_a_result_that_was_not_stored_can_be_printed_and_copied():
+    with Harness(raise_errors=False) as h:
+        h.worker("q", lambda job: object())
+        job = h.queue("q").add("send")
+        h.drain()
+        timeline = h.timeline(job)
+    assert "could not be stored" in str(timeline)
+    assert "could not be stored" in repr(timeline[-1])
+    with pytest.raises(ResultNotStoredError):
+        _ = pickle.loads(pickle.dumps(timeline[-1])).result
 
 
 @pytest.mark.parametrize(
