@@ -86,7 +86,10 @@ def refuse_deadlock(job: Job, workers: Sequence[Worker]) -> None:
         if not all(is_stuck(wait) for of_handler in waits for wait in of_handler):
             return
         living = [info for info in engine.worker_infos() if not info.stale]
-        if sum(job.queue in info.queues for info in living) <= len(own):
+        if sum(job.queue in info.queues for info in living) > len(own):
+            return
+        # A pull loop is no worker, and shows only by the job that it holds.
+        if engine.counts(job.queue).active <= len(running):
             _end_wait(job, own, running)
 
 

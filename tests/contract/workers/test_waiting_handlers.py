@@ -112,6 +112,18 @@ def test_a_wait_that_can_end_goes_on(queue, checks, helper):
             assert job.result(TIMEOUT) == 3
 
 
+def test_a_wait_goes_on_while_a_pull_loop_is_busy(manager, queue, checks):
+    queue.add("block")
+    pulled = manager.pull(queue)
+    with Worker(queue, lambda job: queue.add("price").result()):
+        job = queue.add("ask", attempts=1)
+        until(lambda: len(checks) > 2, "the handler has looked for a deadlock")
+        price = manager.pull(queue)
+        manager.ack(pulled)
+        manager.ack(price, 3)
+        assert job.result(TIMEOUT) == 3
+
+
 def test_a_deadlock_is_found_after_the_other_worker_has_left(queue, checks):
     other = Worker(queue, lambda job: None).start()
     other.pause()
