@@ -105,6 +105,13 @@ def test_errors_and_logs_are_withheld_if_the_data_cannot_be_decoded():
     assert ("SECRET" in everything, "--serializer" in everything) == (False, True)
 
 
+def test_a_result_that_was_not_stored_is_not_blamed_on_a_missing_serializer(h):
+    job = h.queue("q").add("send")
+    h.manager.ack(h.manager.pull("q"), object())
+    page = client(h.manager, hide={"iban"}).get(f"?page=job&id={job.id}").text
+    assert ("could not be stored" in page, "--serializer" in page) == (True, False)
+
+
 @pytest.mark.parametrize(("size", "job_page_shows_it"), [(2**16, True), (2**20, False)])
 def test_large_data_is_not_shown_but_its_secrets_are_known(h, size, job_page_shows_it):
     job = fail(h.manager, "bad SECRET", {"iban": "SECRET", "scan": "x" * size})
