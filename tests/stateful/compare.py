@@ -189,6 +189,8 @@ def compare_result(manager: QueueManager, model: Model, job_id: str) -> None:
         found = manager.get_result(job_id)
     except (ResultExpiredError, ResultNotStoredError) as error:
         found = type(error)
+    if found is ResultExpiredError and model.is_result_too_old(job_id):
+        return  # PostgreSQL does not wait for the next sweep.
     assert found == expected, f"result of {job_id}: {found}, not {expected}"
 
 

@@ -127,12 +127,16 @@ class LatePasses:
 
 
 def next_deadline(state: State) -> int | None:
-    """The earliest deadline of all shards."""
+    """The earliest deadline of all shards, or of the result of a deleted job."""
 
     def first_of(shard: Shard) -> Entry | None:
         return hold(shard, lambda: shard.deadlines.first())
 
-    return min((first[0] for first in map(first_of, state.shards.shards) if first), default=None)
+    times_ms = [first[0] for first in map(first_of, state.shards.shards) if first]
+    # Read this last, since a job that is deleted meanwhile passes its deadline on to its result.
+    if (erasure_ms := state.results.next_erasure_ms()) is not None:
+        times_ms.append(erasure_ms)
+    return min(times_ms, default=None)
 
 
 def check_deadlines(
@@ -161,6 +165,7 @@ def check_deadlines(
 def _apply_deadlines(state: State, let_others_run: Callable[[], None]) -> PassResult:
     done = 0
     again = False
+    state.results.erase_due(state.now())
     for shard in state.shards.shards:
         for _ in range(MAX_BATCHES):
             looked, more = apply_due_deadlines(state, shard)

@@ -5,6 +5,7 @@ from __future__ import annotations
 
 from collections import OrderedDict, deque
 from collections.abc import Iterator, Mapping
+from heapq import heappop, heappush
 from typing import NamedTuple
 
 from bunqueue_py.core.model.codec import LogLine
@@ -24,7 +25,17 @@ class ResultStore:
     is a plain `OrderedDict`, because a cache class would cost several times as much.
     """
 
-    __slots__ = ("_erased", "_limit", "_lock", "_max_bytes", "_results", "held", "pinned", "size")
+    __slots__ = (
+        "_ends",
+        "_erased",
+        "_limit",
+        "_lock",
+        "_max_bytes",
+        "_results",
+        "held",
+        "pinned",
+        "size",
+    )
 
     def __init__(self, limit: int, max_bytes: int) -> None:
         #: Results that stay until `release`, `erase` or `drop`. Adding one needs no lock.
@@ -34,6 +45,8 @@ class ResultStore:
         self.pinned: dict[str, bytes] = {}
         #: The ids of the pinned results that `unpin` deletes.
         self._erased: set[str] = set()
+        #: A heap of the times and ids from `release_until`. Some of these results may be gone.
+        self._ends: list[tuple[int, str]] = []
         self._limit = limit
         self._max_bytes = max_bytes
         #: The total size in bytes of the results in the cache.
@@ -109,6 +122,31 @@ class ResultStore:
             if job_id in self.pinned:
                 self._erased.add(job_id)
             self._drop_unpinned(job_id)
+
+    def release_until(self, job_id: str, due_ms: int, now: int) -> None:
+        """Like `release`, for a result that `erase_due` must erase at that time."""
+        if due_ms <= now:
+            self.erase(job_id)
+            return
+        self.release(job_id)
+        with self._lock:
+            cached, pinned = self._results, self.pinned
+            if len(self._ends) > 2 * (len(cached) + len(pinned)) + 64:
+                self._ends = sorted(e for e in self._ends if e[1] in cached or e[1] in pinned)
+            heappush(self._ends, (due_ms, job_id))
+
+    def next_erasure_ms(self) -> int | None:
+        """Returns when `erase_due` has work to do, or `None`."""
+        first = self._ends[:1]
+        return first[0][0] if first else None
+
+    def erase_due(self, now: int) -> None:
+        """Erases the results whose time has come."""
+        while (first := self._ends[:1]) and first[0][0] <= now:
+            self.erase(first[0][1])
+            with self._lock:
+                if self._ends[:1] == first:
+                    heappop(self._ends)
 
     def ids(self) -> set[str]:
         """Returns the ids of the cached and the pinned results."""

@@ -2,7 +2,15 @@
 
 import pytest
 
-from bunqueue_py import FlowNode, FlowProducer, KeepJobs, ResultExpiredError
+from bunqueue_py import (
+    FlowNode,
+    FlowProducer,
+    KeepJobs,
+    ManagerConfig,
+    ResultExpiredError,
+    Tasks,
+    as_completed,
+)
 from bunqueue_py.testing import Harness
 
 HOUR = KeepJobs(age=3_600)
@@ -21,12 +29,42 @@ def test_an_age_limit_erases_the_result_with_the_job(h):
         aged.result()
 
 
-def test_a_count_does_not_save_a_result_from_its_age_limit(h):
+def test_a_result_stays_until_its_age_limit_although_a_count_has_deleted_its_job(h):
     h.worker("q", lambda job: "an address")
     first, _ = (h.queue("q").add("n", remove_on_complete=KeepJobs(count=1, age=60)) for _ in "ab")
-    h.advance(seconds=60)
+    h.advance(seconds=59)
+    assert (h.manager.get_job(first.id), first.result()) == (None, "an address")
+    h.advance(seconds=1)
     with pytest.raises(ResultExpiredError):
         first.result()
+
+
+@pytest.mark.engine_independent
+def test_results_that_the_cache_has_evicted_leave_no_deadlines_behind():
+    with Harness(config=ManagerConfig(keep_results=5)) as h:
+        h.worker("q", lambda job: "an address")
+        keep = KeepJobs(count=0, age=60)
+        jobs = [h.queue("q").add("n", remove_on_complete=keep) for _ in range(300)]
+        h.advance(seconds=59)
+        results = h.manager.backend.state.results
+        assert jobs[-5].result() == "an address"
+        assert len(results._ends) < 100
+        h.advance(seconds=1)
+        assert (len(results), results._ends) == (0, [])
+
+
+@pytest.mark.threads
+def test_a_count_beside_an_age_takes_no_result_from_its_readers(manager):
+    tasks = Tasks(manager)
+
+    @tasks.task(remove_on_complete=KeepJobs(count=1, age=3_600))
+    def same(number):
+        return number
+
+    with tasks.workers(concurrency=2):
+        assert list(same.map(range(30))) == list(range(30))
+        done = as_completed(same.delay(number) for number in range(30))
+        assert sorted(job.result() for job in done) == list(range(30))
 
 
 def test_a_dead_letter_keeps_the_result_that_it_depends_on(h):
@@ -45,7 +83,7 @@ def test_a_dead_letter_keeps_the_result_that_it_depends_on(h):
 
 def test_a_caller_that_waits_gets_a_result_that_is_erased_at_once(h):
     def ask(job):
-        return h.queue("q").add("n", remove_on_complete=KeepJobs(count=0, age=60)).result()
+        return h.queue("q").add("n", remove_on_complete=KeepJobs(count=0, age=0.001)).result()
 
     h.worker("q", lambda job: "an address")
     h.worker("callers", ask)

@@ -626,8 +626,8 @@ def delete_record(
     """Deletes the job from all indexes.
 
     - `remember`: for a finished job, keeps a tombstone, which records the outcome.
-    - `erase`: also deletes the result, as soon as no dependent needs it. A job with an age limit
-      always loses its result, or a count could delete the job early and leave the result for long.
+    - `erase`: also deletes the result, as soon as no dependent needs it. An age limit does that
+      too, when the age is reached, even if a count has deleted the job before.
     - `on_file`: only evicts the job from memory, and leaves it in the database file.
     """
     job_id = record.id
@@ -667,8 +667,10 @@ def delete_record(
         _tell_dependents_of_deletion(state, queue, record, was, on_file=on_file)
     if record.result_size >= 0:
         keep = record.options.remove_on_complete
-        if erase or (keep.__class__ is Keep and keep.age_ms is not None):
-            state.results.erase(job_id)
+        age_ms = keep.age_ms if keep.__class__ is Keep else None
+        if erase or age_ms is not None:
+            due_ms = 0 if erase else record.entered_ms + (age_ms or 0)
+            state.results.release_until(job_id, due_ms, state.now())
         elif job_id in state.results.held:
             state.results.release(job_id)
     queue.departed += 1

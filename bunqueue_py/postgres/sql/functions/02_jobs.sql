@@ -369,13 +369,14 @@ declare
   j record;
   members sequence_line[];
 begin
-  -- An age limit erases the result with the job. A caller that waits for it gets a few seconds to read it.
+  -- An age limit erases the result at that age, even if a count deletes the job before. A caller that waits
+  -- for the result gets a few seconds to read it.
   insert into outcome (id, queue, name, deleted_ms, failure, result, is_erased, readable_until_ms)
   select id, queue, name, _now(), case when state >= 'failed' then extras->'failure' end,
     case when not has_age then result when until_ms > _now() or _is_needed(id) then result end, has_age, until_ms
   from job, lateral (
     select result is not null and options#>>'{remove_on_complete,1}' is not null has_age,
-      case when awaited then entered_ms + 5000 end until_ms) erasure
+      entered_ms + greatest((options#>>'{remove_on_complete,1}')::bigint, case when awaited then 5000 end) until_ms) erasure
   where id = any(ids) and state > 'active' and (remember or _is_needed(id));
   update scheduled_job s set ended = (select state from job where id = s.job and state > 'active')
   where s.job = any(ids);
