@@ -14,6 +14,7 @@ import tempfile
 from pathlib import Path
 
 from bunqueue_py import JobSpec, Queue, QueueManager
+from bunqueue_py.core.memory.shard import tail
 
 BATCH = 40
 
@@ -27,6 +28,7 @@ def spec_of(number, group=None):
 
 def work(path, first, seed, group=None):
     """Runs in the child until it is killed."""
+    tail.SHARED_BYTES = 100_000
     chance = random.Random(seed)
     manager = QueueManager(path)
     queue = Queue("q", manager)

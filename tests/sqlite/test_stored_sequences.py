@@ -63,6 +63,7 @@ def test_jobs_that_are_cancelled_before_and_after_a_restart_keep_their_order(reo
 
 def test_a_sequence_keeps_its_places_among_the_jobs_of_a_tail(reopen, monkeypatch):
     monkeypatch.setattr(tail, "HEAD", 4)
+    monkeypatch.setattr(tail, "SHARED_BYTES", 0)
     queue = reopen()
     queue.add_bulk([JobSpec("apply", n, sequence=None if n % 5 else "a") for n in range(30)])
     assert [job.data for job in queue.manager.pull_batch(queue, 12)] == [

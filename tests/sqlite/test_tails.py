@@ -42,6 +42,7 @@ HEAD, PAGE, JOBS = 3, 4, 20
 @pytest.fixture(autouse=True)
 def short_head(monkeypatch):
     monkeypatch.setattr(tail, "HEAD", HEAD)
+    monkeypatch.setattr(tail, "SHARED_BYTES", 0)
     monkeypatch.setattr(tail, "PAGE", PAGE)
 
 

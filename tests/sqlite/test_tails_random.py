@@ -212,6 +212,7 @@ def test_no_call_can_tell_that_a_queue_has_a_tail(tmp_path, monkeypatch, seed, g
     expected, had_tail = answers(tmp_path / "without.db", seed, groups, kind)
     assert not had_tail
     monkeypatch.setattr(tail, "HEAD", seed % 3)
+    monkeypatch.setattr(tail, "SHARED_BYTES", seed % 4 // 3 * 1500)
     monkeypatch.setattr(tail, "PAGE", 2 + seed % 2)
     monkeypatch.setattr(state, "RECENT_BYTES", 0)
     got, had_tail = answers(tmp_path / "with.db", seed, groups, kind)

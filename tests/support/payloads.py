@@ -22,4 +22,5 @@ def force_backlog_to_disk(set_value=setattr):
     set_value(state, "RECENT_BYTES", 0)
     set_value(job_record, "TINY_BYTES", 0)
     set_value(tail, "HEAD", 0)
+    set_value(tail, "SHARED_BYTES", 0)
     set_value(tail, "PAGE", 2)

@@ -63,7 +63,7 @@ def pull_of_a_job_with_damaged_data(world: World) -> Verb:
 
 @scenario
 def calls_on_a_queue_with_a_tail(world: World) -> Verb:
-    world.closers.enter_context(patch.multiple(tail, HEAD=1, PAGE=2))
+    world.closers.enter_context(patch.multiple(tail, HEAD=1, SHARED_BYTES=0, PAGE=2))
     jobs = [world.push(number) for number in range(5)]
 
     def verb() -> None:
@@ -77,7 +77,7 @@ def calls_on_a_queue_with_a_tail(world: World) -> Verb:
 
 @scenario
 def obliterating_a_queue_with_a_tail(world: World) -> Verb:
-    world.closers.enter_context(patch.multiple(tail, HEAD=1, PAGE=2))
+    world.closers.enter_context(patch.multiple(tail, HEAD=1, SHARED_BYTES=0, PAGE=2))
     for number in range(5):
         world.may_go.add(world.push(number).id)
     return lambda: world.manager.obliterate("q")
@@ -179,17 +179,17 @@ def replacing_of_a_webhook(world: World) -> Verb:
 
 @scenario_with(on_file=True)
 def sending_of_deliveries_from_tails(world: World) -> Verb:
-    world.closers.enter_context(patch.multiple(tail, HEAD=0, PAGE=2))
+    world.closers.enter_context(patch.multiple(tail, HEAD=0, SHARED_BYTES=0, PAGE=2))
     return sending_of_deliveries(world)
 
 
 @scenario_with(on_file=True)
 def completion_with_a_delivery_for_a_tail(world: World) -> Verb:
-    world.closers.enter_context(patch.multiple(tail, HEAD=0, PAGE=2))
+    world.closers.enter_context(patch.multiple(tail, HEAD=0, SHARED_BYTES=0, PAGE=2))
     return completion_with_a_delivery(world)
 
 
 @scenario_with(on_file=True)
 def replacing_of_a_webhook_with_a_tail(world: World) -> Verb:
-    world.closers.enter_context(patch.multiple(tail, HEAD=0, PAGE=2))
+    world.closers.enter_context(patch.multiple(tail, HEAD=0, SHARED_BYTES=0, PAGE=2))
     return replacing_of_a_webhook(world)

@@ -21,6 +21,7 @@ from bunqueue_py.core.engine.loop import NEVER, Alarm, DueTime
 from bunqueue_py.core.job import Job, JobManager
 from bunqueue_py.core.memory.results import LogStore, ResultStore, TombstoneStore
 from bunqueue_py.core.memory.schedules import Schedules
+from bunqueue_py.core.memory.shard.heads import Heads
 from bunqueue_py.core.memory.shard.queue_state import QueueState
 from bunqueue_py.core.memory.shard.ready_queue import JobRecord
 from bunqueue_py.core.memory.shard.shard import Shard, ShardMap
@@ -529,6 +530,7 @@ class State(Context):
     caller needs `look_up`, since the job may be in a tail."""
     tails: dict[str, Tail]
     """The tails of long queues, by the queue's name."""
+    heads: Heads
     queues: dict[str, QueueState]
     shards: ShardMap
     #: what must be added to a time on the timeline to get the system's time, which is stored
@@ -657,13 +659,15 @@ def build_state(
     )
     logs = LogStore(config.keep_logs_jobs)
     system_lead_ms = SystemLead(clock).read_ms
+    queues: dict[str, QueueState] = {}
     state = State(
         **{field.name: getattr(context, field.name) for field in fields(Context)},
         snapshot=snapshot,
         system_lead_ms=system_lead_ms,
         index=_dict_with_hashes(),
         tails={},
-        queues={},
+        heads=Heads(queues),
+        queues=queues,
         shards=shards,
         results=ResultStore(config.keep_results, config.max_completed_bytes),
         tombstones=TombstoneStore(),

@@ -761,6 +761,8 @@ def extras_for_tags(tags: tuple[str, ...]) -> JobExtras:
 
 def extras_from(row: ExtrasRow, max_timeline: int) -> JobExtras:
     """Returns the extras that the row describes, with at most `max_timeline` steps."""
+    if row.tags and row == ExtrasRow(tags=row.tags):
+        return extras_for_tags(row.tags)
     # Skip `__init__`, which would set each field a second time. Speed matters, because opening a
     # file calls this for every job with a group or `run_at`.
     extras = object.__new__(JobExtras)

@@ -118,9 +118,7 @@ def admit(
         shard.dirty is not None
         and (queue.tail or queue.groups or len(queue.ready.lane.records) >= tails.HEAD)
         and unreferenced
-        and _lane_takes_tail(queue, None if per_job is None else per_job.group)
-        and _fits_tail(record, per_job)
-        and state.reader.pager is not None
+        and _enters_tail(state, queue, record, per_job)
     ):
         _add_to_tail(state, queue, record, per_job, now)
         ready = True
@@ -170,17 +168,32 @@ def admit(
     return record, job_state
 
 
+def _enters_tail(
+    state: State, queue: QueueState, record: JobRecord, per_job: PerJobOptions | None
+) -> bool:
+    """Whether the new job goes to the queue's tail. If it could, but the shared memory has room for
+    it, takes that room instead."""
+    group = None if per_job is None else per_job.group
+    return (
+        _lane_takes_tail(queue, group)
+        and _fits_tail(record, per_job)
+        and state.reader.pager is not None
+        and (
+            queue.tail is not None or not state.heads.take_room(queue.name, group, len(record.data))
+        )
+    )
+
+
 def _lane_takes_tail(queue: QueueState, group: str | None) -> bool:
     """Whether the group's lane has the queue's tail, or may get it. The tail passes to another lane
-    only once its former lane is short, so that two long lanes do not keep exchanging it."""
+    only if that is twice as long as its former one, so that two lanes do not keep exchanging it."""
     if queue.tail is not None:
         return group == queue.tail_group
     ready = queue.ready_of(group)
-    if (0 if ready is None else len(ready.lane.records)) < tails.HEAD:
+    length = 0 if ready is None else len(ready.lane.records)
+    if length < tails.HEAD:
         return False
-    return (
-        group == queue.tail_group or len(queue.ready_of(queue.tail_group) or ()) <= tails.HEAD / 2
-    )
+    return group == queue.tail_group or 2 * len(queue.ready_of(queue.tail_group) or ()) <= length
 
 
 def _fits_tail(record: JobRecord, per_job: PerJobOptions | None) -> bool:

@@ -512,6 +512,8 @@ def _read_tombstone(body: Any) -> tuple[Tombstone, bytes | None]:
 
 def _index_shard(state: State, shard: Shard, parts: dict[str, RestoredQueue], _: int) -> None:
     rebuild_indexes(state, shard, parts)
+    for queue in shard.queues.values():
+        state.heads.count_restored(queue)
 
 
 def _queue_of(state: State, name: str) -> QueueState:

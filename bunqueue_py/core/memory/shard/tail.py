@@ -22,7 +22,10 @@ if TYPE_CHECKING:
     from bunqueue_py.core.memory.shard.queue_state import QueueState
 
 HEAD = 1000
-"""A queue gets a tail once one of its lanes has this many jobs in memory."""
+"""A lane may always have this many jobs in memory."""
+SHARED_BYTES = 10 * 1024 * 1024
+"""The memory for the further jobs of all lanes; see `Heads`. A lane that finds it used up gets its
+queue's tail."""
 PAGE = 256
 """How many jobs are read from the file at a time."""
 
