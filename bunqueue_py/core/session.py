@@ -14,6 +14,7 @@ from typing import Any, NoReturn, Protocol
 from bunqueue_py._arguments import shown
 from bunqueue_py.core.model.options import Options
 from bunqueue_py.core.model.rows import JobRow, Marks, no_marks
+from bunqueue_py.core.model.search import JobFilter
 from bunqueue_py.core.storage import (
     DATA_KIND,
     JOB_KIND,
@@ -59,6 +60,19 @@ class Pager(Protocol):
     ) -> tuple[int, int]:
         """Like `scan_tail`, but only counts the rows whose admission numbers are in `seqs` and not
         in `left_out`. Returns the count, and the number at which it has stopped."""
+
+    def search_tail(
+        self, queue: str, seqs: range, limit: int, newest_first: bool, wanted: JobFilter
+    ) -> list[JobRow]:
+        """Like `scan_tail`, but leaves out rows that lack the filter's name, tag or end of the id,
+        without decoding them. The caller compares the others."""
+
+    def read_tail_names(self, queue: str, seqs: range) -> Iterable[tuple[int, str, int]]:
+        """Returns the admission number, the name and the stored time of each marked row whose
+        admission number is in `seqs`, in any order."""
+
+    def read_tail_ids(self, queue: str, seqs: range) -> Iterable[tuple[int, str]]:
+        """Like `read_tail_names`, but returns admission numbers and ids."""
 
     def read_tail(self, job_ids: Sequence[str]) -> list[JobRow]:
         """Like `scan_tail`, but returns the marked rows among the jobs with these ids."""

@@ -20,6 +20,7 @@ from typing import Any, TypeVar
 
 from bunqueue_py._arguments import shown
 from bunqueue_py.core.model.checks import FINISHED
+from bunqueue_py.core.model.codec import LIMIT
 from bunqueue_py.core.model.job_record import ACTIVE, BLOCKED, CANCELLED, COMPLETED, FAILED, PENDING
 from bunqueue_py.core.model.options import Options
 from bunqueue_py.core.model.rows import JobRow
@@ -55,7 +56,15 @@ from bunqueue_py.sqlite.recovery import (
     read_abandoned,
     stored_position,
 )
-from bunqueue_py.sqlite.rows import JOB_QUERY, RowDecoder, bindable, text_of, text_or_bytes, to_json
+from bunqueue_py.sqlite.rows import (
+    IN_TAIL,
+    JOB_QUERY,
+    RowDecoder,
+    bindable,
+    text_of,
+    text_or_bytes,
+    to_json,
+)
 from bunqueue_py.types import JobCounts, JobState
 
 T = TypeVar("T")
@@ -318,14 +327,22 @@ def count_in_states(
     return int(connection.execute(query, {"queue": queue, "now": now_ms}).fetchone()[0])
 
 
+_IS_UNCHANGED = f"""{IN_TAIL} AND run_at = entered AND typeof(entered) = 'integer'
+    AND entered BETWEEN 0 AND {LIMIT - 1}"""
+
+
 def jobs_by_queue(
     connection: Connection, queue: str | None, state: JobState, now_ms: int
-) -> Iterator[StoredRow]:
+) -> Iterator[tuple[Any, ...]]:
     """Returns the jobs in that state, sorted by queue and without payloads. Within a queue,
-    finished jobs come newest first, and the others oldest first."""
+    finished jobs come newest first, and the others oldest first.
+
+    Each `StoredRow` has one more column. For a job in a tail that is its name, which together with
+    `entered` is all that a count needs, since the job has never run or been delayed."""
     order = "queue DESC, entered DESC, seq DESC" if state in FINISHED else f"queue, {_ENTERED}"
     return connection.execute(
-        f"{_SELECT} WHERE {_in_queue(queue)} AND {_CONDITIONS[state]} ORDER BY {order}",
+        f"SELECT {_COLUMNS}, NULL, NULL, CASE WHEN {_IS_UNCHANGED} THEN {tail.NAME} END FROM jobs "
+        f"WHERE {_in_queue(queue)} AND {_CONDITIONS[state]} ORDER BY {order}",
         {"queue": queue, "now": now_ms},
     )
 
@@ -498,6 +515,25 @@ class OwnerReader:
         with self.query_lock:
             ((counted, last_seq),) = self._query(query, *values)
         return counted, last_seq or 0
+
+    def search_tail(
+        self, queue: str, seqs: range, limit: int, newest_first: bool, wanted: JobFilter
+    ) -> list[JobRow]:
+        """See `Pager.search_tail`."""
+        query, labels = tail.search_query(wanted, newest_first)
+        return self._read_page(query, queue, seqs.start - 1, seqs.stop, *labels, limit)
+
+    def read_tail_names(self, queue: str, seqs: range) -> Iterable[tuple[int, str, int]]:
+        """See `Pager.read_tail_names`."""
+        with self.query_lock:
+            (columns,) = self._query(tail.NAMES, queue, seqs.start - 1, seqs.stop)
+        return tail.decode_names(*columns)
+
+    def read_tail_ids(self, queue: str, seqs: range) -> Iterable[tuple[int, str]]:
+        """See `Pager.read_tail_ids`."""
+        with self.query_lock:
+            (columns,) = self._query(tail.IDS, queue, seqs.start - 1, seqs.stop)
+        return tail.decode_ids(*columns)
 
     def read_tail(self, job_ids: Sequence[str]) -> list[JobRow]:
         """See `Pager.read_tail`."""

@@ -81,6 +81,7 @@ from bunqueue_py.core.model.options import Options
 from bunqueue_py.core.model.results import decode
 from bunqueue_py.core.model.rows import (
     DATA,
+    ENTERED,
     EXTRAS,
     QUEUE,
     RESULT,
@@ -705,8 +706,17 @@ def _task_overview(connection: Connection, queue: str | None, now: int) -> list[
     return [row for name in names for row in tallies[name].rows(now)]
 
 
-def _count_rows(rows: Iterator[StoredRow], state: JobState, tally: health.TaskTally) -> None:
-    for record in _records(islice(rows, health.MAX_JOBS)):
+def _count_rows(rows: Iterator[tuple[Any, ...]], state: JobState, tally: health.TaskTally) -> None:
+    """Counts rows of `jobs_by_queue`, and decodes only those that come without their name."""
+
+    def unnamed() -> Iterator[StoredRow]:
+        for row in islice(rows, health.MAX_JOBS):
+            if isinstance(name := row[-1], str):
+                tally.add(state, name, row[ENTERED], None)
+            else:
+                yield row[:-1]
+
+    for record in _records(unnamed()):
         entered_ms = record.entered_ms
         if record.state == PENDING:
             entered_ms = max(entered_ms, record.run_at_ms)  # A job begins to wait when it is due.

@@ -17,6 +17,7 @@ from bunqueue_py.core.model.codec import LIMIT
 from bunqueue_py.core.model.failure import Failure, bounded
 from bunqueue_py.core.model.job_record import PENDING, ExtrasRow, OnDisk
 from bunqueue_py.core.model.rows import EXTRAS, RESULT_SIZE, JobRow, size_in_mark
+from bunqueue_py.core.model.search import JobFilter
 from bunqueue_py.core.storage import StoredTail
 from bunqueue_py.errors import StorageError
 from bunqueue_py.sqlite.connection import SQLITE_ERRORS, Connection, explained
@@ -28,6 +29,7 @@ from bunqueue_py.sqlite.rows import (
     UndecodableRowError,
     bindable,
     text_or_bytes,
+    to_json,
 )
 from bunqueue_py.types import FailureReason
 
@@ -40,9 +42,10 @@ COUNT_NEWEST = f"SELECT COUNT(*), MIN(seq) FROM ({_NUMBERS} ORDER BY seq DESC LI
 
 # A page is a single result row, because `sqlite3` releases the GIL for each row, and a busy thread
 # then keeps it for 5 ms. The casts keep a damaged value from failing the whole page.
+_ENTERED = f"MAX(0, MIN(CAST(entered AS INTEGER), {LIMIT - 1}))"
+_META = "CAST(meta AS TEXT)"
 _PAGE = f"""SELECT json_group_array(json_array(
-        CAST(id AS TEXT), queue, CAST(meta AS TEXT), seq,
-        MAX(0, MIN(CAST(entered AS INTEGER), {LIMIT - 1})), CAST(result AS INTEGER),
+        CAST(id AS TEXT), queue, {_META}, seq, {_ENTERED}, CAST(result AS INTEGER),
         CASE WHEN typeof(data) != 'blob'
             THEN COALESCE((SELECT length(p.data) FROM payloads p WHERE p.id = jobs.id), 0)
             WHEN length(data) > ? THEN length(data) ELSE hex(data) END
@@ -52,6 +55,45 @@ NEWEST_FIRST = f"{_PAGE} (SELECT rowid {_RANGE} ORDER BY seq DESC LIMIT ?)"
 # `IS TRUE` keeps SQLite from searching the whole index `tail` for the ids.
 BY_IDS = f"""{_PAGE} (SELECT rowid FROM jobs
     WHERE id IN (SELECT value FROM json_each(?)) AND ({IN_TAIL}) IS TRUE)"""
+IDS = f"SELECT json_group_array(seq), json_group_array(CAST(id AS TEXT)) {_RANGE}"
+NAME = f"CASE WHEN json_valid({_META}) THEN json_extract({_META}, '$[0]') END"
+NAMES = f"""SELECT json_group_array(seq), json_group_array({NAME}), json_group_array({_ENTERED})
+    {_RANGE}"""
+
+_UNDECODABLE = "undecodable"
+"""The name of a job whose row is damaged."""
+_FROM_TAGS = f"""substr({_META}, NULLIF(instr({_META}, '"tags":['), 0) + 7)"""
+
+
+def search_query(wanted: JobFilter, newest_first: bool) -> tuple[str, list[object]]:
+    """Returns a query of a page that leaves out jobs without the filter's name, tag or end of the
+    id, and the parameters that come between those of the range and the limit. It looks for the
+    labels as they are encoded, which is several times faster than parsing the JSON."""
+    terms: dict[str, object] = {}
+    if wanted.name not in (None, _UNDECODABLE):
+        terms[f"instr({_META}, ?) = 2"] = to_json(wanted.name)
+    if wanted.tag is not None:
+        terms[f"instr({_FROM_TAGS}, ?)"] = to_json(wanted.tag)
+    if wanted.id_suffix is not None:
+        terms["instr(id, ?)"] = bindable(wanted.id_suffix)
+    rows = " AND ".join([_RANGE, *terms])
+    order = "DESC" if newest_first else "ASC"
+    return f"{_PAGE} (SELECT rowid {rows} ORDER BY seq {order} LIMIT ?)", [*terms.values()]
+
+
+def decode_ids(seqs: str, ids: str | bytes) -> Iterable[tuple[int, str]]:
+    """Decodes the result of `IDS`."""
+    return zip(json.loads(seqs), _parse_column(ids), strict=True)
+
+
+def decode_names(seqs: str, names: str | bytes, times: str) -> Iterable[tuple[int, str, int]]:
+    """Decodes the result of `NAMES`."""
+    checked = [name if isinstance(name, str) else _UNDECODABLE for name in _parse_column(names)]
+    return zip(json.loads(seqs), checked, json.loads(times), strict=True)
+
+
+def _parse_column(text: str | bytes) -> Any:
+    return json.loads(text if isinstance(text, str) else text.decode(errors="replace"))
 
 
 def page_values(*values: object) -> tuple[object, ...]:
@@ -104,7 +146,7 @@ def _substitute(error: UndecodableRowError, decoder: RowDecoder) -> JobRow:
     extras = ExtrasRow(failure=Failure(FailureReason.UNDECODABLE, bounded(str(error))))
     return (
         *(job_id, queue, seq, PENDING, 0, entered, entered, entered, None, 0),
-        *("undecodable", decoder.default, None, None, extras, data, None, mark),
+        *(_UNDECODABLE, decoder.default, None, None, extras, data, None, mark),
     )
 
 

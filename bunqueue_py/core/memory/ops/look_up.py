@@ -101,13 +101,14 @@ def _find_in_tails(state: State, job_ids: Iterable[str]) -> dict[Tail, list[Numb
         for job in filter(None, map(tail.recent.get, list(wanted))):
             wanted.remove(job[1].id)
             found[tail].append(job)
-    for row in _read_file(state, lambda storage: storage.read_tail(list(wanted))) if wanted else ():
+    for row in read_file(state, lambda storage: storage.read_tail(list(wanted))) if wanted else ():
         if (its_tail := by_queue.get(row[QUEUE])) is not None and its_tail.holds(row[SEQ]):
             found[its_tail].append((row[SEQ], its_tail.copy_from(row)))
     return {tail: sorted(jobs, key=itemgetter(0)) for tail, jobs in found.items()}
 
 
-def _read_file(state: State, query: Callable[[Pager], T]) -> T:
+def read_file(state: State, query: Callable[[Pager], T]) -> T:
+    """Returns what `query` reads through the storage's pager."""
     pager = state.reader.pager
     assert pager is not None
     check_open(state)
@@ -125,14 +126,14 @@ def tail_view(state: State, queue: QueueState) -> TailView | None:
     """Returns the jobs of the queue's tail, if it has one. Called under the shard's lock."""
 
     def scan(after: int, before: int, limit: int, newest_first: bool) -> Sequence[JobRow]:
-        return _read_file(
+        return read_file(
             state, lambda storage: storage.scan_tail(queue.name, after, before, limit, newest_first)
         )
 
     def count(
         seqs: range, left_out: Sequence[int], limit: int, newest_first: bool
     ) -> tuple[int, int]:
-        return _read_file(
+        return read_file(
             state,
             lambda storage: storage.count_tail(queue.name, seqs, left_out, limit, newest_first),
         )

@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
-from heapq import merge, nlargest
+from heapq import merge
 from itertools import chain, islice, takewhile
 from operator import attrgetter, itemgetter
 
@@ -17,10 +17,11 @@ from bunqueue_py.core.engine.runs import WorkerEntry
 from bunqueue_py.core.job import Job
 from bunqueue_py.core.memory.ops import query
 from bunqueue_py.core.memory.ops.locking import DEFER, NO_WAIT, check_open, read, transact
-from bunqueue_py.core.memory.ops.look_up import load_oldest, load_pages, tail_view, tail_views
+from bunqueue_py.core.memory.ops.look_up import load_oldest, load_pages, tail_view
 from bunqueue_py.core.memory.ops.marks import totals_of
 from bunqueue_py.core.memory.ops.payloads import matching, page_with_payloads, with_payloads
 from bunqueue_py.core.memory.ops.query import snapshots, with_load
+from bunqueue_py.core.memory.ops.tail_search import TailOutline, searched_view
 from bunqueue_py.core.memory.ops.workers import limits_view
 from bunqueue_py.core.memory.shard import shard as pages
 from bunqueue_py.core.memory.shard.queue_state import QueueState
@@ -221,26 +222,34 @@ def chosen_queues(state: State, name: str | None) -> list[QueueState]:
 def recent_flows(state: State, limit: int, look_at: int) -> Found:
     check_open(state)
     total = state.count_jobs()
-    records = _newest_jobs(state, look_at)
+    records, looked_at = _newest_jobs(state, look_at)
     roots = flow_roots(records)
-    return (
-        snapshots(state, roots[:limit], Load.SHORT_DATA),
-        len(roots),
-        len(records),
-        max(total, len(records)),
-    )
+    jobs = snapshots(state, roots[:limit], Load.SHORT_DATA)
+    return jobs, len(roots), looked_at, max(total, looked_at)
 
 
-def _newest_jobs(state: State, count: int) -> list[JobRecord]:
+def _newest_jobs(state: State, count: int) -> tuple[list[JobRecord], int]:
+    """Looks at the newest `count` jobs. Returns those that are not in a tail, where no job is part
+    of a flow, and the number of all."""
     if any(shard.last_tail_seq for shard in state.shards.shards):
         # Jobs from a tail enter the index when they are loaded, so only their ids give their age.
-        by_id = attrgetter("id")
-        in_tails = (map(itemgetter(1), view.jobs(newest_first=True)) for view in tail_views(state))
-        loaded = nlargest(count, list(state.index.values()), key=by_id)
-        return list(islice(merge(loaded, *in_tails, key=by_id, reverse=True), count))
+        outlines = [
+            read(state, tail.queue.shard, partial(_outline_of, state, tail.queue))
+            for tail in state.tails.copy().values()
+        ]
+        loaded = state.index.copy()
+        in_tails = (each.newest_ids(count) for each in outlines if each)
+        # Each list is nearly in order, so sorting them takes linear time.
+        newest = sorted(dict.fromkeys(chain(loaded, *in_tails)))[-count:]
+        return [loaded[job_id] for job_id in newest if job_id in loaded], len(newest)
     while True:
         with suppress(RuntimeError):  # Another thread has added or deleted a job.
-            return list(islice(reversed(state.index.values()), count))
+            records = list(islice(reversed(state.index.values()), count))
+            return records, len(records)
+
+
+def _outline_of(state: State, queue: QueueState, _: int) -> TailOutline | None:
+    return None if queue.tail is None else TailOutline(state, queue.tail)
 
 
 def dependents_above(state: State, job_id: str) -> dict[str, list[str]]:
@@ -307,7 +316,7 @@ def select_in_parts(state: State, scope: Scope) -> tuple[Page, Iterable[Sequence
     queue = state.queues.get(scope.queue or "")
     # Take the view first. A job that is loaded in between then comes twice, instead of never.
     view = None if queue is None else read(state, queue.shard, lambda _: tail_view(state, queue))
-    records = _all(state, scope, Window(Order.OLDEST, Load.IDS), None, with_tails=False)
+    records = _all(state, scope, Window(Order.OLDEST, Load.IDS), None, in_tails=None)
     return Page((), *_ids_of(iter(records))), () if view is None else load_pages(state, view)
 
 
@@ -417,7 +426,7 @@ def _candidates(
         if len(first) < size or len(kept) >= needed:
             return kept
         size *= 3
-    return _all(state, scope, window, keep)
+    return _all(state, scope, window, keep, in_tails=wanted.labels())
 
 
 def _is_kept(scope: Scope, has_labels: _Keep, record: JobRecord) -> bool:
@@ -435,17 +444,24 @@ def _finished(state: State, scope: Scope, needed: int) -> Iterator[JobRecord]:
 
 
 def _copies(
-    state: State, scope: Scope, copy: _Copy, *, newest_first: bool = True, with_tails: bool = True
+    state: State,
+    scope: Scope,
+    copy: _Copy,
+    *,
+    newest_first: bool = True,
+    in_tails: JobFilter | None = ALL_JOBS,
 ) -> list[Iterator[Stamped]]:
     """Calls `copy` for each queue and state, each time under the queue's lock. Adds iterators over
-    the queues' tails, which read the file as far as they are used."""
+    the queues' tails, which read the file as far as they are used. These may lack the jobs without
+    the labels of `in_tails`. With `None`, the tails are left out."""
 
     def look(queue: QueueState, job_state: JobState, now: int) -> list[Iterator[Stamped]]:
         wall = state.wall()
         if not queue.count_listed(job_state, now, wall):
             return []
         streams = list(copy(queue, job_state, now, wall))
-        if with_tails and job_state is JobState.WAITING and (view := tail_view(state, queue)):
+        is_wanted = job_state is JobState.WAITING
+        if is_wanted and in_tails is not None and (view := searched_view(state, queue, in_tails)):
             streams.append(view.stamped(newest_first=newest_first))
         return streams
 
@@ -483,9 +499,10 @@ def _first(state: State, scope: Scope, order: Order, needed: int) -> list[JobRec
 
 
 def _all(
-    state: State, scope: Scope, window: Window, keep: _Keep, *, with_tails: bool = True
+    state: State, scope: Scope, window: Window, keep: _Keep, *, in_tails: JobFilter | None
 ) -> Iterable[JobRecord]:
-    """Iterates over a copy of all jobs in the scope for which `keep` holds."""
+    """Iterates over a copy of all jobs in the scope for which `keep` holds. See `_copies` for
+    `in_tails`."""
     order = window.order
     until_ms = scope.until_ms
     if order is Order.SOONEST:
@@ -493,10 +510,10 @@ def _all(
         entries = _after(merge(*streams, key=_position), window.cursor, 1)
         return (r for _, _, r in entries if until_ms is None or r.entered_ms <= until_ms)
     # Reversing the newest jobs is faster, but would need memory for all jobs of a tail.
-    reads_tails = with_tails and state.tails and JobState.WAITING in scope.states
+    reads_tails = in_tails is not None and state.tails and JobState.WAITING in scope.states
     newest_first = order is Order.NEWEST or not reads_tails
     copy = partial(copy_newest, needed=NO_LIMIT) if newest_first else _copy_all_oldest
-    streams = _copies(state, scope, copy, newest_first=newest_first, with_tails=with_tails)
+    streams = _copies(state, scope, copy, newest_first=newest_first, in_tails=in_tails)
     if keep is not None:
         streams = [(entry for entry in stream if keep(entry[2])) for stream in streams]
     if newest_first:
@@ -596,21 +613,23 @@ def _count_state(
 ) -> None:
     records: list[JobRecord] = []
 
-    def copy(now: int) -> tuple[int, int, TailView | None]:
+    def copy(now: int) -> tuple[int, int, TailOutline | None]:
         wall = state.wall()
         for source in _sources(queue, job_state, now, wall):
             records.extend(islice(source, health.MAX_JOBS))
-        view = tail_view(state, queue) if job_state is JobState.WAITING else None
-        return now - wall, queue.count_listed(job_state, now, wall), view
+        in_tail = _outline_of(state, queue, now) if job_state is JobState.WAITING else None
+        return now - wall, queue.count_listed(job_state, now, wall), in_tail
 
-    wall_shift_ms, left, view = read(state, queue.shard, copy)
-    room = max(1, health.MAX_JOBS - len(records))
-    in_tail = () if view is None else (record for _, record in islice(view.jobs(), room))
+    wall_shift_ms, left, in_tail = read(state, queue.shard, copy)
     is_ready = job_state in (JobState.WAITING, JobState.PRIORITIZED)
-    for record in chain(records, in_tail):
+    for record in records:
         left -= 1
         entered_ms = _job_ready_since(record, wall_shift_ms) if is_ready else record.entered_ms
         tally.add_record(job_state, record, entered_ms)
+    if in_tail is not None:
+        for name, since_ms, jobs in in_tail.count_names(max(1, health.MAX_JOBS - len(records))):
+            left -= jobs
+            tally.add(job_state, name, since_ms, None, jobs)
     tally.partial |= left > 0
 
 
