@@ -3,7 +3,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from itertools import count
 from typing import Any
@@ -22,6 +22,7 @@ from bunqueue_py.core.storage import (
     StorageScan,
     decoded_job,
     decoded_metadata,
+    escaped,
 )
 from bunqueue_py.core.writer import Writer
 from bunqueue_py.errors import StorageCorruptError, StorageError
@@ -124,6 +125,20 @@ class Reader:
                 steps.append(decoded_metadata(row)[1:])
         return steps
 
+    def read_metadata(self, kind: str, keys: Sequence[str]) -> dict[str, Any]:
+        """Returns the values of these rows by key. Looks at uncommitted changes first, where a
+        deleted row has `None`. Leaves out missing and damaged rows."""
+        unwritten = [marks.metadata for marks in self._writer.unwritten()]
+        newest = ((key, _newest(unwritten, (kind, key))) for key in keys)
+        values = {key: value for key, value in newest if value is not _NOT_MARKED}
+        # A key is escaped, and not hashed: only SQLite is asked, which stores it as it is.
+        on_disk = [escaped(key) for key in keys if key not in values]
+        for row in self._fetch(self._storage.read, kind, on_disk):
+            with suppress(ValueError):
+                _, key, value = decoded_metadata(row)
+                values[key] = value
+        return values
+
     def _first_body(self, kind: str, job_ids: list[str]) -> bytes | None:
         keys = list(filter(_can_be_stored, job_ids))
         bodies = {row.key: row.body for row in self._fetch(self._storage.read, kind, keys)}
@@ -151,9 +166,9 @@ def _can_be_stored(job_id: str) -> bool:
     return job_id.isascii() and "\0" not in job_id
 
 
-def _newest(changes: Iterable[dict[str, Any]], job_id: str) -> Any:
+def _newest(changes: Iterable[dict[Any, Any]], key: object) -> Any:
     for values in changes:
-        value = values.get(job_id, _NOT_MARKED)
+        value = values.get(key, _NOT_MARKED)
         if value is not _NOT_MARKED:
             return value
     return _NOT_MARKED

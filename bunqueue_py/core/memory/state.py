@@ -130,7 +130,7 @@ class Backlog:
 
 LIVE = -1
 """The state of a dependency that is pending, blocked or active."""
-DONE, DEAD, GONE, FREED, KEPT, NEEDED, RETRIED, REVIEW_ALL = range(8)
+DONE, DEAD, GONE, FREED, KEPT, NEEDED, RETRIED, REVIEW_ALL, IDLE = range(9)
 """The kinds of `Effect`:
 
 - `DONE`: the job has completed.
@@ -141,6 +141,7 @@ DONE, DEAD, GONE, FREED, KEPT, NEEDED, RETRIED, REVIEW_ALL = range(8)
 - `NEEDED`: a dependent needs the job's result, which only the file may have.
 - `RETRIED`: the job had ended, and runs again.
 - `REVIEW_ALL`: all dependencies must be checked again.
+- `IDLE`: a dead letter depends on the job, so its result should be left to the file.
 """
 
 

@@ -75,19 +75,32 @@ class StepDatabase(NamedTuple):
 class JobSteps:
     """The rows of one job with their numbers, in the order in which they were first stored.
     `size`: the bytes of all values. `children`: by the id of each started child, its step's name.
+    `in_file`: the lengths of the values that only the file has; their rows have `None` instead.
     """
 
-    __slots__ = ("children", "last_number", "rows", "size")
+    __slots__ = ("children", "in_file", "last_number", "rows", "size")
 
     def __init__(self, numbered: Iterable[tuple[int, StepRow]] = ()) -> None:
         self.rows = {(row.kind, row.name): (number, row) for number, row in sorted(numbered)}
+        self.in_file: dict[StepKey, int] = {}
         self.recount()
 
     def recount(self) -> None:
-        self.size = sum(len(row.value or b"") for row in self.all())
+        without_value = {key for key, (_, row) in self.rows.items() if row.value is None}
+        self.in_file = {key: size for key, size in self.in_file.items() if key in without_value}
+        self.size = sum(len(row.value or b"") for row in self.all()) + sum(self.in_file.values())
         self.last_number = max((number for number, _ in self.rows.values()), default=0)
         starts = (row for row in self.all() if row.kind == "start")
         self.children = {(row.value or b"").decode(errors="replace"): row.name for row in starts}
+
+    def leave_to_file(self, longer_than: int) -> None:
+        """Drops the long values, except for those that the engine reads under a lock: the ids of
+        children, and the failures, from which a retry reopens a loop."""
+        for key, (number, row) in self.rows.items():
+            size = len(row.value or b"")
+            if size > longer_than and row.kind != "start" and row.status != "failed":
+                self.in_file[key] = size
+                self.rows[key] = number, row._replace(value=None)
 
     def has_outcome_of(self, child_id: str) -> bool:
         """Whether a step has started that child, and another has stored its outcome."""
@@ -101,14 +114,17 @@ class JobSteps:
 
     def size_with(self, row: StepRow) -> int:
         """What `size` would be after `put(row)`."""
-        old = self.get((row.kind, row.name))
-        return self.size + len(row.value or b"") - len((old and old.value) or b"")
+        key = (row.kind, row.name)
+        old = self.get(key)
+        old_size = self.in_file.get(key) or len((old and old.value) or b"")
+        return self.size + len(row.value or b"") - old_size
 
     def put(self, row: StepRow) -> None:
         key = (row.kind, row.name)
         size = self.size_with(row)
         self.last_number += key not in self.rows
         self.rows[key] = self.rows[key][0] if key in self.rows else self.last_number, row
+        self.in_file.pop(key, None)
         self.size = size
         if row.kind == "start":
             self.children[(row.value or b"").decode(errors="replace")] = row.name

@@ -7,7 +7,7 @@ takes the lock of a shard and saves the change. `Operations` documents the opera
   passes or a run falls silent.
 - Changes on request: `by_id`, `steps`, `workers`. Work in parts: `flows`, `dependencies`.
 - Reads: `look_up`, `query`, `selection`, `wait`. Schedulers: `schedule`.
-- The storage: `marks`, `persist`, `restore`, `stored_runs`, `payloads`.
+- The storage: `marks`, `persist`, `restore`, `stored_runs`, `payloads`, `leaving`, `left_in_file`.
 - Support: `locking`, `rebuild` (repairs a shard), `cleanup`.
 
 These modules use a few terms of their own:

@@ -126,7 +126,7 @@ def revive(
             state.results.drop(record.id)
     if state.is_stored:
         # A job that was only in the file has a tombstone, whose outcome no longer holds.
-        if record.id in state.tombstones.pinned:
+        if record.id in state.tombstones.pinned or record.id in state.results.in_file:
             unpin_tombstone(state, queue.shard, record.id)
         state.tombstones.discard(record.id)
     if queue.counted:

@@ -20,6 +20,7 @@ from typing import NamedTuple
 
 from bunqueue_py.core.memory.ops.finish import (
     fail_permanently,
+    leave_input,
     note_dependency_met,
     note_effect,
     pin_tombstone,
@@ -40,6 +41,7 @@ from bunqueue_py.core.memory.state import (
     DONE,
     FREED,
     GONE,
+    IDLE,
     KEPT,
     LIVE,
     NEEDED,
@@ -371,6 +373,9 @@ def _apply_same_kind(state: State, effects: list[Effect]) -> None:
         # dependents. The result stays in the file.
         with suppress(StorageError):
             pin_results(state, [effect.job_id])
+    elif effect.kind == IDLE:
+        shard = state.shards.of(effect.queue)
+        transact(state, shard, lambda _: leave_input(state, shard, effect.job_id), DEFER)
     elif effect.kind == REVIEW_ALL:
         review_all(state)
     else:
@@ -496,6 +501,8 @@ def _update_tombstone(state: State, effect: Effect) -> None:
         dependents = state.dependencies.dependents
         if job_id not in dependents:
             unpin_tombstone(state, shard, job_id)
+            if job_id in dependents:  # A new dependent may have counted on the deleted row.
+                note_effect(state, shard, Effect(NEEDED, job_id, ""))
         # Look again, because a new dependent may have found the tombstone still pinned.
         if job_id in dependents and job_id not in state.index and job_id not in tombstones.pinned:
             tombstone = tombstones.get(job_id)

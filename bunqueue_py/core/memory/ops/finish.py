@@ -11,6 +11,11 @@ from typing import Any
 from bunqueue_py.core.engine.context import note_run
 from bunqueue_py.core.engine.job_calls import trimmed_text
 from bunqueue_py.core.memory.ops.failure_calls import add_failure_calls, planned_failure_calls
+from bunqueue_py.core.memory.ops.leaving import (
+    can_leave_input,
+    is_input_of_dead_letter,
+    leave_steps_and_log,
+)
 from bunqueue_py.core.memory.ops.marks import (
     begin_overrun,
     cancel_reason,
@@ -37,7 +42,7 @@ from bunqueue_py.core.memory.shard.queue_state import (
 )
 from bunqueue_py.core.memory.shard.ready_queue import Delivery, JobRecord, seq_of, unqueued_key
 from bunqueue_py.core.memory.shard.shard import Shard
-from bunqueue_py.core.memory.state import DEAD, DONE, FREED, GONE, Effect, State
+from bunqueue_py.core.memory.state import DEAD, DONE, FREED, GONE, IDLE, Effect, State
 from bunqueue_py.core.model.failure import Failure, trimmed
 from bunqueue_py.core.model.job_record import (
     ACTIVE,
@@ -165,6 +170,7 @@ def keep_outcome(
         # The file keeps the result with the job. Drop it from memory, or `pin_tombstone` would
         # write a second copy to the file.
         state.results.drop(job_id)
+        state.results.in_file.pop(job_id, None)
     failure = record.extras.failure if was in UNSUCCESSFUL and record.extras is not None else None
     pin_tombstone(
         state,
@@ -194,7 +200,7 @@ def release_edges(state: State, queue: QueueState, record: JobRecord, links: Lin
     if not links.edges:
         return
     freed = state.dependencies.unregister(record.id, links.edges)
-    if state.tombstones.pinned or state.results.pinned:
+    if state.tombstones.pinned or state.results.pinned or state.results.in_file:
         for job_id in freed:
             unpin_outcome(state, queue.shard, job_id)
 
@@ -206,6 +212,8 @@ def unpin_outcome(state: State, shard: Shard, job_id: str) -> None:
     tombstones = state.tombstones.pinned
     if tombstones and (tombstone := tombstones.get(job_id)) is not None:
         note_effect(state, shard, Effect(FREED, job_id, tombstone.queue))
+    elif (queue_name := results.in_file.get(job_id)) is not None:
+        note_effect(state, shard, Effect(FREED, job_id, queue_name))
     if results.pinned:
         results.unpin(job_id)
         if job_id in state.dependencies.dependents:
@@ -225,12 +233,46 @@ def pin_tombstone(state: State, shard: Shard, job_id: str, tombstone: Tombstone)
     if job_id not in state.dependencies.dependents:
         # The last dependent has left meanwhile, and may have found nothing to unpin.
         unpin_tombstone(state, shard, job_id)
-    elif dirty is not None:
+    elif dirty is not None and job_id not in state.results.in_file:
         result = state.results.get(job_id) if tombstone.has_result else None
         if result and len(result) > longest_in_json(state.max_value_bytes):
             # The result is too long to store. After a restart, it is reported as expired.
             result = None
         dirty.mark_metadata(TOMBSTONE_KIND, job_id, tombstone_body(tombstone, result))
+        if can_leave_input(state, result) and is_input_of_dead_letter(state, job_id):
+            _read_input_from_file(state, shard, job_id, tombstone.queue)
+
+
+def note_idle_input(state: State, shard: Shard, job_id: str) -> None:
+    """Plans `leave_input` for a dependency of a dead letter, if its long result is pinned."""
+    if can_leave_input(state, state.results.pinned.get(job_id)):
+        other = state.index.get(job_id)
+        tombstone = state.tombstones.pinned.get(job_id)
+        name = other.queue.name if other is not None else tombstone and tombstone.queue
+        if name:
+            note_effect(state, shard, Effect(IDLE, job_id, name))
+
+
+def leave_input(state: State, shard: Shard, job_id: str) -> None:
+    """Leaves the pinned result of one of the shard's jobs to the row of its tombstone. A job that
+    still exists gets that row in advance, because its deletion cannot read the disk."""
+    result = state.results.pinned.get(job_id)
+    if job_id in state.results.in_file:
+        state.results.unpin(job_id)
+    elif shard.dirty is not None and can_leave_input(state, result):
+        tombstone = state.tombstones.pinned.get(job_id)
+        if (record := state.index.get(job_id)) is not None and record.state == COMPLETED:
+            tombstone = Tombstone(record.queue.name, record.entered_ms, True, None, record.name)
+        if tombstone is not None:
+            shard.dirty.mark_metadata(TOMBSTONE_KIND, job_id, tombstone_body(tombstone, result))
+            _read_input_from_file(state, shard, job_id, tombstone.queue)
+
+
+def _read_input_from_file(state: State, shard: Shard, job_id: str, queue_name: str) -> None:
+    state.results.in_file[job_id] = queue_name
+    state.results.unpin(job_id)
+    if job_id not in state.dependencies.dependents:  # The last dependent has left meanwhile.
+        unpin_outcome(state, shard, job_id)
 
 
 def tombstone_body(tombstone: Tombstone, result: bytes | None) -> list[Any]:
@@ -244,6 +286,7 @@ def unpin_tombstone(state: State, shard: Shard, job_id: str) -> None:
     """Allows a deleted job's tombstone (the record of its outcome), which was kept for dependents,
     to be evicted from memory again. Deletes its row in the file. The shard's lock is held."""
     state.tombstones.unpin(job_id)
+    state.results.in_file.pop(job_id, None)
     if shard.dirty is not None:
         shard.dirty.mark_metadata(TOMBSTONE_KIND, job_id, None)
 
@@ -327,6 +370,8 @@ def note_dependency_met(
             links.settle(job_id, MET)
             if waited and not links.unmet and record.state == BLOCKED:
                 unblock(state, record.queue, record, now)
+            elif record.state == FAILED:
+                note_idle_input(state, record.queue.shard, job_id)
 
 
 def unblock(
@@ -523,6 +568,7 @@ def _keep_dead_letter(
         # time in the past, or the thread would conclude that it has woken late.
         state.alarm.set(max(due, now))
     if record.state == FAILED:
+        leave_dead_letter(state, record)
         emit(state, queue, "dlq_added", record.id, now, {"reason": str(failure.reason)})
         shard.review_above -= dead_letter_info(record).size
         if shard.backlog_bytes > shard.review_above:
@@ -531,6 +577,14 @@ def _keep_dead_letter(
     keep = record.options.remove_on_fail
     if keep is not False:
         _apply_retention(state, queue, record, keep, now)
+
+
+def leave_dead_letter(state: State, record: JobRecord) -> None:
+    """Leaves to the file what only a retry or a reader of the dead letter needs."""
+    leave_steps_and_log(state, record)
+    if state.results.pinned and (links := links_of(record)) is not None:
+        for job_id in links.edges:
+            note_idle_input(state, record.queue.shard, job_id)
 
 
 def keep_unsuccessful(state: State, queue: QueueState, record: JobRecord) -> int | None:

@@ -32,6 +32,7 @@ from bunqueue_py.core.memory.ops.finish import (
     store_edge,
     store_edges,
 )
+from bunqueue_py.core.memory.ops.left_in_file import find_result_or_input
 from bunqueue_py.core.memory.ops.locking import (
     DEFER,
     ENDS_RUN,
@@ -456,7 +457,7 @@ def _dependency_result(state: State, job_id: str, other: str) -> Any:
     tombstone = None if record is not None else state.tombstones.get(other)
     if tombstone is not None and not tombstone.has_result:
         return None
-    data = archive.find_result(state, other)
+    data = find_result_or_input(state, other)
     if data is not None:
         return decode(state.loads, data, f"the result of job {other}")
     row = archive.read_archived_job(state, other)

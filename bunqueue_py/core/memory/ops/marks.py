@@ -214,7 +214,11 @@ def mark_rewritten(state: State, queue: QueueState, record: JobRecord) -> None:
             dirty.mark_payload(record)
         if record.extras is not None and (steps := record.extras.steps) is not None:
             for key in steps.rows:
-                mark_step(record, steps, key)
+                name = STEP_KIND, step_name(record.id, key)
+                if key not in steps.in_file:
+                    mark_step(record, steps, key)
+                elif dirty.metadata.get(name) is None:
+                    dirty.metadata.pop(name, None)  # The row has the only copy, so it must stay.
 
 
 # -- marks of job logs -----------------------------------------------------------------------------
@@ -229,12 +233,12 @@ def delete_log_lines(shard: Shard, job_id: str, first: int, end: int) -> None:
     """Deletes from the file the job's log lines whose numbers are in `range(first, end)`."""
     if shard.dirty is not None:
         for number in range(first, end):
-            shard.dirty.mark_metadata(LOG_KIND, _row_name(job_id, number), None)
+            shard.dirty.mark_metadata(LOG_KIND, log_row_name(job_id, number), None)
 
 
 def mark_log_line(shard: Shard, job_id: str, line: LogLine) -> None:
     if shard.dirty is not None:
-        shard.dirty.mark_metadata(LOG_KIND, _row_name(job_id, line.number), list(line))
+        shard.dirty.mark_metadata(LOG_KIND, log_row_name(job_id, line.number), list(line))
 
 
 def mark_logs(state: State, shard: Shard) -> None:
@@ -269,8 +273,8 @@ def _last_written(entry: tuple[str, list[LogLine]]) -> int:
     return max(line.at_ms for line in entry[1])
 
 
-def _row_name(job_id: str, number: int) -> str:
-    # The row names repeat, so in a full log a new line overwrites the row of the oldest line.
+def log_row_name(job_id: str, number: int) -> str:
+    """The names repeat, so in a full log a new line overwrites the row of the oldest line."""
     return f"{job_id}\0{number % LINES}"
 
 

@@ -13,7 +13,8 @@ from bunqueue_py.core.engine.schedules import LATE_MS, first_progress, template_
 from bunqueue_py.core.memory.ops.cleanup import trim_completed
 from bunqueue_py.core.memory.ops.dependencies import apply_effects, review_all
 from bunqueue_py.core.memory.ops.failure_calls import admit_own_job, skips_rate_limit
-from bunqueue_py.core.memory.ops.finish import fail_permanently, mark_edges
+from bunqueue_py.core.memory.ops.finish import fail_permanently, leave_dead_letter, mark_edges
+from bunqueue_py.core.memory.ops.leaving import can_leave_input, is_input_of_dead_letter
 from bunqueue_py.core.memory.ops.locking import DEFER, hold, transact
 from bunqueue_py.core.memory.ops.look_up import pin_results
 from bunqueue_py.core.memory.ops.marks import (
@@ -278,7 +279,7 @@ def restore(state: State, recovered: Recovered) -> Callable[[], None]:
         deferred.attach_edges(state, part.others)
     deferred.keep_tombstones(state)
     # The next steps may delete completed jobs, so first pin the results that their dependents need.
-    inputs = filter(None, map(state.index.get, state.dependencies.dependents))
+    inputs = filter(None, map(state.index.get, _inputs_for_memory(state)))
     pin_results(state, (record.id for record in inputs if not stays_in_file(state, record)))
     _remember_starts(state, parts, deferred.starts, now)
     for shard in state.shards.shards:
@@ -317,11 +318,25 @@ def _recover(
     trim_completed(state)
     # Load the remaining results that dependents need. This comes after `trim_completed`, because no
     # result has to be loaded for a job that is now only in the file.
-    pin_results(state, list(state.dependencies.dependents))
+    pin_results(state, _inputs_for_memory(state))
+    for queue in list(state.queues.values()):
+        if queue.dead.records:
+            transact(state, queue.shard, partial(_leave_dead_letters, state, queue), DEFER)
+    apply_effects(state)
     emit_undelivered_logs(state, unlogged)
     if count := state.count_jobs():
         interrupted = counted(lost, "interrupted run")
         _log.info("loaded %s and found %s", counted(count, "job"), interrupted)
+
+
+def _inputs_for_memory(state: State) -> list[str]:
+    """The ids of the jobs that have dependents, unless their results were left to the file."""
+    return [i for i in list(state.dependencies.dependents) if i not in state.results.in_file]
+
+
+def _leave_dead_letters(state: State, queue: QueueState, _: int) -> None:
+    for record in queue.dead.records.values():
+        leave_dead_letter(state, record)
 
 
 def _restore_row(state: State, kind: str, key: str, body: Any) -> None:
@@ -474,15 +489,26 @@ class _DeferredRows:
         file. Also deletes the stored dependency lists of jobs that no longer exist."""
         dirty = next(shard.dirty for shard in state.shards.shards)
         for job_id, (tombstone, result) in self.tombstones.items():
-            if job_id in state.dependencies.dependents and job_id not in state.index:
+            is_needed = job_id in state.dependencies.dependents
+            record = state.index.get(job_id)
+            if is_needed and record is None:
                 state.tombstones.pin(job_id, tombstone)
-                if result is not None:
+                if can_leave_input(state, result) and is_input_of_dead_letter(state, job_id):
+                    state.results.in_file[job_id] = tombstone.queue
+                elif result is not None:
                     state.results.pin(job_id, result)
                     # The user may have removed the job, so only its dependents keep the result.
                     state.results.erase(job_id)
+            elif (
+                is_needed
+                and record is not None
+                and (record.state, record.entered_ms) == (COMPLETED, tombstone.finished_ms)
+                and can_leave_input(state, result)
+            ):
+                state.results.in_file[job_id] = tombstone.queue  # See `leave_input`.
             else:
                 state.tombstones.put(job_id, tombstone)
-                _delete_row(dirty, TOMBSTONE_KIND, job_id)
+                _delete_row(state.shards.of(tombstone.queue).dirty, TOMBSTONE_KIND, job_id)
         for job_id, chunks in self.edges.items():
             for number, _ in chunks:
                 _delete_row(dirty, EDGES_KIND, f"{job_id}\0{number}")

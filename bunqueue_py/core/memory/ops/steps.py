@@ -12,11 +12,11 @@ from bunqueue_py.core.engine.operations import NOT_ISSUED
 from bunqueue_py.core.job import not_found_error
 from bunqueue_py.core.memory.ops import look_up as archive
 from bunqueue_py.core.memory.ops.admit import grow_backlog
+from bunqueue_py.core.memory.ops.left_in_file import whole_steps
 from bunqueue_py.core.memory.ops.locking import (
     ENDS_RUN,
     check_open,
     flush,
-    read,
     require_commit,
     transact,
 )
@@ -273,13 +273,14 @@ def _find(state: State, job_id: str, queue_name: str | None) -> JobRecord:
 
 
 def read_steps(state: State, job_id: str) -> list[StepRow]:
-    record = _find(state, job_id, None)
+    return whole_steps(state, _find(state, job_id, None))
 
-    def look(_: int) -> list[StepRow]:
-        steps = record.extras and record.extras.steps
-        return steps.all() if steps else []
 
-    return read(state, record.queue.shard, look)
+def _with_value(state: State, record: JobRecord, row: StepRow) -> StepRow | None:
+    """Returns the step with its value, which only the file may have, or `None` if it is gone."""
+    if row.value is not None:
+        return row
+    return next(iter(whole_steps(state, record, [(row.kind, row.name)])), None)
 
 
 def save_step(
@@ -312,6 +313,8 @@ def save_step(
     if stands is not None:
         # An earlier call has stored the step, but it may not be on disk yet. Wait until it is.
         flush(state, None)
+        if (stands := _with_value(state, record, stands)) is None:
+            raise _lost_lock(job_id, name)
     return stands
 
 
@@ -366,6 +369,7 @@ def signal(
         # An earlier call may have stored the signal without it being on disk yet, so wait for the
         # disk.
         flush(state, None)
+        row = row and _with_value(state, record, row)
     return row is not None and (row.status, row.value) == ("done", value)
 
 

@@ -18,6 +18,7 @@ from bunqueue_py.core.engine.runs import WorkerEntry
 from bunqueue_py.core.memory.ops.cleanup import purge_from_file, request_cleanup, request_cleanup_at
 from bunqueue_py.core.memory.ops.failure_calls import skips_rate_limit
 from bunqueue_py.core.memory.ops.finish import plan_queue_deletion
+from bunqueue_py.core.memory.ops.left_in_file import whole_log_page
 from bunqueue_py.core.memory.ops.locking import (
     DEFER,
     ENDS_RUN,
@@ -389,15 +390,15 @@ def add_log(state: State, job_id: str, token: str | None, text: str, level: str)
 
 def log_page(state: State, job_id: str, offset: int, limit: int) -> tuple[list[LogLine], int]:
     check_open(state)
-    return state.logs.page(job_id, offset, limit)
+    return whole_log_page(state, job_id, offset, limit)
 
 
 def _delete_evicted_lines(state: State, record: JobRecord, lines: int, _: int) -> None:
     """Deletes from the file the `lines` log lines of the job that were evicted from memory."""
     # Lines that the job has logged since the eviction are numbered from 0 again, and have
     # overwritten the first rows. Delete only the rows after them.
-    again = state.logs.page(record.id, 0, lines)[0]
-    delete_log_lines(record.queue.shard, record.id, len(again), lines)
+    again = state.logs.page(record.id, 0, 0)[1]
+    delete_log_lines(record.queue.shard, record.id, again, lines)
 
 
 # -- queue changes ---------------------------------------------------------------------------------
