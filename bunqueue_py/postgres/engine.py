@@ -11,7 +11,7 @@ from typing import Protocol
 
 from bunqueue_py.core.clock import Clock, Ids, SystemIds
 from bunqueue_py.core.config import ManagerConfig
-from bunqueue_py.core.engine.base import EngineBase, obeyed_by_own_workers
+from bunqueue_py.core.engine.base import EngineBase
 from bunqueue_py.core.engine.context import build_context
 from bunqueue_py.core.engine.health import report_from
 from bunqueue_py.core.engine.interface import (
@@ -19,13 +19,14 @@ from bunqueue_py.core.engine.interface import (
     ClaimSpec,
     Engine,
     EventSubscription,
-    FinishAckAndClaim,
+    Start,
     Transaction,
     WaitHandle,
 )
 from bunqueue_py.core.engine.job_calls import closed_error, trimmed_text
 from bunqueue_py.core.engine.loop import RetryPolicy
 from bunqueue_py.core.engine.operations import AckItems
+from bunqueue_py.core.engine.prefetch_controls import obeyed_by_own_workers
 from bunqueue_py.core.engine.runs import LoopWaiter, Waiter, WorkerEntry
 from bunqueue_py.core.job import Job, JobManager
 from bunqueue_py.core.model.events import Inbox
@@ -384,11 +385,6 @@ class PostgresEngine(EngineBase, PostgresOperations):
         self.check_open()
         return self.acks.ack_and_claim(items, claim)
 
-    def start_ack_and_claim(
-        self, items: AckItems, claim: ClaimSpec
-    ) -> tuple[bool, FinishAckAndClaim]:
-        return False, lambda: self.acks.try_ack_and_claim(items, claim)
-
     def is_empty(self, queue: str) -> bool:
         # The inherited method would count the whole backlog, for a timeout error that it discards.
         self.check_open()
@@ -412,8 +408,12 @@ class PostgresEngine(EngineBase, PostgresOperations):
     def start_isolated(self, job_id: str, token: str | None) -> bool:
         return self.runs.start_isolated(job_id, token)
 
-    def mark_begun(self, items: Sequence[tuple[str, str | None]]) -> None:
-        self.db.repeatable("mark_begun", dict(items))
+    def mark_begun(self, starts: Sequence[Start]) -> bool:
+        tokens = {job_id: token for job_id, token, _ in starts}
+        ran_ms = {job_id: ms for job_id, _, ms in starts}
+        if (due_ms := self.db.repeatable("mark_begun", tokens, ran_ms)) is not None:
+            self.maintenance.deadlines_due.arm(due_ms)
+        return True
 
     def cancellation(self, job_id: str, token: str | None) -> Cancellation:
         return self.runs.cancellation(job_id, token)

@@ -441,7 +441,6 @@ class ProcessExecutor(ThreadExecutor):
 
     def __init__(self, setup: ExecutorSetup, handler: Any, call: Handler) -> None:
         super().__init__(setup, call)
-        self._tuner.shares_gil = False
         self._recycle = setup.options.recycle or Recycle()
         self._settings = self.checked_settings(setup, handler)
         wrap: Callable[[Callable[..., Any]], Callable[..., Any]] = setup.tracing.wrap
@@ -795,13 +794,12 @@ class ProcessExecutor(ThreadExecutor):
             elif (reply := handle_call(self._engine, jobs, message)) is not None:
                 child.send("reply", *reply)
 
-    def _may_claim_with_ack_of(self, slot: Slot, completed: Job) -> bool:
-        # Do not claim if the process must be replaced first. The start of the new process would
-        # count against the next job's timeout.
+    def _shares_ack(self, slot: Slot, completed: Job) -> bool:
+        # A slot whose process must be replaced is not idle until the new one has started.
         child = self._children.get(slot)
         if child is None or child.killed_for is not None or child.needs_recycling:
             return False
-        return super()._may_claim_with_ack_of(slot, completed)
+        return super()._shares_ack(slot, completed)
 
     def _child_died(
         self, slot: Slot, child: ChildProcess, jobs: Sequence[Job], death: ChildDied

@@ -364,8 +364,7 @@ class OwnerCalls:
         Returns whether the reply has arrived, and a function that the caller must call to get the
         result. That function may block unless the reply has arrived."""
         request = Request(PeerRuns.ack_and_claim, items, claim, reports)
-        # The mode is not "change", because `PeerRuns.ack_and_claim` journals the acks itself,
-        # before it claims.
+        # The mode is not "change", because `PeerRuns.ack_and_claim` journals the acks itself.
         call = PendingCall(self.codec.pack(request.values("call")), adds=False)
         call.claims = True
         ends = [token for _, token, _ in items]

@@ -15,7 +15,7 @@ from typing_extensions import assert_never
 from bunqueue_py._locations import absolute
 from bunqueue_py.core.clock import Clock, SystemIds
 from bunqueue_py.core.config import ManagerConfig
-from bunqueue_py.core.engine.base import EngineThreads, obeyed_by_own_workers
+from bunqueue_py.core.engine.base import EngineThreads
 from bunqueue_py.core.engine.context import (
     Context,
     NamedRetention,
@@ -30,12 +30,14 @@ from bunqueue_py.core.engine.interface import (
     EventSubscription,
     FinishAckAndClaim,
     ManagedWorker,
+    Start,
     Transaction,
     WaitHandle,
 )
 from bunqueue_py.core.engine.job_calls import closed_error
 from bunqueue_py.core.engine.loop import Alarm
 from bunqueue_py.core.engine.operations import AckItems, FlowParent, MetricsSnapshot, Operations
+from bunqueue_py.core.engine.prefetch_controls import obeyed_by_own_workers
 from bunqueue_py.core.engine.runs import WorkerStatus, retry_wait_ms
 from bunqueue_py.core.job import Job, JobManager
 from bunqueue_py.core.model.checks import (
@@ -561,8 +563,9 @@ class SharedEngine(ForwardedOperations, EngineThreads):
         self.check_open()
         return self.calls.repeatable(Request(PeerRuns.begin, job_id, str(token)))
 
-    def mark_begun(self, items: Sequence[tuple[str, str | None]]) -> None:
-        self.calls.best_effort(Request(PeerRuns.mark_begun, list(items)))
+    def mark_begun(self, starts: Sequence[Start]) -> bool:
+        # A call that waited for the next owner would bring it outdated times.
+        return bool(self.calls.best_effort(Request(PeerRuns.mark_begun, list(starts))))
 
     # -- workers -----------------------------------------------------------------------------
 

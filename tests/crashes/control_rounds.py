@@ -32,7 +32,7 @@ from tests.support import ROOT
 from tests.support.waiting import TIMEOUT, until
 
 GROUPS = ("a", "b", "c")
-RACING_FUNCTIONS = {"begin_handler", "take_back", "is_prefetched_here", "_run_all"}
+RACING_FUNCTIONS = {"begin_handler", "take_back", "is_prefetched_here", "next_job"}
 LOG = "CONTROL_ROUNDS_LOG"
 
 

@@ -19,7 +19,7 @@ from bunqueue_py import (
     Repeat,
     Worker,
 )
-from bunqueue_py.core.engine.interface import ClaimSpec
+from bunqueue_py.core.engine.interface import ClaimSpec, SendAcksApart
 from bunqueue_py.core.workers.async_parts import AsyncAcks
 from tests.postgres.proxy import Proxy
 from tests.support.postgres_server import Server, held_up_by, needs_programs
@@ -79,15 +79,15 @@ def test_the_claim_follows_priorities_delays_limits_and_pauses(manager, clock):
     assert step(manager, job) == []
 
 
-def test_acks_that_are_too_large_for_one_call_complete_their_jobs_and_claim_nothing(
-    manager, monkeypatch
-):
+def test_acks_that_are_too_large_for_one_call_must_be_sent_apart(manager, monkeypatch):
     monkeypatch.setattr("bunqueue_py.postgres.runs.MAX_CALL_BYTES", 1)
     manager.push_batch("q", [TIMED] * 3)
     runs = manager.pull_batch("q", 2)
     items = [(job.id, job.token, b"42") for job in runs]
-    _, problem, jobs = manager.backend.ack_and_claim(items, ClaimSpec("q", 1, 30_000, "w"))
-    assert (problem, jobs) == (None, [])
+    with pytest.raises(SendAcksApart):
+        manager.backend.ack_and_claim(items, ClaimSpec("q", 1, 30_000, "w"))
+    assert manager.counts("q").active == 2
+    manager.backend.ack_batch(items)
     assert [manager.get_result(job) for job in runs] == [42, 42]
 
 

@@ -119,75 +119,6 @@ def test_a_process_that_exits_after_an_add_announces_the_job(address, schema, aw
     await_notify()
 
 
-# -- claims ----------------------------------------------------------------------------------------
-
-
-@pytest.fixture
-def claims(manager, monkeypatch):
-    """Whether each claim that got jobs was for prefetching, and how many it got. As on a slow
-    network, a claim takes so long that the other threads of the worker finish their jobs."""
-    made, claim = [], manager.backend.runs.claim
-
-    def are_others_idle():
-        (executor,) = [worker._executor for worker in manager.backend.attached()]
-        return executor.stopping or len(executor._claim_lock.idle_slots) == len(executor.slots) - 1
-
-    def claim_slowly(asked):
-        until(are_others_idle, "the other threads are idle")
-        jobs, wait_ms = claim(asked)
-        if jobs:
-            made.append((asked.prefetch, len(jobs)))
-        return jobs, wait_ms
-
-    monkeypatch.setattr(manager.backend.runs, "claim", claim_slowly)
-    return made
-
-
-@pytest.mark.slow
-@pytest.mark.threads
-@pytest.mark.parametrize("obstacle", ["timeout", "limit"])
-def test_threads_share_claims_while_jobs_cannot_be_prefetched(manager, queue, claims, obstacle):
-    if obstacle == "limit":
-        queue.limits.set_concurrency(100)
-    queue.add_bulk([JobSpec("job", timeout=3600 if obstacle == "timeout" else None)] * 64)
-    with Worker(queue, lambda job: None, concurrency=8, prefetch=20):
-        queue.wait_until_empty(TIMEOUT)
-    assert len(claims) < 48
-    assert max(jobs for _, jobs in claims) <= 8
-
-
-@pytest.mark.slow
-@pytest.mark.threads
-def test_a_shared_ack_is_sent_while_all_threads_run_long_jobs(queue):
-    may_end = threading.Event()
-    first, second = queue.add_bulk([JobSpec("short"), JobSpec("long")])
-
-    def handler(job):
-        if job == first:
-            # Pretend that this job's claim also brought a job for another thread, which is slow to
-            # take it.
-            worker._executor._joint_claims.jobs.append(queue._manager.pull(queue.name))
-        else:
-            may_end.wait(TIMEOUT)
-
-    worker = Worker(queue, handler, prefetch=1)
-    with worker:
-        try:
-            until(lambda: first.refresh().state == "completed", "the ack has arrived", 5)
-            assert second.refresh().state == "active"
-        finally:
-            may_end.set()
-
-
-@pytest.mark.slow
-@pytest.mark.threads
-def test_prefetching_resumes_after_jobs_with_a_timeout(queue, claims):
-    queue.add_bulk([JobSpec("job", timeout=3600)] * 16 + [JobSpec("job")] * 100)
-    with Worker(queue, lambda job: None, concurrency=4, prefetch=20):
-        queue.wait_until_empty(TIMEOUT)
-    assert (True, 20) in claims
-
-
 # -- adds ------------------------------------------------------------------------------------------
 
 
@@ -211,7 +142,7 @@ def test_a_claim_does_not_read_all_overruns_for_each_job(manager, queue, address
             insert into {schema}.overrun
             select queue, id, 'gone', null, custom_id, terms->>0, 1e15 from {schema}.job""")
         connection.execute(
-            f"select {schema}.claim('q', 50, null, 't', 1000, 'w', false, true, 0, false)"
+            f"select {schema}.claim('q', 50, null, 't', 1000, 'w', false, false, true, 0, false)"
         )
         query = """
             select sum(pg_stat_get_xact_tuples_returned(indexrelid)) from pg_index

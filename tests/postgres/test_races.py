@@ -106,7 +106,9 @@ def test_a_job_that_starts_during_its_replacement_does_not_stay_locked(
     manager, address, schema, other, behind
 ):
     job = manager.push("q", deduplication=REPLACE)
-    other.execute(f"select {schema}.claim('q', 1, null, 't', 30000, null, false, false, 0, false)")
+    other.execute(
+        f"select {schema}.claim('q', 1, null, 't', 30000, null, false, false, false, 0, false)"
+    )
     with psycopg.connect(address) as application:
 
         def replace():

@@ -202,7 +202,7 @@ def test_short_jobs_awaiting_their_ack_keep_their_locks_and_slots(machine, monke
             answered.set()
 
 
-def test_each_job_in_a_chain_costs_a_claim_and_an_ack(machine, monkeypatch):
+def test_each_job_in_a_chain_costs_one_statement(machine, monkeypatch):
     manager, callers = machine(real=True), []
     jobs = FlowProducer(manager).chain([FlowNode("q", "link") for _ in range(50)])
     db, send = manager.backend.db, manager.backend.db._send
@@ -211,10 +211,9 @@ def test_each_job_in_a_chain_costs_a_claim_and_an_ack(machine, monkeypatch):
         "_send",
         lambda *a, **k: callers.append(threading.current_thread().name) or send(*a, **k),
     )
-    # With automatic prefetch, a worker that finds its jobs slow would send each ack with a claim.
     with Worker(Queue("q", manager), lambda job: None, name="links", prefetch=8):
         jobs[-1].result(TIMEOUT)
-    assert 2 * 50 <= callers.count("bunqueue-links-0") <= 2 * 50 + 5
+    assert 50 <= callers.count("bunqueue-links-0") <= 50 + 5
 
 
 def test_a_failure_propagates_through_a_long_chain(machine):

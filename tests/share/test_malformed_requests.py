@@ -150,7 +150,7 @@ def guest(path):
         ["set_concurrency", "change", "", None, "q", None, ["l"], 0],
         ["cool_down", "change", "", None, "q", None, 1 << 70, 0],
         ["configure_stalls", "change", "", None, "q", ["n", "StallSettings", 1, 2, 3, ["s"]], 0],
-        ["claim", "call", "", None, ["n", "Claim", "q", 1, 0, -5, *[None] * 8], ["l"], 0],
+        ["claim", "call", "", None, ["n", "Claim", "q", 1, 0, -5, *[None] * 10], ["l"], 0],
     ],
     ids=str,
 )

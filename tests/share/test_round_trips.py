@@ -347,15 +347,15 @@ def test_heartbeats_go_on_while_an_ack_with_a_claim_is_prepared(queue, monkeypat
     job = queue.add("job", 1)
     worker = Worker(queue, plain, concurrency=1, prefetch=1)
     executor = worker._executor
-    send_and_claim = executor._acks.send_and_claim
+    ack_and_claim = executor._messages._ack_and_claim
     next_beats = []
 
-    def beat_first(slot, last):
+    def beat_first(batch, claim):
         _, next_beat_ms = executor.beat()
         next_beats.append(next_beat_ms)
-        return send_and_claim(slot, last)
+        return ack_and_claim(batch, claim)
 
-    monkeypatch.setattr(executor._acks, "send_and_claim", beat_first)
+    monkeypatch.setattr(executor._messages, "_ack_and_claim", beat_first)
     with worker:
         assert job.result(TIMEOUT) == 1
     assert len(next_beats) == 1

@@ -71,7 +71,7 @@ def test_a_closing_owner_requeues_only_the_prefetched_jobs_that_have_not_started
     jobs = sharers.joined.push_batch("q", [JobSpec(name) for name in "abc"])
     engine = sharers.second.backend
     _, second, _ = claim_with_prefetch(engine, "q", 3, timeout_ms=0)
-    engine.mark_begun([(second.id, second.token)])
+    engine.mark_begun([(second.id, second.token, 0)])
     sharers.close_owner()
     with QueueManager.open_readonly(tmp_path / "1.db") as view:
         assert [view.get_job(job.id).state == "active" for job in jobs] == [True, True, False]
@@ -110,3 +110,26 @@ def test_a_job_that_an_older_owner_has_stored_without_its_position_runs(path: Pa
         connection.execute("UPDATE jobs SET seq = 0")
     with QueueManager(path) as manager:
         assert manager.pull("q") == job
+
+
+@pytest.mark.parametrize("is_reported_before", [True, False])
+def test_the_timeout_of_a_prefetched_job_counts_from_its_start_across_a_takeover(
+    sharers: Sharers, is_reported_before: bool
+) -> None:
+    sharers.joined.push_batch("q", [JobSpec("job", timeout=20, attempts=1)] * 2)
+    engine = sharers.second.backend
+    terms = {"timeout_ms": 0, "lease_ms": 3_600_000, "with_deadlines": True}
+    first, second = claim_with_prefetch(engine, "q", 2, **terms)
+    sharers.second.ack(first)
+    sharers.clock.advance(seconds=4)
+    assert engine.begin(second.id, second.token)
+    if is_reported_before:
+        assert engine.mark_begun([(second.id, second.token, 0)])
+    sharers.clock.advance(seconds=3)
+    sharers.change_owner()
+    if not is_reported_before:
+        assert engine.mark_begun([(second.id, second.token, 3_000)])
+    for seconds, state in (16.9, "active"), (0.2, "failed"):
+        sharers.clock.advance(seconds=seconds)
+        sharers.owner.run_pending()
+        assert sharers.joined.get_job(second.id).state == state

@@ -587,7 +587,7 @@ def test_a_prefetched_job_sends_its_active_event(sharers: Sharers) -> None:
 
 def test_a_prefetched_job_is_lost_with_its_process(sharers: Sharers) -> None:
     job = begin_second_of_two(sharers)
-    sharers.joined.backend.mark_begun([(job.id, job.token)])
+    sharers.joined.backend.mark_begun([(job.id, job.token, 0)])
     sharers.joined._engine.calls.link.disown()
     assert sharers.owner.get_job(job.id).attempts_made == 1
 

@@ -149,9 +149,9 @@ def test_a_kill_uses_an_attempt_only_for_prefetched_jobs_that_had_started(bench:
     for job in held[1:3]:
         assert manager.backend.begin(job.id, job.token)
     # The worker's heartbeat reports starts later. By then, the third job has already finished.
-    manager.backend.mark_begun([(held[1].id, held[1].token)])
+    manager.backend.mark_begun([(held[1].id, held[1].token, 0)])
     manager.ack(held[2])
-    manager.backend.mark_begun([(held[2].id, held[2].token)])
+    manager.backend.mark_begun([(held[2].id, held[2].token, 0)])
     check_storage(manager, str(bench.path))
     again = bench.reopen(manager)
     found = [again.get_job(job_id) for job_id in ids]

@@ -18,8 +18,8 @@ def postgres_engine(manager):
 
 
 def claim_with_prefetch(
-    engine, queue, limit, *, lease_ms=30_000, holder="w", handle=None, timeout_ms=None
+    engine, queue, limit, *, lease_ms=30_000, holder="w", handle=None, timeout_ms=None, **terms
 ):
     """Claims jobs as a worker's thread does: only the first job counts as started."""
-    claim = ClaimSpec(queue, limit, lease_ms, holder, prefetch=True)
+    claim = ClaimSpec(queue, limit, lease_ms, holder, prefetch=True, **terms)
     return engine.claim(claim, handle or engine.wait_handle(), timeout_ms)

@@ -11,7 +11,7 @@ import pytest
 
 from bunqueue_py import Job, StorageCorruptError
 from bunqueue_py.core.engine.interface import ClaimSpec
-from bunqueue_py.core.memory.ops import start
+from bunqueue_py.core.memory.ops import outcomes, start
 from bunqueue_py.core.memory.ops.cleanup import delete_unused_queue
 from bunqueue_py.core.memory.shard import tail
 from bunqueue_py.core.model.job_record import OnDisk
@@ -41,7 +41,20 @@ def saved_start_of_a_prefetched_job(world: World) -> Verb:
     claim = ClaimSpec("q", 2, LEASE * 1000, None, prefetch=True)
     _, job = world.held = engine.claim(claim, engine.wait_handle(), 0)
     engine.begin(job.id, job.token)
-    return lambda: engine.mark_begun([(job.id, job.token)])
+    return lambda: engine.mark_begun([(job.id, job.token, 0)])
+
+
+@scenario
+def ack_that_shares_its_record_with_a_claim(world: World) -> Verb:
+    world.push()
+    world.push()
+    engine = world.manager.backend
+    (job,) = world.held = [world.manager.pull("q", lock_duration=LEASE)]
+
+    def claim() -> None:
+        engine.claim(ClaimSpec("q", 1, LEASE * 1000, None), engine.wait_handle(), 0)
+
+    return lambda: outcomes.ack_batch_before(engine.state, [(job.id, job.token, None)], claim)
 
 
 @scenario

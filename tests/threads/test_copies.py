@@ -15,8 +15,9 @@ import pytest
 from bunqueue_py.core.memory.ops import finish, locking, query
 from bunqueue_py.core.memory.state import Dependencies
 from bunqueue_py.core.workers.coroutines import RunningCalls
-from bunqueue_py.core.workers.executor import Slot
-from bunqueue_py.core.workers.threads import PendingAcks, ThreadExecutor
+from bunqueue_py.core.workers.pending_acks import PendingAcks
+from bunqueue_py.core.workers.prefetch import Prefetch
+from bunqueue_py.core.workers.threads import ThreadExecutor
 
 pytestmark = pytest.mark.skipif(
     getattr(sys, "_is_gil_enabled", lambda: True)(), reason="the GIL makes most copies atomic"
@@ -37,7 +38,10 @@ def changing_dict(items, value=None, size=SIZE):
 
 
 def new_acks(*slots):
-    return PendingAcks(slots, ack=None, after_ack=None, ack_and_claim=None, schedule_retry=None)
+    acks = PendingAcks(ack=None, after_ack=None, schedule_retry=None)
+    for slot in slots:
+        acks.add_slot(slot)
+    return acks
 
 
 def record_with(edges):
@@ -45,16 +49,22 @@ def record_with(edges):
 
 
 def prefetched_jobs():
-    slot = Slot(None)
+    jobs = deque()
+    prefetch = SimpleNamespace(_rounds={"slot": SimpleNamespace(jobs=jobs)})
+    return lambda: Prefetch.jobs(prefetch), changing_deque(jobs)
+
+
+def jobs_for_idle_slots():
+    jobs = deque()
     executor = SimpleNamespace(
-        _isolated=deque(), slots=[slot], _started_jobs=list, _acks=new_acks()
+        _messages=SimpleNamespace(jobs=jobs), _prefetch=SimpleNamespace(jobs=list)
     )
-    return lambda: ThreadExecutor._held_jobs(executor), changing_deque(slot.prefetched)
+    return lambda: ThreadExecutor._unstarted_jobs(executor), changing_deque(jobs)
 
 
-def joint_acks():
+def acks_on_their_way():
     acks = new_acks()
-    return acks.jobs, changing_deque(acks.joint)
+    return acks.jobs, changing_dict(acks.taken, [])
 
 
 def acks_of_all_slots():
@@ -106,7 +116,8 @@ def edges_below_a_job():
     "case",
     [
         prefetched_jobs,
-        joint_acks,
+        jobs_for_idle_slots,
+        acks_on_their_way,
         acks_of_all_slots,
         acks_of_one_slot,
         unfinished_jobs_of_a_call,

@@ -13,13 +13,14 @@ from typing import Any, Concatenate, ParamSpec, TypeVar
 
 from bunqueue_py.core.clock import Clock, Ids
 from bunqueue_py.core.config import ManagerConfig
-from bunqueue_py.core.engine.base import EngineBase, obeyed_by_own_workers
+from bunqueue_py.core.engine.base import EngineBase
 from bunqueue_py.core.engine.context import encode
 from bunqueue_py.core.engine.health import report_from
-from bunqueue_py.core.engine.interface import ClaimSpec, WaitHandle
+from bunqueue_py.core.engine.interface import ClaimSpec, Start, WaitHandle
 from bunqueue_py.core.engine.job_calls import JobCalls, closed_error
 from bunqueue_py.core.engine.loop import DueTime, MaintenanceTask, PassResult, RetryPolicy
 from bunqueue_py.core.engine.operations import OutboxOperations
+from bunqueue_py.core.engine.prefetch_controls import obeyed_by_own_workers
 from bunqueue_py.core.engine.runs import LoopWaiter, Waiter, WorkerEntry
 from bunqueue_py.core.engine.subscriptions import Subscription
 from bunqueue_py.core.job import Job, JobManager
@@ -578,9 +579,10 @@ class MemoryEngine(EngineBase, MemoryOperations):
     def start_isolated(self, job_id: str, token: str | None) -> bool:
         return start.start_isolated(self.state, job_id, token)
 
-    def mark_begun(self, items: Sequence[tuple[str, str | None]]) -> None:
-        for job_id, token in items:
-            start.mark_begun(self.state, job_id, token)
+    def mark_begun(self, starts: Sequence[Start]) -> bool:
+        for each in starts:
+            start.mark_begun(self.state, *each)
+        return True
 
     def cancellation(self, job_id: str, token: str | None) -> Cancellation:
         return workers.cancellation_of(self.state, job_id, token)

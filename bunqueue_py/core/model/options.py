@@ -194,6 +194,7 @@ RESERVED_ID = "reserved id"
 """A private option of `push` and `push_batch`: the id for the new job, from
 `QueueManager._reserve_id`. It lets a caller report the id of a job that it adds later. Each id may
 be used only once."""
+MAP_ROW = "map row"
 MAP_PROCESS = "map process"
 MAP_CHECKPOINT = "map checkpoint"
 """Private options of the rows of a map; see `Options.map_process`."""
@@ -201,7 +202,7 @@ TASK_MODULE = "task module"
 """A private option of the jobs of tasks; see `Options.module`."""
 MAX_WAIT = "debounce limit"
 """A private option of the jobs of debounced tasks; see `Options.max_wait_ms`."""
-_PRIVATE = frozenset({MAP_PROCESS, MAP_CHECKPOINT, MAX_WAIT, TASK_MODULE})
+_PRIVATE = frozenset({MAP_ROW, MAP_PROCESS, MAP_CHECKPOINT, MAX_WAIT, TASK_MODULE})
 
 
 class OtherOptions(TypedDict, total=False):
@@ -341,6 +342,12 @@ class Keep:
     age_ms: int | None
 
 
+PREFETCH_TIMEOUT_MS = 1_000
+"""The shortest timeout of a job that is prefetched."""
+PREFETCH_TTL_MS = 5_000
+"""How much of its ttl a job must have left to be prefetched. A worker returns it much sooner."""
+
+
 @dataclass(slots=True, eq=False)
 class Options:
     """The settings that many jobs share. Immutable; jobs with equal settings share one object."""
@@ -363,6 +370,8 @@ class Options:
     series: str | None = None
     #: in the job of a scheduler: its scheduled time, so such jobs do not share their options
     planned_ms: int | None = None
+    #: whether the job is a row of a map
+    map_row: bool = False
     #: in a row of a map: the process whose workers must run it, and the job prefix of the map's
     #: checkpoint, if any; see `core/workers/map_rows.py`
     map_process: str | None = None
@@ -378,12 +387,19 @@ class Options:
 
     #: whether a job with these options needs no special treatment when it is added
     is_plain: bool = field(init=False)
-    #: whether the job must not wait behind other prefetched jobs, because its time would run out
+    #: Whether the job is not prefetched by default, because its time could run out meanwhile. The
+    #: view `claimable` has this rule and the next for PostgreSQL.
     forbids_prefetch: bool = field(init=False)
+    #: Whether it is not prefetched on request either: its timeout is too short for a late report of
+    #: its start, or it has the options of `at_most_once`.
+    forbids_any_prefetch: bool = field(init=False)
 
     def __post_init__(self) -> None:
         self.is_plain = self.ttl_ms is None and not self.lifo
-        self.forbids_prefetch = self.timeout_ms is not None or self.ttl_ms is not None
+        has_timeout = self.timeout_ms is not None
+        is_hurried = has_timeout and (self.timeout_ms or 0) < PREFETCH_TIMEOUT_MS
+        self.forbids_any_prefetch = is_hurried or (self.durable and self.attempts == 1)
+        self.forbids_prefetch = self.forbids_any_prefetch or has_timeout or self.ttl_ms is not None
 
     @property
     def begins_series(self) -> bool:
@@ -579,6 +595,7 @@ _SHARED: dict[str, tuple[str, Callable[[Any], Any]]] = {
     "durable": ("durable", lambda value: checked_bool(value, "durable")),
     "repeat": ("repeat", checked_plan),
     "sequence_on_fail": ("sequence_on_fail", checked_on_fail),
+    MAP_ROW: ("map_row", bool),
     MAP_PROCESS: ("map_process", lambda value: checked_name(value, MAP_PROCESS)),
     MAP_CHECKPOINT: ("map_checkpoint", lambda value: checked_name(value, MAP_CHECKPOINT)),
     MAX_WAIT: ("max_wait_ms", _duration_check("max_wait")),

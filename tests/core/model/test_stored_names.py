@@ -49,6 +49,7 @@ SETTINGS = {
     "lifo",
     "map_checkpoint",
     "map_process",
+    "map_row",
     "max_wait_ms",
     "sequence_on_fail",
     "module",
@@ -85,7 +86,7 @@ def test_extras_keep_their_stored_names() -> None:
 
 
 def test_settings_keep_their_stored_names() -> None:
-    options = Options(**{field: "changed" for field in OPTION_FIELDS if field != "unknown"})
+    options = Options(**{field: 12_345 for field in OPTION_FIELDS if field != "unknown"})
     assert json.loads(options_text(options)).keys() == SETTINGS
 
 

@@ -14,6 +14,7 @@ from bunqueue_py import (
     Backoff,
     BunqueueError,
     Job,
+    JobSpec,
     ManagerClosedError,
     ManagerConfig,
     Queue,
@@ -260,17 +261,13 @@ def test_prefetch_auto_starts_with_one_job(queue: Queue) -> None:
         gate.open.set()
 
 
-def test_jobs_with_a_timeout_are_never_prefetched(queue: Queue) -> None:
-    """Otherwise the timeout would run while the job waits for its handler."""
-    gate = Gate()
-    for n in range(5):
-        queue.add("n", n, timeout=60)
-    with Worker(queue, gate, prefetch=4):
-        gate.await_begun()
-        assert queue.counts().active == 1
-        gate.open.set()
+def test_jobs_with_a_timeout_are_not_prefetched_by_default(queue: Queue) -> None:
+    """A handler that holds the GIL would keep the worker from reporting their starts."""
+    active = []
+    queue.add_bulk([JobSpec("n", n, timeout=60) for n in range(50)])
+    with Worker(queue, lambda job: active.append(queue.counts().active)):
         queue.wait_until_empty(timeout=TIMEOUT)
-    assert queue.counts().completed == 5
+    assert active == [1] * 50
 
 
 def test_prefetched_jobs_are_requeued_when_a_handler_is_slow_and_another_worker_waits(

@@ -107,6 +107,27 @@ def unfinished():
     return queue.count + queue.started_job_registry.get_job_count(cleanup=False)
 """
 
+ARQ = """
+import arq, functools, logging
+from arq.connections import RedisSettings
+
+class Settings:
+    functions = [arq.func(async_send, name="send", timeout=20, max_tries=10)]
+    redis_settings = RedisSettings(unix_socket_path=ADDRESS)
+    max_jobs, poll_delay = CONCURRENCY, 0.001
+
+logging.disable(logging.INFO)
+
+@functools.cache
+def connection():
+    loop = asyncio.new_event_loop()
+    return loop, loop.run_until_complete(arq.create_pool(Settings.redis_settings))
+
+def add(*arguments):
+    loop, redis = connection()
+    loop.run_until_complete(redis.enqueue_job("send", *arguments))
+"""
+
 PGQUEUER = """
 import contextlib, datetime, functools, json
 import asyncpg, pgqueuer, psycopg
@@ -185,16 +206,26 @@ class Side(NamedTuple):
     recovery: str = ""
     """What makes a killed worker's job run again, if that takes too long to wait for."""
     concurrency: int = 8
+    keeper: str | None = None
+    """The value of `BUNQUEUE_KEEPER`."""
+    mode: str = ""
 
     @property
     def name(self) -> str:
-        return f"{self.library}, {self.storage}"
+        return ", ".join(filter(None, [self.library, self.storage, self.mode]))
 
 
 OUR_COMMAND = "bunqueue_py run app:tasks --log-level warning --concurrency {concurrency}"
 
 ON_A_FILE = Side("bunqueue_py", "SQLite", OURS, OUR_COMMAND, 3_000)
 ON_POSTGRES = Side("bunqueue_py", "PostgreSQL", OURS, OUR_COMMAND, 1_600)
+PREFETCHING_ON_A_FILE, PREFETCHING_ON_POSTGRES = (
+    side._replace(
+        source=f"{OURS}tasks.worker_options(prefetch=256)", backlog=backlog, mode="`prefetch=256`"
+    )
+    for side, backlog in [(ON_A_FILE, 12_000), (ON_POSTGRES, 6_000)]
+)
+WITH_ARQ = Side("arq", "Redis", ARQ, "arq app.Settings", 600)
 WITH_HUEY = Side(
     "huey",
     "SQLite",

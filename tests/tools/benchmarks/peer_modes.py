@@ -3,7 +3,16 @@
 from __future__ import annotations
 
 from harness import Row, Settings
-from peer_apps import ON_A_FILE, ON_POSTGRES, WITH_CELERY, WITH_HUEY, WITH_PGQUEUER, WITH_RQ, Side
+from peer_apps import (
+    ON_A_FILE,
+    ON_POSTGRES,
+    PREFETCHING_ON_A_FILE,
+    WITH_CELERY,
+    WITH_HUEY,
+    WITH_PGQUEUER,
+    WITH_RQ,
+    Side,
+)
 from peers import EMPTY, START, WAITING, cell, is_installed, markdown, spreads, time_sides
 
 from tests.support.postgres_server import Server
@@ -26,7 +35,9 @@ MODES = [
         "`SimpleWorker`",
         with_options(WITH_RQ, "--worker-class rq.SimpleWorker")._replace(backlog=400),
     ),
+    ("batches of 100", WITH_PGQUEUER._replace(concurrency=200, backlog=6_000)),
     ("concurrency 1", ON_A_FILE._replace(concurrency=1)),
+    ("concurrency 1", PREFETCHING_ON_A_FILE._replace(concurrency=1)),
     ("concurrency 1", WITH_HUEY._replace(concurrency=1)),
     ("concurrency 1", ON_POSTGRES._replace(concurrency=1, backlog=300)),
     ("concurrency 1", WITH_PGQUEUER._replace(concurrency=1, backlog=300)),

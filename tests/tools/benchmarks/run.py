@@ -25,6 +25,7 @@ from harness import ROOT, Row, Settings, progress, table
 BENCHMARKS = {
     "peers": "peers",
     "modes": "peer_modes",
+    "ways": "peer_ways",
     "deployment": "deployment",
     "cycle": "cycle",
     "push": "push",

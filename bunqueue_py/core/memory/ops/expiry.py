@@ -110,7 +110,10 @@ def outlasts_lease(
             return False
         counted_ms += now - silence.checked_ms
     delivery.silence = Silence(expires_ms, now, counted_ms)
-    left_ms = max(state.periods.worker_removed_after, lease_ms) - counted_ms
+    patience_ms = state.periods.worker_removed_after
+    if delivery.timeout_ms is None:  # A frozen worker cannot report the start of a prefetched job.
+        patience_ms = min(patience_ms, delivery.record.options.timeout_ms or patience_ms)
+    left_ms = max(patience_ms, lease_ms) - counted_ms
     if left_ms <= 0:
         return False
     delivery.deadline_ms = now + min(left_ms, STALL_CHECK_MS)

@@ -488,7 +488,9 @@ def ack(state: State, job_id: str, token: str | None, data: bytes | None) -> Out
     return APPLIED
 
 
-def ack_batch(state: State, items: AckItems) -> tuple[list[Outcome], StorageError | None]:
+def ack_batch(
+    state: State, items: AckItems, ending: Ending = ENDS_RUN
+) -> tuple[list[Outcome], StorageError | None]:
     """Completes the jobs in one transaction. Returns the outcome for each job, and the storage's
     error if there was one."""
     timings = state.timings
@@ -504,15 +506,38 @@ def ack_batch(state: State, items: AckItems) -> tuple[list[Outcome], StorageErro
     def ack_all(now: int) -> None:
         for record, (_, token, data) in zip(records, items, strict=True):
             outcomes.append(NO_JOB if record is None else _ack_run(state, record, token, data, now))
-        next(iter(shards)).follow_up = partial(trim_completed, state)
+        if len(items) > 1:
+            next(iter(shards)).follow_up = partial(trim_completed, state)
 
     try:
-        transact_all(state, shards, ack_all, ENDS_RUN)
+        transact_all(state, shards, ack_all, ending)
     except StorageError as error:
         return outcomes, error
     if began_ns and timings is not None:
         timings.ack.end(began_ns)
     return outcomes, None
+
+
+def ack_batch_before(
+    state: State, items: AckItems, change: Callable[[], None]
+) -> tuple[list[Outcome], StorageError | None]:
+    """Calls `ack_batch`, and then `change`. Unless an ack must wait for the disk, the two share one
+    record in the journal."""
+    records = [state.index.get(item[0]) for item in items]
+    plain = [record for record in records if record is not None and not record.options.durable]
+    if not plain or len(plain) < len(records) or state.writer.troubled:
+        outcomes, problem = ack_batch(state, items)
+        change()
+        return outcomes, problem
+    outcomes, problem = ack_batch(state, items, DEFER)
+    try:
+        change()
+    finally:
+        try:
+            transact_all(state, {record.queue.shard for record in plain}, lambda _: None, ENDS_RUN)
+        except StorageError as error:
+            problem = error
+    return outcomes, problem
 
 
 def _ack_run(

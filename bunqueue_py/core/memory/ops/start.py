@@ -28,6 +28,7 @@ from bunqueue_py.core.memory.ops.outcomes import (
     requeue_unstarted,
 )
 from bunqueue_py.core.memory.ops.payloads import payload_of, read_for_pull, take_prefetched
+from bunqueue_py.core.memory.ops.rebuild import ttl_due
 from bunqueue_py.core.memory.ops.stored_starts import store_start
 from bunqueue_py.core.memory.shard.deadlines import LEASE, TIMEOUT, watch_for_stall
 from bunqueue_py.core.memory.shard.groups import Groups
@@ -37,6 +38,7 @@ from bunqueue_py.core.memory.shard.shard import OPEN
 from bunqueue_py.core.memory.state import State
 from bunqueue_py.core.model.failure import REPLACED, Failure, bounded
 from bunqueue_py.core.model.job_record import is_superseded, links_of
+from bunqueue_py.core.model.options import PREFETCH_TTL_MS
 from bunqueue_py.core.model.rows import DATA, with_data
 from bunqueue_py.core.model.run import Holder
 from bunqueue_py.errors import StorageCorruptError, StorageError
@@ -88,14 +90,18 @@ def start_run(state: State, queue: QueueState, delivery: Delivery, now: int) -> 
         shard.deadlines.count_stale()
     if delivery.begun:
         if options.timeout_ms is not None:
-            delivery.timeout_ms = now + options.timeout_ms
-            add_deadline(state, queue, delivery.timeout_ms, TIMEOUT, delivery)
+            _start_timeout(state, delivery, now + options.timeout_ms)
         publish = state.events.active
         if publish is not None:
             publish(queue, record.id, now, None)
         if shard.dirty is not None:
             shard.dirty.mark(record)
     return state.snapshot(record, _ACTIVE, False)
+
+
+def _start_timeout(state: State, delivery: Delivery, due_ms: int) -> None:
+    delivery.timeout_ms = due_ms
+    add_deadline(state, delivery.record.queue, due_ms, TIMEOUT, delivery)
 
 
 def withdraw_if_outdated(state: State, record: JobRecord, group: GroupChoice, now: int) -> bool:
@@ -229,16 +235,17 @@ def record_start(state: State) -> None:
         )
 
 
-def is_claimed_singly(record: JobRecord) -> bool:
+def is_claimed_singly(record: JobRecord, now: int, *, with_deadlines: bool) -> bool:
     """Whether the job must not be prefetched. This applies to a job whose timeout or ttl could run
-    out while it waits in the worker. It also applies to a job whose earlier worker was lost, since
-    the start of such a job must be saved before its handler runs."""
+    out unnoticed in the worker. It also applies to a job whose earlier worker was lost, since the
+    start of such a job must be saved before its handler runs."""
     options = record.options
-    return (
-        options.timeout_ms is not None
-        or (options.ttl_ms is not None and record.started_ms is None)
-        or was_lost(record.extras)
-    )
+    if options.forbids_any_prefetch or was_lost(record.extras):
+        return True
+    may_expire = options.ttl_ms is not None and record.started_ms is None
+    if with_deadlines:
+        return may_expire and ttl_due(record) < now + PREFETCH_TTL_MS
+    return may_expire or options.timeout_ms is not None
 
 
 def begin_handler(state: State, job_id: str, token: str | None) -> bool:
@@ -246,9 +253,8 @@ def begin_handler(state: State, job_id: str, token: str | None) -> bool:
     Returns `False` if the worker no longer holds the job. If the queue is paused or the job must
     wait for another, requeues the job and returns `False`.
 
-    The start is not necessarily saved: with a storage, the caller calls `mark_begun` soon after,
-    unless the job has ended by then. No timeout starts here, because a job with a timeout is never
-    prefetched.
+    The caller calls `mark_begun` soon after, unless the job has ended by then. Only that is sure to
+    save the start, and only that starts the timeout.
     """
     record = state.index.get(job_id)
     if record is None:
@@ -309,25 +315,8 @@ def start_isolated(state: State, job_id: str, token: str | None) -> bool:
     """Starts a claimed job that must run alone in its process, because its earlier runs were lost.
     Starts the job's timeout, and saves the start in case the process is killed. Returns `False` if
     the worker no longer holds the job."""
-    if not begin_handler(state, job_id, token):
-        return False
-    record = state.index.get(job_id)
-    if record is None:
-        return False
-    queue = record.queue
-
-    def start_timeout(now: int) -> bool:
-        delivery = record.delivery
-        if delivery is None or delivery.token != token:
-            return False
-        allowed_ms = record.options.timeout_ms
-        if allowed_ms is not None and delivery.timeout_ms is None:
-            delivery.timeout_ms = now + allowed_ms
-            add_deadline(state, queue, delivery.timeout_ms, TIMEOUT, delivery)
-        mark(queue, record)
-        return True
-
-    if not transact(state, queue.shard, start_timeout, DEFER):
+    queue = mark_begun(state, job_id, token, 0) if begin_handler(state, job_id, token) else None
+    if queue is None:
         return False
     try:
         record_start(state)
@@ -337,20 +326,30 @@ def start_isolated(state: State, job_id: str, token: str | None) -> bool:
     return True
 
 
-def mark_begun(state: State, job_id: str, token: str | None) -> None:
-    """Marks a prefetched job as changed, so that the storage saves that its handler has started.
-    Does nothing if the run with that token has ended."""
+def mark_begun(state: State, job_id: str, token: str | None, ran_ms: int) -> QueueState | None:
+    """Notes that the handler of a job has run for `ran_ms`, although its claim has not started it.
+    Starts its timeout, and lets the storage save the start. Returns the job's queue, or `None` if
+    the run with that token has ended."""
     record = state.index.get(job_id)
-    if record is None or not state.is_stored:
-        return
+    if record is None:
+        return None
     queue = record.queue
 
-    def mark_start(_: int) -> None:
+    def note_start(now: int) -> QueueState | None:
         delivery = record.delivery
-        if delivery is not None and delivery.token == token:
-            mark(queue, record)
+        if delivery is None or delivery.token != token:
+            return None
+        delivery.begun = True
+        allowed_ms = record.options.timeout_ms
+        # A new owner of the file may have started the timeout without knowing the true start.
+        is_news = delivery.timeout_ms is None or now - ran_ms < (record.started_ms or now)
+        if allowed_ms is not None and is_news:
+            record.started_ms = now - ran_ms
+            _start_timeout(state, delivery, now + max(0, allowed_ms - ran_ms))
+        mark(queue, record)
+        return queue
 
-    transact(state, queue.shard, mark_start, DEFER)
+    return transact(state, queue.shard, note_start, DEFER)
 
 
 def _count_in_groups(queue: QueueState, groups: Groups, record: JobRecord, now: int) -> None:

@@ -28,15 +28,21 @@ create or replace function prepare_listing(queue_name text) returns bigint langu
   select case when _promote_due(queue_name, 5000) < 5000 then nextval('positions') end
 $$;
 
+-- Whether the job was lost with a process, or has the options of `at_most_once`.
+create or replace function _is_never_prefetched(options jsonb, extras jsonb) returns boolean language sql immutable as $$
+  select extras ? 'lost_unstarted' or coalesce(extras->'stalls' > '0' or (options ? 'durable' and options->'attempts' = '1'), false)
+$$;
+
 -- Each job that waits for no handler, with its `candidate`: id, group, `seq` if it is `in_line`, whether
--- its ttl has expired, whether it must not be prefetched (it has a deadline, or was lost with a process),
--- and its deduplication key.
+-- its ttl has expired, whether it is not prefetched by default, its deduplication key, and whether it is
+-- not prefetched on request either; see `is_claimed_singly`.
 select _define_view('claimable', $$
 select queue, grp, state, in_line, rank, place, seq, (
   id, grp, case when in_line then seq end,
   due_ms is not null and _ttl_deadline(options, extras, created_ms, started_ms) <= _now(),
-  due_ms is not null or options ? 'timeout_ms' or extras ? 'lost_unstarted' or coalesce(extras->'stalls' > '0', false),
-  terms->>0
+  due_ms is not null or options ? 'timeout_ms' or _is_never_prefetched(options, extras),
+  terms->>0,
+  coalesce(due_ms < _now() + 5000 or options->'timeout_ms' < '1000', false) or _is_never_prefetched(options, extras)
 )::candidate as candidate from job
 where (num_nonnulls(terms, custom_id, retired) = 0 or not _awaits_handler(id, queue, custom_id, terms))
   and (not extras ? 'sequence' or not _awaits_sequence(queue, extras->>'sequence'))$$);
@@ -96,7 +102,8 @@ begin
       started_before_ms = started_ms, started_ms = now, beat_ms = now, suspected_until_ms = null,
       token = tokens || (numbers->>id), owner = holder, by_worker = isolates, lease_ms = lease,
       begun = (not prefetch or numbers->id = '1') and not _is_isolated(extras, isolates),
-      due_ms = _run_deadline(queue, options, case when not _is_isolated(extras, isolates) then now end, now, lease, null),
+      due_ms = _run_deadline(queue, options,
+        case when (not prefetch or numbers->id = '1') and not _is_isolated(extras, isolates) then now end, now, lease, null),
       extras = case when extras ? 'timeline' then _with_step(extras, 'active', max_timeline) else extras end
     where id = any(ids)
     returning has_edges)
@@ -202,7 +209,7 @@ begin
       -- The group of the expired job keeps its turn, so the groups behind it must wait for the next round.
       exit when grouped;
       continue;
-    elsif c.prefetch and next_job.runs_alone then
+    elsif c.prefetch and (case when c.with_deadlines then next_job.always_alone else next_job.runs_alone end) then
       -- The job is only claimed alone. While it waited in the worker, its timeout or ttl would run,
       -- and a crash would not count as an attempt.
       c.wanted := greatest(1, cardinality(c.started_ids) + cardinality(ids));
@@ -404,12 +411,12 @@ end $$;
 -- The last row has no id. Its fields are [`past` for the next claim, time to wait, notes].
 create or replace function claim(
   queue_name text, most int, only_group text, tokens text, lease bigint, holder text, prefetch boolean,
-  isolates boolean, past bigint, sent_before boolean
+  with_deadlines boolean, isolates boolean, past bigint, sent_before boolean
 ) returns setof sent_job language plpgsql as $$
 declare
   q queue;
   queue_lane lane;
-  c claim_state := (most, tokens, lease, holder, prefetch, past, '{}'::text[], 0, false, isolates)::claim_state;
+  c claim_state := (most, tokens, lease, holder, prefetch, past, '{}'::text[], 0, false, isolates, with_deadlines)::claim_state;
   taken text[] := '{}';
   starts int;
   wait bigint;
@@ -469,7 +476,7 @@ create or replace function claim_by_id(
 declare
   q queue;
   j job;
-  c claim_state := (1, tokens, lease, holder, false, 0, '{}'::text[], 0, false, true)::claim_state;
+  c claim_state := (1, tokens, lease, holder, false, 0, '{}'::text[], 0, false, true, false)::claim_state;
 begin
   if sent_before then
     perform _lock_settings(queue_name);
@@ -489,7 +496,7 @@ begin
   for no key update skip locked;
   if found then
     c := _start_candidates(q, c, array[(
-      j.id, j.grp, null, _ttl_deadline(j.options, j.extras, j.created_ms, j.started_ms) <= _now(), false, j.terms->>0
+      j.id, j.grp, null, _ttl_deadline(j.options, j.extras, j.created_ms, j.started_ms) <= _now(), false, j.terms->>0, false
     )::candidate], grouped => true);
     if c.started_ids <> '{}' then
       perform _count_starts(queue_name, array_remove(

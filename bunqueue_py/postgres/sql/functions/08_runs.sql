@@ -398,9 +398,22 @@ create or replace function release_owner(holder text) returns bigint language sq
     select id, token from listed where queue = q.name and state = 'active' and owner = holder offset 0) held
 $$;
 
-create or replace function mark_begun(runs jsonb) returns bigint language sql as $$
-  select count(_save(_begin(j))) from _lasting(runs) j
-$$;
+-- Notes that the handlers of prefetched jobs have run for `ran_ms`, which is {id: ms}. Returns when the first of
+-- their timeouts ends.
+create or replace function mark_begun(runs jsonb, ran_ms jsonb) returns bigint language plpgsql as $$
+declare
+  j job;
+  earliest bigint;
+begin
+  for j in select * from _lasting(runs) loop
+    if j.options ? 'timeout_ms' then
+      j.started_ms := greatest(j.entered_ms, _now() - (ran_ms->j.id)::bigint);
+      earliest := least(earliest, j.started_ms + (j.options->'timeout_ms')::bigint);
+    end if;
+    perform _save(_begin(j));
+  end loop;
+  return earliest;
+end $$;
 
 -- Starts a job that its claim has left unstarted, because the job must run alone. Returns the run's
 -- next deadline, or null if the run has ended or the queue was paused meanwhile.
@@ -574,8 +587,8 @@ end $$;
 -- `finish`. The rows of `claim` follow, unless the claim was left out.
 create or replace function complete_and_claim(
   sent bigint, call_id text, runs jsonb, results bytea,
-  queue_name text, most int, only_group text, tokens text, lease bigint, holder text, prefetch boolean, isolates boolean,
-  past bigint, lock_wait_ms text
+  queue_name text, most int, only_group text, tokens text, lease bigint, holder text, prefetch boolean, with_deadlines boolean,
+  isolates boolean, past bigint, lock_wait_ms text
 ) returns setof sent_job language plpgsql as $$
 declare
   ignored text := set_config('lock_timeout', lock_wait_ms, true);
@@ -589,6 +602,6 @@ begin
     -- `finish` has settled the notes. `complete` may have waited for a lock, and that time must not
     -- count towards the timeouts of the next jobs.
     perform set_config('bunqueue.notes', '', true), _read_clock();
-    return query select * from claim(queue_name, most, only_group, tokens, lease, holder, prefetch, isolates, past, false);
+    return query select * from claim(queue_name, most, only_group, tokens, lease, holder, prefetch, with_deadlines, isolates, past, false);
   end if;
 end $$;

@@ -43,3 +43,8 @@ create index sequence_change_order on sequence_change (queue, number);
 alter table sequence_change replica identity full;
 alter table overrun add column sequence label;
 create index overrun_sequence on overrun (sequence) where sequence is not null;
+
+-- A worker may ask for jobs with deadlines to be prefetched; see `ClaimSpec.with_deadlines`.
+alter type candidate add attribute always_alone boolean;
+alter type claim_state add attribute with_deadlines boolean;
+drop function if exists claim, complete_and_claim, mark_begun;
