@@ -8,6 +8,9 @@ import struct
 import zlib
 from collections.abc import Callable, Iterable
 from functools import lru_cache
+from itertools import compress
+from json.encoder import encode_basestring
+from operator import ne
 from typing import Any, NamedTuple, TypeVar
 
 from bunqueue_py.core.model.checks import LOG_LEVELS, MAX_LOG_TEXT
@@ -97,11 +100,8 @@ def extras_parts(extras: ExtrasRow, *, every_edge: bool = False) -> dict[str, An
     """
     if tags := only_tags(extras):
         return {"tags": tags}
-    parts: dict[str, Any] = {
-        name: value
-        for name, value, usual in zip(_EXTRAS_NAMES, extras, _NO_EXTRAS, strict=False)
-        if value != usual
-    }
+    fields = zip(_EXTRAS_NAMES, extras, strict=False)
+    parts: dict[str, Any] = dict(compress(fields, map(ne, extras, _NO_EXTRAS)))
     parts.update(extras.unknown)
     if extras.attempts:
         parts["attempts"] = [
@@ -141,6 +141,9 @@ _BEFORE_TAGS = _NO_EXTRAS[:_TAGS]
 _AFTER_TAGS = _NO_EXTRAS[_TAGS + 1 :]
 _LOCK = _EXTRAS_PLACES["lock"]
 _BEFORE_LOCK = _NO_EXTRAS[:_LOCK]
+_SEQUENCE = _EXTRAS_PLACES["sequence"]
+_BEFORE_SEQUENCE = _NO_EXTRAS[:_SEQUENCE]
+_AFTER_TURN = _NO_EXTRAS[_SEQUENCE + 2 :]
 
 
 def only_tags(extras: ExtrasRow) -> tuple[str, ...]:
@@ -153,6 +156,14 @@ def only_tags(extras: ExtrasRow) -> tuple[str, ...]:
 
 def extras_text(extras: ExtrasRow) -> str:
     """Returns `extras_parts` as compact JSON."""
+    sequence = extras.sequence
+    if (
+        sequence
+        and extras[:_SEQUENCE] == _BEFORE_SEQUENCE
+        and extras[_SEQUENCE + 2 :] == _AFTER_TURN
+    ):
+        # Each job of a sequence is written three times, and this is much faster than the encoder.
+        return f'{{"sequence":{encode_basestring(sequence)},"turn":{extras.turn}}}'
     if tags := only_tags(extras):
         return _text_of_tags(tags)
     if extras.run_lock is not None and extras[:_LOCK] == _BEFORE_LOCK and not extras.unknown:

@@ -768,6 +768,9 @@ class OptionsCache:
             elif "deduplication" in given:
                 key, dedup = checked_key(given["deduplication"])
                 return self.default, 0, ONLY_NAMES, None, key, dedup
+            elif given.get("sequence") is not None:
+                own = PerJobOptions(sequence=checked_name(given["sequence"], "sequence"))
+                return self.default, 0, own, None, None, None
             given = given.copy()
         priority = given.pop("priority", 0)
         if type(priority) is not int or not -MAX_PRIORITY <= priority <= MAX_PRIORITY:

@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-import shutil
 import statistics
-import sys
 import tempfile
 import time
 from collections.abc import Iterator
@@ -16,6 +14,7 @@ from typing import Any
 from harness import Row, Settings, each_round
 
 from bunqueue_py import JobSpec, Queue, QueueManager, Worker, WorkerPool
+from tests.support.postgres_server import Server, find_programs
 
 SLOTS = 8
 SEQUENCES = 1_000
@@ -26,16 +25,14 @@ def managers() -> Iterator[dict[str, QueueManager]]:
     with ExitStack() as stack:
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
         storages = {"memory": None, "file": str(folder / "jobs.db")}
-        has_server = shutil.which("postgres") or Path("/usr/lib/postgresql").exists()
-        if has_server and sys.platform != "win32":
-            from tests.support.postgres_server import Server
-
+        if find_programs():
             storages["PostgreSQL"] = stack.enter_context(Server()).address
         yield {name: stack.enter_context(QueueManager(at)) for name, at in storages.items()}
 
 
 def run_s(queue: Queue, specs: list[JobSpec], work_s: float, **options: Any) -> float:
     queue.add_bulk(specs)
+    queue.manager.flush()
     worker = Worker(queue, lambda job: work_s and time.sleep(work_s), concurrency=SLOTS, **options)
     began = perf_counter()
     with worker:

@@ -13,9 +13,8 @@ from bunqueue_py.core.engine.sequence_health import (
     deadlocked_sequence,
     held_sequences,
 )
-from bunqueue_py.core.memory.ops.marks import mark
 from bunqueue_py.core.memory.shard.queue_state import QueueState
-from bunqueue_py.core.memory.shard.ready_queue import JobRecord, seq_of
+from bunqueue_py.core.memory.shard.ready_queue import LIMIT, JobRecord
 from bunqueue_py.core.memory.shard.sequences import Sequences
 from bunqueue_py.core.memory.state import State
 from bunqueue_py.core.model.job_record import BLOCKED, PENDING, links_of
@@ -62,14 +61,17 @@ def leave_sequence(state: State, queue: QueueState, record: JobRecord, now: int)
         tell_held_waiters(queue, head)
         return
     queue.take_from_behind(head)
+    # The storage does not get this time, which would cost each job one more write.
     head.entered_ms = now
     # The job keeps the place that its add gave it. Otherwise each job of a sequence would wait for
     # the queue's whole backlog. Only a retry with a `spread` can have left it a delay.
-    if queue.place(head, now, seq_of(head) if head.run_at_ms <= now else None):
-        queue.wake(1, now)
-    else:
+    if head.run_at_ms > now:
+        queue.place(head, now)
         queue.update_timer(now, state.wall())
-    mark(queue, head)
+        return
+    queue.put_ready(head, head.key % LIMIT, now)
+    if queue.waiters.line:
+        queue.wake(1, now)
 
 
 def hold_or_leave_sequence(state: State, queue: QueueState, record: JobRecord, now: int) -> None:

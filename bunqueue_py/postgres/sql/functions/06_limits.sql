@@ -53,6 +53,12 @@ begin
     or exists (select from lasting_overrun where key = terms->>0 and queue || '' = queue_name);
 end $$;
 
+-- A claim asks this once, which spares it a look for each job.
+create or replace function _has_sequence_overruns() returns boolean language plpgsql stable as $$
+begin
+  return exists (select from overrun where sequence is not null);
+end $$;
+
 -- Whether the handler of an earlier job of the sequence may still be running.
 create or replace function _awaits_sequence(queue_name text, sequence_name text) returns boolean language plpgsql stable as $$
 begin

@@ -45,7 +45,7 @@ select queue, grp, state, in_line, rank, place, seq, (
   coalesce(due_ms < _now() + 5000 or options->'timeout_ms' < '1000', false) or _is_never_prefetched(options, extras)
 )::candidate as candidate from job
 where (num_nonnulls(terms, custom_id, retired) = 0 or not _awaits_handler(id, queue, custom_id, terms))
-  and (not extras ? 'sequence' or not _awaits_sequence(queue, extras->>'sequence'))$$);
+  and (not extras ? 'sequence' or not (select _has_sequence_overruns()) or not _awaits_sequence(queue, extras->>'sequence'))$$);
 
 -- Locks the next jobs without a group. The search among the `in_line` jobs begins after `after_seq`,
 -- because the index keeps a dead entry for each claimed job as long as an older transaction is open.
