@@ -20,6 +20,7 @@ from bunqueue_py.core.model.codec import HOUR_MS
 from bunqueue_py.core.model.failure import dependency_timeout_failure
 from bunqueue_py.errors import CronError, StorageError, ValidationError
 from bunqueue_py.postgres import schedules, schema
+from bunqueue_py.postgres.backlogs import summarize_backlogs
 from bunqueue_py.postgres.database import call_timeout
 from bunqueue_py.postgres.runs import back_off
 from bunqueue_py.postgres.schema import VERSION, emptied_error, newer_schema_error
@@ -341,3 +342,4 @@ class Maintenance:
             self._next_hourly = self._context.now() + HOUR_MS
             yield db.repeatable("delete_old_logs", retention.keep_logs_jobs)
             yield db.repeatable("delete_old_minutes", retention.completed_metrics_days)
+        summarize_backlogs(self._engine)

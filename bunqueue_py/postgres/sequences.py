@@ -2,16 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Container, Iterator, Sequence
 from typing import TYPE_CHECKING, NamedTuple
 
 from bunqueue_py.core.engine.health import Condition
-from bunqueue_py.core.engine.sequence_health import (
-    MAX_BLOCKED_HEADS,
-    deadlocked_sequence,
-    held_sequences,
-)
+from bunqueue_py.core.engine.sequence_health import deadlocked_sequence, held_sequences
 from bunqueue_py.core.model.sequences import MAX_WALK, Hold
+from bunqueue_py.postgres.backlogs import BLOCKED_HEADS, HAS_SEQUENCES, HOLDING
 
 if TYPE_CHECKING:
     from bunqueue_py.postgres.engine import PostgresEngine
@@ -37,15 +34,14 @@ def refuse_held_queue(engine: PostgresEngine, queue: str) -> None:
 class SequenceLoad(NamedTuple):
     """What `health()` needs to know about the sequences of one queue.
 
-    - `behind`: how many jobs have the stored state `behind`.
-    - `coming_heads`, `coming_since_ms`: how many of those the next claim would make ready, and when
-      the oldest was added. They count as ready, or a queue without workers would not seem idle.
+    - `coming_heads`, `coming_since_ms`: how many jobs with the stored state `behind` the next claim
+      would make ready, and when the oldest was added. They count as ready, or a queue without
+      workers would not seem idle.
     - `holding`, `oldest_hold`: how many dead letters hold sequences, and the oldest one's `Hold`.
     - `deadlocks`: the sequence and the id of each head that waits for itself.
     """
 
     queue: str = ""
-    behind: int = 0
     coming_heads: int = 0
     coming_since_ms: int | None = None
     holding: int = 0
@@ -59,9 +55,20 @@ class SequenceLoad(NamedTuple):
             yield deadlocked_sequence(self.queue, sequence, head_id)
 
 
-def sequence_loads(engine: PostgresEngine, limit: int) -> dict[str, SequenceLoad]:
-    """Returns the loads by queue. Counts up to `limit` jobs in each."""
-    if not has_sequences(engine):
+def sequence_loads(engine: PostgresEngine, stored_kinds: Container[str]) -> dict[str, SequenceLoad]:
+    """Returns the loads of the queues that have members."""
+    any_members = "exists (select from $.sequence_head) or exists (select from $.sequence_line)"
+    if not (has_sequences(engine) and engine.db.value(any_members)):
         return {}
-    rows = engine.db.read("sequence_loads", limit, MAX_BLOCKED_HEADS, MAX_WALK)
+    query = f"""array(
+      select jsonb_build_array(q.name, coming.jobs, coming.since) || {HOLDING.current(stored_kinds)}
+        || jsonb_build_array(array(
+          select head from jsonb_array_elements({BLOCKED_HEADS.current(stored_kinds)}) head
+          where $.is_deadlocked(head->>1, $1)))
+      from $.queue q, lateral (
+        select count(distinct id) jobs, min(entered_ms) since from (
+          select * from $.coming_head where queue = q.name and state = 'behind' limit 1000
+        ) first_ones) coming
+      where {HAS_SEQUENCES} order by q.number)"""
+    rows = engine.db.value(query, MAX_WALK, by_index=True)
     return {row[0]: SequenceLoad(*row) for row in rows}

@@ -198,7 +198,7 @@ begin
 end $$;
 
 -- Whether the job waits for itself, through at most `most` dependencies and heads; see `awaited_jobs`.
-create or replace function _is_deadlocked(job_id text, most int) returns boolean language plpgsql stable as $$
+create or replace function is_deadlocked(job_id text, most int) returns boolean language plpgsql stable as $$
 begin
   return exists (
     with recursive awaited (id, is_reached) as (
@@ -209,34 +209,6 @@ begin
           and (select state::text from job where id = a.id) = 'waiting-children' limit most)) next_id
       where next_id is not null)
     select from (table awaited limit most + 1) nearest where is_reached and id = job_id);
-end $$;
-
--- Returns a `SequenceLoad` of `sequences.py` for each queue that has members. Counts up to `most` jobs, and
--- checks up to `most_heads` heads for a deadlock.
-create or replace function sequence_loads(most bigint, most_heads int, most_steps int) returns jsonb[] language plpgsql stable as $$
-begin
-  return array(
-    select jsonb_build_array(
-      q.name,
-      (select count(*) from (select from listed where queue = q.name and state = 'behind' limit most) behind),
-      coming.jobs, coming.since, dead.jobs,
-      (select jsonb_build_array(queue, extras->'sequence', id) from job
-        where queue = q.name and state = 'failed' and arrival > 0 and dead.jobs > 0 and _holds_sequence(job)
-        order by entered_ms, arrival limit 1),
-      array(
-        select jsonb_build_array(name, id) from (
-          select id, extras->>'sequence' name from listed
-          where queue = q.name and state = 'waiting-children' and extras ? 'sequence' and head_before(id) is null
-          order by entered_ms, arrival limit most_heads) blocked
-        where _is_deadlocked(id, most_steps)))
-    from queue q,
-      lateral (
-        select count(distinct id) jobs, min(entered_ms) since
-        from (select * from coming_head where queue = q.name and state = 'behind' limit 1000) first_ones) coming,
-      lateral (select count(*) jobs from job where queue = q.name and state = 'failed' and arrival > 0 and _holds_sequence(job)) dead
-    where exists (select from sequence_head where queue = q.name offset 0)
-      or exists (select from sequence_line where queue = q.name offset 0)
-    order by q.number);
 end $$;
 
 -- Each row is a text of `find_problems`, and the job or sequence that it is about.

@@ -48,3 +48,8 @@ create index overrun_sequence on overrun (sequence) where sequence is not null;
 alter type candidate add attribute always_alone boolean;
 alter type claim_state add attribute with_deadlines boolean;
 drop function if exists claim, complete_and_claim, mark_begun;
+
+-- Summaries of long backlogs, for `health()`. Their counts stop at `most`.
+create table backlog (
+  queue label, kind label, summary jsonb not null, most bigint not null, renew_ms bigint not null, primary key (queue, kind)
+);
