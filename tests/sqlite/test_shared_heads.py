@@ -76,6 +76,15 @@ def test_a_long_group_gets_the_tail_beside_a_much_shorter_lane(path, little_room
         assert in_memory(manager, "q") < 25
 
 
+def test_the_longest_lane_gets_the_tail_although_another_finds_no_room_first(path, little_room):
+    with QueueManager(path) as manager:
+        fill(manager, "q", HEAD + ROOM // 2 + 1, group="big")
+        fill(manager, "q", HEAD + ROOM // 2, group="small")
+        fill(manager, "q", 50, group="big")
+        assert in_memory(manager, "q") == 2 * HEAD + ROOM + 1
+        assert len(run_all(manager, "q")) == 2 * HEAD + ROOM + 51
+
+
 def test_jobs_that_were_read_from_the_file_share_their_tags(path):
     with QueueManager(path) as manager:
         fill(manager, "q", 2, tags=["a"])

@@ -178,9 +178,7 @@ def _enters_tail(
         _lane_takes_tail(queue, group)
         and _fits_tail(record, per_job)
         and state.reader.pager is not None
-        and (
-            queue.tail is not None or not state.heads.take_room(queue.name, group, len(record.data))
-        )
+        and (queue.tail is not None or state.heads.needs_tail(queue, group, len(record.data)))
     )
 
 

@@ -37,7 +37,17 @@ class Heads:
         self._shares: dict[tuple[str, str | None], _Share] = {}
         self._size = 0
 
-    def take_room(self, queue: str, group: str | None, data_size: int) -> bool:
+    def needs_tail(self, queue: QueueState, group: str | None, data_size: int) -> bool:
+        """Whether a new job of a long lane must begin its queue's tail. A queue has only one, so a
+        lane that finds no room leaves it to a longer lane. Called under the queue's lock."""
+        if self._take_room(queue.name, group, data_size):
+            return False
+        with self._lock:
+            others = [other for name, other in self._shares if name == queue.name]
+        length = _length(queue, group)
+        return all(_length(queue, other) <= length for other in others)
+
+    def _take_room(self, queue: str, group: str | None, data_size: int) -> bool:
         """Counts one more job of a long lane, or returns `False` if there is no room for it."""
         size = _RECORD_BYTES + data_size
         with self._lock:
@@ -76,3 +86,8 @@ class Heads:
         ready = None if queue is None else queue.ready_of(group)
         jobs = 0 if ready is None else min(share.jobs, len(ready.lane.records) - tails.HEAD)
         return _Share(jobs, share.size * jobs // share.jobs) if jobs > 0 else _Share()
+
+
+def _length(queue: QueueState, group: str | None) -> int:
+    ready = queue.ready_of(group)
+    return 0 if ready is None else len(ready.lane.records)
