@@ -8,7 +8,7 @@ import stat
 import sys
 import threading
 from collections.abc import Callable, Collection, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import closing, contextmanager, suppress
 from typing import NamedTuple, TypeVar
 from urllib.parse import quote
 
@@ -303,6 +303,7 @@ except ImportError:  # pragma: no cover - a Python without sqlite3
 T = TypeVar("T")
 
 MIN_SQLITE = (3, 33)  # This is the first version with UPDATE ... FROM.
+_JSON_BUILT_IN = (3, 38)  # Earlier versions have the JSON functions only as an option.
 BUSY_SECONDS = 5.0
 """How long SQLite waits for another program's lock before it reports an error."""
 
@@ -431,13 +432,28 @@ def _is_disk_full(path: str) -> bool:
 
 
 def check_sqlite() -> None:
-    """Raises `StorageError` if Python's SQLite is too old."""
+    """Raises `StorageError` if Python's SQLite is too old, or lacks the JSON functions."""
     if sqlite3.sqlite_version_info < MIN_SQLITE:
         raise StorageError(
             f"the SQLite library of this Python is {sqlite3.sqlite_version}, and bunqueue_py needs "
             "3.33 or newer: install a newer Python, or the system's newer libsqlite3; without a "
             "file (storage=None) it is not needed"
         )
+    if sqlite3.sqlite_version_info < _JSON_BUILT_IN and not _has_json():
+        raise StorageError(
+            f"the SQLite library of this Python ({sqlite3.sqlite_version}) was built without the "
+            "JSON functions, which bunqueue_py needs for a file: install a newer Python, or a "
+            "libsqlite3 of 3.38 or newer"
+        )
+
+
+def _has_json() -> bool:
+    with closing(sqlite3.connect(":memory:")) as connection:
+        try:
+            connection.execute("SELECT json_valid('1')")
+        except sqlite3.DatabaseError:
+            return False
+    return True
 
 
 def open_connection(path: str, query: str, busy_seconds: float = BUSY_SECONDS) -> Connection:

@@ -399,6 +399,27 @@ def test_a_too_old_sqlite_is_named(path: Path, monkeypatch: pytest.MonkeyPatch) 
     assert names(path.parent) == []
 
 
+def test_an_sqlite_without_json_functions_is_named(
+    path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    connect = sqlite3.connect
+
+    def refuse_json(action: int, _: object, name: object, *more: object) -> int:
+        is_json = action == sqlite3.SQLITE_FUNCTION and str(name).startswith("json")
+        return sqlite3.SQLITE_DENY if is_json else sqlite3.SQLITE_OK
+
+    def connect_without_json(database: str, **options) -> sqlite3.Connection:
+        connection = connect(database, **options)
+        connection.set_authorizer(refuse_json)
+        return connection
+
+    monkeypatch.setattr(sqlite3, "sqlite_version_info", (3, 37, 2))
+    monkeypatch.setattr(sqlite3, "connect", connect_without_json)
+    with pytest.raises(StorageError, match="JSON functions"):
+        open_database(str(path))
+    assert names(path.parent) == []
+
+
 # -- foreign files ------------------------------------------------------------------------------
 
 
