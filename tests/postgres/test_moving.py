@@ -202,6 +202,42 @@ def test_jobs_keep_their_steps_and_continue_after_a_move(path, storage):
         assert ran == ["fails", "early"]
 
 
+def test_a_dead_letter_keeps_its_long_inputs_steps_and_log_in_a_move(path, storage):
+    long = "long " * 2000
+
+    def fail(job):
+        job.log("a line")
+        steps.run("page", str, long)
+        raise UnrecoverableError("broken")
+
+    def resume(job):
+        return [steps.run("page", str, "again"), job.children_values()]
+
+    with Harness(path) as h:
+        h.worker("inputs", lambda job: long + job.name)
+        h.worker("q", fail)
+        inputs = {
+            name: h.queue("inputs").add(name, remove_on_complete=name == "at once").id
+            for name in ("at once", "before the move", "after the move")
+        }
+        job_id = h.queue("q").add("last", depends_on=list(inputs.values())).id
+        h.run_until_idle(raise_errors=False)
+        h.queue("inputs").remove(inputs["before the move"])
+        assert len(memory_engine(h.manager).state.results.in_file) == 3
+        now = h.now
+    move(path, storage, VirtualClock(now))
+    with Harness(storage, start=now) as h:
+        h.queue("inputs").remove(inputs["after the move"])
+        job = h.manager.get_job(job_id)
+        assert [line.text for line in job.logs().entries] == ["a line"]
+        h.worker("q", resume)
+        job.retry()
+        h.run_until_idle()
+        values = {id: long + name for name, id in inputs.items()}
+        assert h.manager.get_result(job_id) == [long, values]
+        assert h.manager.verify().problems == ()
+
+
 def test_a_move_preserves_order_outcomes_rate_windows_and_histories(path, storage):
     dice = random.Random(1)
     with Harness(path) as h:
