@@ -118,6 +118,25 @@ def test_heartbeats_go_on_after_a_beat_between_a_claim_and_its_run(queue, monkey
         assert queue.add("n").result(TIMEOUT) <= executor.status.next_beat_ms
 
 
+def test_heartbeats_go_on_after_a_beat_between_two_prefetched_jobs(queue, monkeypatch):
+    engine = memory_engine(queue.manager)
+    monkeypatch.setattr(engine, "return_after_ms", 3_600_000)
+    begin, dues = engine.begin, []
+
+    def beat_and_begin(*run):
+        dues.append(worker._executor.beat()[1])
+        return begin(*run)
+
+    monkeypatch.setattr(engine, "begin", beat_and_begin)
+    *_, last = queue.add_bulk([JobSpec("job", custom_id=key, timeout=60) for key in "ab"])
+    worker = Worker(queue, lambda job: None, prefetch=2, lock_duration=3_600)
+    with worker:
+        last.result(TIMEOUT)
+    # Without a further beat, the last job's timeout would not start, nor its lock be renewed.
+    assert dues != [None]
+    assert len(dues) == 1
+
+
 @pytest.mark.slow
 def test_cpu_bound_handlers_are_never_considered_lost(queue: Queue) -> None:
     """Four threads compute for six lock durations, with a switch interval of 0.1 s."""
