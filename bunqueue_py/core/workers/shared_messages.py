@@ -61,6 +61,8 @@ class SharedMessages:
         #: Held while acks are being sent. A claim that overtook them would let the engine see more
         #: active jobs than the worker has slots.
         self._sending = threading.Lock()
+        #: whether a message with acks is under way, which the engine may yet refuse
+        self._awaits_reply = False
         #: whether the slot with the claim lock is in a claim that may wait for jobs
         self._is_waiting = False
         #: how many claims are still made for all idle slots, before prefetch is tried again
@@ -92,7 +94,7 @@ class SharedMessages:
                 return None
             # This slot has added its acks before it reads these flags, and the slot that sets a
             # flag looks for acks afterwards. So no ack stays behind a lock that is held for long.
-            if self._batches and (self._is_waiting or claim_lock.is_kept):
+            if (self._batches or self._awaits_reply) and (self._is_waiting or claim_lock.is_kept):
                 self._send_acks(slot)
             else:
                 claim_lock.acquire(slot)
@@ -110,6 +112,8 @@ class SharedMessages:
         for jobs only if there was no ack to send."""
         try:
             with self._sending:
+                if self._refused:  # The idle slots must send these first.
+                    return []
                 # Count the idle slots before taking the acks, so that none is counted whose ack is
                 # left behind.
                 self._extend_to_idle_slots(claim)
@@ -169,9 +173,18 @@ class SharedMessages:
         self._send_refused(slot)
 
     def _send(self, slot: Slot, claim: ClaimSpec | None) -> list[Job]:
-        batches = _pop_all(self._batches)
-        if not batches:
+        if not self._batches:
             return []
+        self._awaits_reply = True
+        try:
+            batches = _pop_all(self._batches)
+            return self._send_batches(slot, batches, claim) if batches else []
+        finally:
+            self._awaits_reply = False
+
+    def _send_batches(
+        self, slot: Slot, batches: list[list[Finished]], claim: ClaimSpec | None
+    ) -> list[Job]:
         try:
             jobs = self._ack_and_claim([each for batch in batches for each in batch], claim)
         except SendAcksApart:
