@@ -273,3 +273,28 @@ def test_a_job_that_has_returned_is_acked_while_another_handler_blocks_the_loop(
 
     with Worker(queue, handler, concurrency=2):
         blocking.result(2 * TIMEOUT)
+
+
+@pytest.mark.threads
+def test_a_held_ack_that_waits_for_a_lock_delays_no_timeout(queue, address, sql, schema):
+    locked, _, hanging = queue.add_bulk([TIMED, TIMED, JobSpec("hang", timeout=1, attempts=1)])
+    # The last job must stay prefetched until the heartbeat thread is sending the first one's ack.
+    queue.manager.backend.return_after_ms = 3_600_000
+    has_timed_out = threading.Event()
+
+    def handler(job):
+        if job == locked:
+            other.execute(f"select from {schema}.job where id = %s for key share", [job.id])
+        elif job != hanging:
+            until(lambda: held_up_by(other, sql, schema), "the ack waits")
+        elif job.cancelled.wait(TIMEOUT):
+            has_timed_out.set()
+
+    with psycopg.connect(address) as other:
+        with Worker(queue, handler, prefetch=8):
+            try:
+                assert has_timed_out.wait(TIMEOUT / 2)
+                assert locked.refresh().state == "active"
+            finally:
+                other.rollback()
+        assert locked.refresh().state == "completed"

@@ -10,6 +10,8 @@ from bunqueue_py.core.workers.executor import Finished, Slot
 from bunqueue_py.errors import StorageError
 from bunqueue_py.types import Outcome
 
+_Ack = Callable[[list[Finished]], tuple[list[Outcome], StorageError | None]]
+
 
 class PendingAcks:
     """The completed jobs whose acks have not reached the engine. Their leases are still renewed.
@@ -21,7 +23,7 @@ class PendingAcks:
 
     def __init__(
         self,
-        ack: Callable[[list[Finished]], tuple[list[Outcome], StorageError | None]],
+        ack: _Ack,
         after_ack: Callable[[list[Finished], list[Outcome], StorageError | None], None],
         schedule_retry: Callable[[], None],
     ) -> None:
@@ -77,9 +79,10 @@ class PendingAcks:
             batch.append(last)
         return batch
 
-    def send_taken(self, slot: Slot, batch: list[Finished]) -> None:
+    def send_taken(self, slot: Slot, batch: list[Finished], ack: _Ack | None = None) -> None:
+        """`ack` replaces the usual call to the engine."""
         try:
-            outcomes, problem = self._ack(batch) if batch else ([], None)
+            outcomes, problem = (ack or self._ack)(batch) if batch else ([], None)
         except BaseException:
             self.put_back(slot, batch)
             raise

@@ -58,6 +58,7 @@ class Prefetch:
         claim_lock: ClaimLock,
         acks: PendingAcks,
         requeue: Callable[[list[Job]], None],
+        send_overdue_acks: Callable[[Slot], None],
         *,
         shares_gil: bool,
     ) -> None:
@@ -66,6 +67,7 @@ class Prefetch:
         self._claim_lock = claim_lock
         self._acks = acks
         self._requeue = requeue
+        self._send_overdue_acks = send_overdue_acks
         fixed = 1 if options.rate or options.batch or options.pool else options.prefetch
         self._tuner = PrefetchTuner(fixed, setup.engine.batch_ms, shares_gil=shares_gil)
         self._rounds: dict[Slot, _Round] = {}
@@ -269,10 +271,10 @@ class Prefetch:
     def _check_slot(self, slot: Slot, now: int) -> None:
         waited_ms = now - self._rounds[slot].began_ms
         if waited_ms >= self._engine.batch_ms:
-            self._acks.send(slot)
+            self._send_overdue_acks(slot)
             self._claim_lock.revoke(slot)
         elif any(job.id in self._watched for job in self._acks.jobs_of(slot)):
-            self._acks.send(slot)
+            self._send_overdue_acks(slot)
         if waited_ms >= self._engine.return_after_ms:
             # No other thread can run these jobs, and none of a higher priority can overtake them.
             self.requeue(slot)
