@@ -98,3 +98,24 @@ def test_acks_that_the_engine_refuses_together_are_sent_apart(manager, queue, mo
         for job in jobs:
             job.result(TIMEOUT)
     assert sorted(ran) == [*range(9)]
+
+
+def test_a_durable_ack_that_waits_for_the_disk_delays_no_other_job(manager, queue, monkeypatch):
+    durable, disk = queue.add("job", durable=True), Gate()
+
+    def with_slow_disk(call):
+        def send(items, *claim):
+            if durable.id in [job_id for job_id, _, _ in items]:
+                disk(durable)
+            return call(items, *claim)
+
+        return send
+
+    for name in "ack_batch", "ack_and_claim":
+        monkeypatch.setattr(manager.backend, name, with_slow_disk(getattr(manager.backend, name)))
+    with Worker(queue, lambda job: None, concurrency=2):
+        try:
+            disk.await_begun(1)
+            queue.add("job", timeout=3600).result(TIMEOUT / 6)
+        finally:
+            disk.open.set()
