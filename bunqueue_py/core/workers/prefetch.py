@@ -94,6 +94,12 @@ class Prefetch:
         """Returns the jobs that have not started."""
         return [job for each in self._rounds.values() for job in each.jobs.copy()]
 
+    @property
+    def is_in_round(self) -> bool:
+        """Whether a slot is running a round of several jobs."""
+        rounds = self._rounds.items()
+        return any(slot.is_busy and each.reported is not None for slot, each in rounds)
+
     def has_jobs(self, slot: Slot) -> bool:
         return bool(self._rounds[slot].jobs)
 

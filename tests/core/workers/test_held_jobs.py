@@ -21,6 +21,7 @@ from bunqueue_py import (
     QueueManager,
     Worker,
 )
+from bunqueue_py.testing import Harness
 from tests.support.checks import waiters
 from tests.support.clocks import StandingClock
 from tests.support.internals import memory_engine
@@ -135,6 +136,14 @@ def test_heartbeats_go_on_after_a_beat_between_two_prefetched_jobs(queue, monkey
     # Without a further beat, the last job's timeout would not start, nor its lock be renewed.
     assert dues != [None]
     assert len(dues) == 1
+
+
+def test_an_idle_worker_of_a_harness_asks_for_no_heartbeat():
+    with Harness() as harness:
+        harness.queue("q").add_bulk([JobSpec("job")] * 2)
+        worker = harness.worker("q", lambda job: None, prefetch=2)
+        harness.run_until_idle()
+        assert worker._executor.beat() == (0, None)
 
 
 @pytest.mark.slow
