@@ -40,7 +40,7 @@ from bunqueue_py.core.util.json_tags import for_display
 from bunqueue_py.core.util.objects import signature_of
 from bunqueue_py.core.util.pydantic_models import is_model
 from bunqueue_py.errors import BulkAddError, BunqueueError, ValidationError
-from bunqueue_py.manager import QueueManager
+from bunqueue_py.managers.queue_manager import QueueManager
 from bunqueue_py.tasks import Task
 
 # -- task arguments --------------------------------------------------------------------------------

@@ -30,7 +30,7 @@ from bunqueue_py.core.workers.control import Ending, WorkerControl
 from bunqueue_py.core.workers.hung import StuckWorkerError
 from bunqueue_py.core.workers.worker import Worker
 from bunqueue_py.errors import ManagerClosedError, StorageError, WaitTimeoutError
-from bunqueue_py.manager import QueueManager
+from bunqueue_py.managers.queue_manager import QueueManager
 from bunqueue_py.processes.upkeep import flush_open_files
 from bunqueue_py.share.engine import SharedEngine
 

@@ -10,8 +10,8 @@ from django.apps import AppConfig
 from django.conf import settings
 from django.core import checks
 
-from bunqueue_py._locations import is_postgres_address
 from bunqueue_py.django.atomic_blocks import follow_atomic_blocks
+from bunqueue_py.managers.addresses import is_postgres_address
 
 
 class BunqueueConfig(AppConfig):

@@ -7,12 +7,12 @@ from contextlib import closing
 from functools import partial
 from typing import Any
 
-from bunqueue_py._storages import checked_storage
 from bunqueue_py.core.api.base_manager import BaseManager
 from bunqueue_py.core.engine.interface import Transaction
-from bunqueue_py.default_manager import is_harness
 from bunqueue_py.django.atomic_blocks import AtomicBlock
 from bunqueue_py.errors import ValidationError
+from bunqueue_py.managers.storages import checked_storage
+from bunqueue_py.managers.suites import is_harness
 from bunqueue_py.postgres.storage import AliasStorage, PostgresStorage
 from bunqueue_py.transactions.held_adds import HeldAdd, HoldingTransaction
 from bunqueue_py.transactions.held_writes import OpenManagers

@@ -17,7 +17,6 @@ from tempfile import TemporaryDirectory
 from typing import Any, NamedTuple
 
 from bunqueue_py._arguments import shown
-from bunqueue_py._locations import absolute
 from bunqueue_py.core.clock import Clock, SystemClock, SystemIds
 from bunqueue_py.core.config import ManagerConfig
 from bunqueue_py.core.engine.context import KEEP_ALL, NamedRetention
@@ -40,6 +39,7 @@ from bunqueue_py.core.model.search import DlqSettings, StallSettings
 from bunqueue_py.core.model.sequences import is_open, sequence_of
 from bunqueue_py.core.storage import Recovered
 from bunqueue_py.errors import BunqueueError, StorageError, StorageLockedError
+from bunqueue_py.managers.file_paths import absolute
 from bunqueue_py.postgres.connection import Address, Disconnected, ServerError
 from bunqueue_py.postgres.database import BEGIN
 from bunqueue_py.postgres.maintenance import ServerClock

@@ -11,10 +11,10 @@ from typing import Any
 from urllib.parse import quote, urlencode
 
 from bunqueue_py._arguments import shown, to_ms
-from bunqueue_py._locations import address_and_schema, checked_address, split_schema
 from bunqueue_py.core.model.checks import checked_bool, checked_int
 from bunqueue_py.core.util.process import in_django_test
 from bunqueue_py.errors import ValidationError
+from bunqueue_py.managers.addresses import address_and_schema, checked_address, split_schema
 from bunqueue_py.types import Duration
 
 # -- django databases ------------------------------------------------------------------------------

@@ -68,7 +68,6 @@ from bunqueue_py.core.workers.outcomes import (
     with_interruptions,
 )
 from bunqueue_py.core.workers.unreadable_jobs import ReadCheck
-from bunqueue_py.default_manager import files_of_parent
 from bunqueue_py.django.connections import set_up_django
 from bunqueue_py.errors import (
     BunqueueError,
@@ -78,6 +77,7 @@ from bunqueue_py.errors import (
     UnrecoverableError,
     ValidationError,
 )
+from bunqueue_py.managers.declared_storages import files_of_parent
 from bunqueue_py.processes import upkeep
 from bunqueue_py.processes.messages import (
     NO_BLOB,

@@ -18,7 +18,6 @@ from typing import Any, NamedTuple, cast, get_args
 
 from typing_extensions import assert_never
 
-from bunqueue_py import default_manager
 from bunqueue_py.core.engine.interface import Engine
 from bunqueue_py.core.job import Job, RunManager
 from bunqueue_py.core.model.failure import HandlerError, RemoteError, remote_of
@@ -36,8 +35,9 @@ from bunqueue_py.core.workers.hung import Stack, stack_lines
 from bunqueue_py.core.workers.observers import ATTACHED
 from bunqueue_py.core.workers.outcomes import Fault, RunError, RunOutcome, pack_rules
 from bunqueue_py.core.workers.threads import ThreadExecutor
-from bunqueue_py.default_manager import declared_files
 from bunqueue_py.errors import BunqueueError, LockError
+from bunqueue_py.managers import suites
+from bunqueue_py.managers.declared_storages import declared_files
 from bunqueue_py.processes.child import SETUP_STEP, ProcessSettings, databases_of_test, run_process
 from bunqueue_py.processes.messages import (
     NO_BLOB,
@@ -595,7 +595,7 @@ class ProcessExecutor(ThreadExecutor):
     def _start_child(self, slot: Slot) -> bool:
         """Starts a process, and returns whether it has become ready."""
         number = self.slots.index(slot)
-        suite = default_manager.current_suite()
+        suite = suites.current_suite()
         settings = self._settings._replace(
             test_databases=databases_of_test(),
             test_storages=suite and suite.storages,

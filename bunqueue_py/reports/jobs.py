@@ -24,7 +24,7 @@ from bunqueue_py.core.model.search import Order, Scope, SearchTerms, job_filter
 from bunqueue_py.core.model.timing import Backoff
 from bunqueue_py.core.util.display import time_span
 from bunqueue_py.errors import JobStateError
-from bunqueue_py.manager import QueueManager
+from bunqueue_py.managers.queue_manager import QueueManager
 from bunqueue_py.sqlite.readonly import ReadonlyManager
 from bunqueue_py.types import DlqCause, JobCounts, JobState
 

@@ -10,7 +10,7 @@ from bunqueue_py._arguments import datetime_to_ms
 from bunqueue_py.core.api.base_manager import BaseManager
 from bunqueue_py.core.memory.state import RESERVED_KIND
 from bunqueue_py.core.model.job_record import FAILED
-from bunqueue_py.manager import QueueManager
+from bunqueue_py.managers.queue_manager import QueueManager
 from bunqueue_py.sqlite.connection import Connection
 from bunqueue_py.sqlite.reader import list_metadata
 from bunqueue_py.sqlite.readonly import ReadonlyManager

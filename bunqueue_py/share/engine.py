@@ -12,7 +12,6 @@ from typing import Any
 
 from typing_extensions import assert_never
 
-from bunqueue_py._locations import absolute
 from bunqueue_py.core.clock import Clock, SystemIds
 from bunqueue_py.core.config import ManagerConfig
 from bunqueue_py.core.engine.base import EngineThreads
@@ -63,7 +62,8 @@ from bunqueue_py.errors import (
     WaitTimeoutError,
     _with_batch_index,
 )
-from bunqueue_py.local_engine import LocalEngine
+from bunqueue_py.managers.file_paths import absolute
+from bunqueue_py.managers.local_engine import LocalEngine
 from bunqueue_py.share.calls import Link, OwnerCalls, PendingCall
 from bunqueue_py.share.claims import Claims, Handle, Listeners, Waits
 from bunqueue_py.share.codec import AppValue, Codec, job_from_summary, pack_add

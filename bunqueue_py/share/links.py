@@ -15,7 +15,7 @@ from bunqueue_py.core.clock import elapsed
 from bunqueue_py.core.util.logs import get_logger
 from bunqueue_py.core.util.threads import spawn
 from bunqueue_py.errors import StorageLockedError
-from bunqueue_py.local_engine import LocalEngine
+from bunqueue_py.managers.local_engine import LocalEngine
 from bunqueue_py.share.calls import Link
 from bunqueue_py.share.channel import PROMPTLY, Connection, OwnerSilent, TooLongToBuffer, connect
 from bunqueue_py.share.handlers import Takeover

@@ -37,7 +37,7 @@ from bunqueue_py.errors import (
     StorageError,
     ValidationError,
 )
-from bunqueue_py.local_engine import LocalEngine
+from bunqueue_py.managers.local_engine import LocalEngine
 from bunqueue_py.share.channel import Connection, listen
 from bunqueue_py.share.codec import ADD, Codec, pack_added, unpack_options
 from bunqueue_py.share.handlers import (

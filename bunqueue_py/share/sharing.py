@@ -23,7 +23,7 @@ from bunqueue_py.core.util.locks import allowing_forks, delaying_forks
 from bunqueue_py.core.util.logs import get_logger
 from bunqueue_py.core.util.process import is_starting_service
 from bunqueue_py.errors import StorageError, StorageLockedError, ValidationError
-from bunqueue_py.local_engine import LocalEngine
+from bunqueue_py.managers.local_engine import LocalEngine
 from bunqueue_py.share.channel import OwnerSilent
 from bunqueue_py.share.engine import SharedEngine
 from bunqueue_py.share.handlers import RECONNECT_S, Takeover

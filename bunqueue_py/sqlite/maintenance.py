@@ -12,13 +12,13 @@ from itertools import count
 from typing import NamedTuple
 
 from bunqueue_py._arguments import shown
-from bunqueue_py._locations import absolute
 from bunqueue_py.core.clock import Clock
 from bunqueue_py.core.model.job_record import COMPLETED, FAILED
 from bunqueue_py.core.model.options import Options
 from bunqueue_py.core.model.steps import STEP_KIND, read_step
 from bunqueue_py.core.util.logs import get_logger
 from bunqueue_py.errors import StorageCorruptError, StorageError, ValidationError
+from bunqueue_py.managers.file_paths import absolute
 from bunqueue_py.sqlite import database, journal, recovery, unflushed
 from bunqueue_py.sqlite.connection import (
     BUSY,

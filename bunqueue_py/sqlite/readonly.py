@@ -17,7 +17,6 @@ from typing import Any, Concatenate, NoReturn, ParamSpec, TypeVar
 from typing_extensions import Self
 
 from bunqueue_py._arguments import ms_to_datetime, shown
-from bunqueue_py._locations import absolute
 from bunqueue_py.core.api.base_manager import BaseManager
 from bunqueue_py.core.clock import Clock, SystemClock
 from bunqueue_py.core.config import ManagerConfig
@@ -137,6 +136,7 @@ from bunqueue_py.errors import (
     StorageError,
     ValidationError,
 )
+from bunqueue_py.managers.file_paths import absolute
 from bunqueue_py.sqlite.connection import Connection
 from bunqueue_py.sqlite.database import read_meta
 from bunqueue_py.sqlite.reader import (

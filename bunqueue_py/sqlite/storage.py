@@ -9,7 +9,6 @@ from functools import partial
 from typing import Any, NamedTuple, NoReturn
 
 from bunqueue_py._arguments import shown, timeout_to_ms, to_ms
-from bunqueue_py._locations import absolute
 from bunqueue_py.core.clock import Clock, SystemClock
 from bunqueue_py.core.model.checks import checked_bool
 from bunqueue_py.core.model.options import Options
@@ -29,6 +28,7 @@ from bunqueue_py.core.util import forks
 from bunqueue_py.core.util.locks import LEAF, delaying_forks, make_forks_wait, make_lock
 from bunqueue_py.core.util.logs import get_logger
 from bunqueue_py.errors import StorageError, StorageLockedError
+from bunqueue_py.managers.file_paths import absolute
 from bunqueue_py.sqlite import maintenance, presence
 from bunqueue_py.sqlite.commits import Committer
 from bunqueue_py.sqlite.connection import (

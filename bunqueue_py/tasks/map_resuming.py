@@ -31,7 +31,6 @@ from bunqueue_py.core.workers.map_rows import (
     this_process,
     was_retried,
 )
-from bunqueue_py.default_manager import is_harness
 from bunqueue_py.errors import (
     BunqueueError,
     JobFailedError,
@@ -44,6 +43,7 @@ from bunqueue_py.errors import (
     ValidationError,
     WaitTimeoutError,
 )
+from bunqueue_py.managers.suites import is_harness
 from bunqueue_py.tasks.checkpoint import Checkpoint
 from bunqueue_py.tasks.deadly_rows import DeadlyRows
 from bunqueue_py.tasks.map_digests import AcceptedCode, Digests
@@ -51,7 +51,7 @@ from bunqueue_py.tasks.mapping import MapJobs, Resuming, has_worker, row_error
 from bunqueue_py.types import JobState
 
 if TYPE_CHECKING:
-    from bunqueue_py.manager import QueueManager
+    from bunqueue_py.managers.queue_manager import QueueManager
     from bunqueue_py.tasks.task import Task
 
 

@@ -15,9 +15,9 @@ from pathlib import Path
 
 import pytest
 
-from bunqueue_py._locations import is_postgres_address
 from bunqueue_py.core.util.threads import LibraryThread
 from bunqueue_py.errors import BunqueueError
+from bunqueue_py.managers.addresses import is_postgres_address
 from bunqueue_py.testing.harness import Harness
 from bunqueue_py.testing.suite import active_suite, current_harness
 

@@ -25,7 +25,7 @@ from bunqueue_py.core.storage import (
     StorageScan,
 )
 from bunqueue_py.errors import StorageLockedError
-from bunqueue_py.manager import QueueManager
+from bunqueue_py.managers.queue_manager import QueueManager
 
 _Rows = dict[tuple[str, str], StorageRow]
 _TIME = 1_800_000_000_000

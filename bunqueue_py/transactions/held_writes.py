@@ -13,7 +13,7 @@ from bunqueue_py.transactions.held_adds import HeldAdd
 
 if TYPE_CHECKING:
     from bunqueue_py.core.api.base_manager import BaseManager
-    from bunqueue_py.manager import QueueManager
+    from bunqueue_py.managers.queue_manager import QueueManager
 
 _log = get_logger("bunqueue_py.jobs")
 

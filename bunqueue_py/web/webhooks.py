@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, cast
 
 from bunqueue_py.core.api.base_manager import BaseManager
-from bunqueue_py.manager import QueueManager
+from bunqueue_py.managers.queue_manager import QueueManager
 from bunqueue_py.reports.webhooks import list_webhooks
 from bunqueue_py.webhooks.model import Webhook, host_of
 

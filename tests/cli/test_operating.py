@@ -373,8 +373,8 @@ def shop(tmp_path, monkeypatch):
     """Writes the module `shop`."""
     monkeypatch.chdir(tmp_path)
     monkeypatch.syspath_prepend(tmp_path)
-    monkeypatch.setattr("bunqueue_py.default_manager._settings", None)
-    monkeypatch.setattr("bunqueue_py.default_manager._manager", None)
+    monkeypatch.setattr("bunqueue_py.managers.default_manager._settings", None)
+    monkeypatch.setattr("bunqueue_py.managers.default_manager._manager", None)
     sys.modules.pop("shop", None)
     yield (tmp_path / "shop.py").write_text
     sys.modules.pop("shop", None)

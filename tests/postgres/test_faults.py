@@ -230,7 +230,7 @@ def test_a_manager_that_is_interrupted_while_it_opens_is_closed(storage, monkeyp
         managers.append(manager)
         raise KeyboardInterrupt
 
-    monkeypatch.setattr("bunqueue_py.manager.AtExit", interrupt)
+    monkeypatch.setattr("bunqueue_py.managers.queue_manager.AtExit", interrupt)
     with pytest.raises(KeyboardInterrupt):
         QueueManager(storage)
     with pytest.raises(ManagerClosedError):

@@ -135,7 +135,7 @@ def interrupt_opening(path: Path) -> QueueManager:
         raise KeyboardInterrupt
 
     with pytest.MonkeyPatch.context() as patch, pytest.raises(KeyboardInterrupt):
-        patch.setattr("bunqueue_py.manager.AtExit", interrupt)
+        patch.setattr("bunqueue_py.managers.queue_manager.AtExit", interrupt)
         QueueManager(path, share=True)
     return managers[0]
 

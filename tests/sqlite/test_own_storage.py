@@ -28,9 +28,9 @@ from bunqueue_py import (
     StorageRow,
     Tasks,
     ValidationError,
-    default_manager,
 )
 from bunqueue_py.core import storage as base
+from bunqueue_py.managers import default_manager
 from bunqueue_py.testing import Harness, StorageContract
 from tests.support import ROOT
 from tests.support.own_storage import CODE, Recording, TableStorage

@@ -11,8 +11,8 @@ import threading
 import pytest
 
 from bunqueue_py import ManagerConfig, PostgresStorage, QueueManager, SqliteStorage
-from bunqueue_py import manager as manager_module
 from bunqueue_py.core.writer import Writer
+from bunqueue_py.managers import queue_manager
 from bunqueue_py.share.claims import _Watch
 from bunqueue_py.share.engine import SharedEngine
 from bunqueue_py.share.handlers import Takeover
@@ -30,7 +30,7 @@ from tests.support.waiting import TIMEOUT
 
 def use_files(patch, folder):
     """Each manager gets a new file in the folder. Returns the storages that were made."""
-    checked, storages = manager_module.checked_storage, []
+    checked, storages = queue_manager.checked_storage, []
     start_writer = Writer.start
 
     def checked_storage(given):
@@ -54,7 +54,7 @@ def use_files(patch, folder):
                 storage._skip_syncing()  # no test here cuts the power
         start_writer(writer, *arguments, **options)
 
-    patch.setattr(manager_module, "checked_storage", checked_storage)
+    patch.setattr(queue_manager, "checked_storage", checked_storage)
     patch.setattr(Writer, "start", start_without_syncing)
     _before_close(patch, compare_with_file)
     return storages
@@ -65,7 +65,7 @@ def use_own_storages(patch, folder):
     asks such a manager for a feature that only SQLite and PostgreSQL have."""
     from tests.support.own_storage import TableStorage
 
-    checked, numbers = manager_module.checked_storage, itertools.count()
+    checked, numbers = queue_manager.checked_storage, itertools.count()
 
     def checked_storage(given):
         return TableStorage(folder / f"{next(numbers)}.db") if given is None else checked(given)
@@ -73,9 +73,9 @@ def use_own_storages(patch, folder):
     def skip(feature, storage_name):
         pytest.skip(f"a storage of your own has no {feature}")
 
-    patch.setattr(manager_module, "checked_storage", checked_storage)
+    patch.setattr(queue_manager, "checked_storage", checked_storage)
     patch.setattr("bunqueue_py.core.session.unsupported", skip)
-    patch.setattr("bunqueue_py.local_engine.unsupported", skip)
+    patch.setattr("bunqueue_py.managers.local_engine.unsupported", skip)
 
 
 def use_shared_files(patch, folder):

@@ -21,7 +21,7 @@ UNEXPORTED = {"BaseManager": "bunqueue_py.core.api.base_manager"}
 if TYPE_CHECKING:
     from bunqueue_py.core.api.base_manager import BaseManager as BaseManager
     from bunqueue_py.core.api.queue import Queue as Queue
-    from bunqueue_py.manager import QueueManager as QueueManager
+    from bunqueue_py.managers.queue_manager import QueueManager as QueueManager
 else:
 
     def __getattr__(name: str) -> type:

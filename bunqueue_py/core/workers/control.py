@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from bunqueue_py.core.workers.closing import Closing
     from bunqueue_py.core.workers.options import Extensions, WorkerOptions
     from bunqueue_py.core.workers.worker import Worker
-    from bunqueue_py.manager import QueueManager
+    from bunqueue_py.managers.queue_manager import QueueManager
 
 
 class Ending(NamedTuple):

@@ -25,7 +25,7 @@ from bunqueue_py.core.model.functions import ByPath
 from bunqueue_py.core.model.timing import DEFAULT_BACKOFF
 from bunqueue_py.core.util.logs import get_logger
 from bunqueue_py.core.util.threads import spawn
-from bunqueue_py.local_engine import LocalEngine
+from bunqueue_py.managers.local_engine import LocalEngine
 from bunqueue_py.processes import upkeep
 from bunqueue_py.share.keeper import messages
 from bunqueue_py.share.sharing import Sharing, SharingManager

@@ -24,7 +24,7 @@ from bunqueue_py import (
 from bunqueue_py.core.memory import engine as engine_module
 from bunqueue_py.core.memory.ops import persist as persist_module
 from bunqueue_py.core.writer import Writer
-from bunqueue_py.local_engine import LocalEngine
+from bunqueue_py.managers.local_engine import LocalEngine
 from bunqueue_py.sqlite import storage as storage_module
 from bunqueue_py.testing.pytest_plugin import no_thread_left
 from tests.support.faulty_disk import Disk

@@ -840,8 +840,8 @@ def test_repeating_configure_with_an_equal_postgres_storage_does_nothing(
 
 
 def check_that_configure_can_be_repeated(storage: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("bunqueue_py.default_manager._settings", None)
-    monkeypatch.setattr("bunqueue_py.default_manager._manager", None)
+    monkeypatch.setattr("bunqueue_py.managers.default_manager._settings", None)
+    monkeypatch.setattr("bunqueue_py.managers.default_manager._manager", None)
     configure(storage("jobs.db"), keep_completed=5)
     with get_default_manager() as manager:
         configure(storage("jobs.db"), keep_completed=5)

@@ -12,16 +12,7 @@ from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, Literal, cast
 
 import bunqueue_py
-from bunqueue_py import default_manager
 from bunqueue_py._arguments import shown
-from bunqueue_py._locations import is_postgres_address, refuse_mistyped_file
-from bunqueue_py._storages import (
-    checked_storage,
-    is_own_storage,
-    is_postgres,
-    is_sqlite,
-    location_of,
-)
 from bunqueue_py.core.api.base_manager import BaseManager
 from bunqueue_py.core.api.manager import EXIT_TIMEOUT, AtExit, Closable, Manager
 from bunqueue_py.core.clock import Clock, Ids, SystemClock, SystemIds
@@ -34,14 +25,19 @@ from bunqueue_py.core.storage import Storage
 from bunqueue_py.core.util import forks
 from bunqueue_py.core.util.locks import delaying_forks
 from bunqueue_py.core.util.process import DJANGO_TEST_MODULE, in_child_of_worker
-from bunqueue_py.default_manager import declared_files, was_named_by_relative_path
 from bunqueue_py.errors import ValidationError
-from bunqueue_py.local_engine import (
-    DeferredEngine,
-    InertEngine,
-    LocalEngine,
-    is_client,
-    must_be_inert,
+from bunqueue_py.managers import suites
+from bunqueue_py.managers.addresses import is_postgres_address
+from bunqueue_py.managers.declared_storages import declared_files, was_named_by_relative_path
+from bunqueue_py.managers.file_paths import refuse_mistyped_file
+from bunqueue_py.managers.inert_engines import DeferredEngine, InertEngine, is_client, must_be_inert
+from bunqueue_py.managers.local_engine import LocalEngine
+from bunqueue_py.managers.storages import (
+    checked_storage,
+    is_own_storage,
+    is_postgres,
+    is_sqlite,
+    location_of,
 )
 from bunqueue_py.types import PathInput, Report
 
@@ -113,7 +109,7 @@ class QueueManager(Manager):
     ) -> None:
         _check_options(config, clock, background)
         config = config or ManagerConfig()
-        suite = None if self._is_of_harness else default_manager.current_suite()
+        suite = None if self._is_of_harness else suites.current_suite()
         if suite is not None and suite.takes_over(self, storage, config, share):
             return
         # Forks wait until the manager is open. Otherwise the child would inherit half-imported
@@ -262,7 +258,7 @@ class QueueManager(Manager):
             if not forks.unforked[0]:
                 forks.notice()
             if DJANGO_TEST_MODULE in sys.modules:
-                default_manager.current_suite()  # This may turn the manager into a stand-in.
+                suites.current_suite()  # This may turn the manager into a stand-in.
         return self._current_engine
 
     @_engine.setter
@@ -273,7 +269,7 @@ class QueueManager(Manager):
     @property
     def _actual(self) -> BaseManager:
         if DJANGO_TEST_MODULE in sys.modules:
-            default_manager.current_suite()  # This may turn the manager into a stand-in.
+            suites.current_suite()  # This may turn the manager into a stand-in.
         return self._actual if self._is_stand_in else self
 
     @property
@@ -303,7 +299,7 @@ class QueueManager(Manager):
         if not isinstance(location, str) or self._storage_location in (None, location):
             return
         # A test may pass the application's `Queue` to its `Harness` to give the queue's name.
-        if not (self._is_of_harness or default_manager.running_suites):
+        if not (self._is_of_harness or suites.running_suites):
             raise ValidationError(
                 f"the Queue {queue!r} belongs to another manager than the one that would get these "
                 "jobs: add them with queue.manager, or give only the queue's name"
