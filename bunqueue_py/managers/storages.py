@@ -1,6 +1,6 @@
 """Turns the argument `storage` into a storage object, without importing an engine.
 
-`import bunqueue_py` loads this module. So it names `Storage` and `MemoryStorage` through the
+`configure()` and `Tasks` load this module. So it names `Storage` and `MemoryStorage` through the
 package, which imports them and the model of jobs only for an argument that may be a storage.
 """
 

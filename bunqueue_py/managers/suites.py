@@ -6,12 +6,14 @@ from __future__ import annotations
 import sys
 from collections.abc import Callable, Collection, Hashable
 from importlib import import_module
-from typing import Any, Literal, NamedTuple, Protocol
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple, Protocol
 
-import bunqueue_py
 from bunqueue_py.core.clock import SystemClock
 from bunqueue_py.core.config import ManagerConfig
 from bunqueue_py.core.util.process import DJANGO_TEST_MODULE, in_django_test
+
+if TYPE_CHECKING:
+    from bunqueue_py.managers.queue_manager import QueueManager
 
 IMPORTED_MS = SystemClock().wall_ms()
 """Counts as the start of a run of Django's own runner, which is noticed only at the next call."""
@@ -39,14 +41,14 @@ class Suite(Protocol):
     def storages(self) -> object: ...
     def takes_over(
         self,
-        manager: bunqueue_py.QueueManager,
+        manager: QueueManager,
         storage: object,
         config: ManagerConfig,
         share: bool | Literal["join"],
     ) -> bool: ...
-    def stand_in_for(self, application: Application) -> bunqueue_py.QueueManager | None: ...
-    def actual_manager(self, stand_in: Any) -> bunqueue_py.QueueManager: ...
-    def manager_in_use(self, stand_in: Any) -> bunqueue_py.QueueManager | None: ...
+    def stand_in_for(self, application: Application) -> QueueManager | None: ...
+    def actual_manager(self, stand_in: Any) -> QueueManager: ...
+    def manager_in_use(self, stand_in: Any) -> QueueManager | None: ...
 
 
 running_suites: list[Suite] = []

@@ -7,12 +7,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import partial
-from typing import Any
+from typing import Any, Protocol
 
-import bunqueue_py.testing
 from bunqueue_py.core.job import Job
 from bunqueue_py.core.model.events import JobEvent, RawEvent, shown_field
 from bunqueue_py.core.model.rows import EXTRAS, ID, NAME, OPTIONS, QUEUE
+from bunqueue_py.testing.event_loops import OffLoop
 
 # -- history ---------------------------------------------------------------------------------------
 # The reports of a harness, and its history of events and jobs. A test may simulate a year, so older
@@ -283,6 +283,16 @@ class JobHistory:
 # `harness.aio`: the calls that run jobs, as coroutines.
 
 
+class RunsJobs(Protocol):
+    """The calls of a `Harness` that run jobs."""
+
+    def run_until_idle(self, raise_errors: bool | None, max_jobs: int, /) -> RunReport: ...
+    def advance(
+        self, *, to: datetime | None, raise_errors: bool | None, **parts: float
+    ) -> None: ...
+    def drain(self, raise_errors: bool | None, /) -> RunReport: ...
+
+
 class AsyncHarness:
     """`harness.aio`: the calls that run jobs, for async tests. The caller's event loop keeps
     running meanwhile, and plain handlers run on another thread.
@@ -299,9 +309,9 @@ class AsyncHarness:
     6
     """
 
-    def __init__(self, harness: bunqueue_py.testing.Harness) -> None:
+    def __init__(self, harness: RunsJobs, off_loop: OffLoop) -> None:
         self._harness = harness
-        self._off_loop = harness._simulation.off_loop
+        self._off_loop = off_loop
 
     async def run_until_idle(
         self, raise_errors: bool | None = None, max_jobs: int = 10_000
