@@ -192,19 +192,27 @@ def _moved_event(event: RawEvent, by_ms: int) -> RawEvent:
 #
 # An array in the JSON begins with a letter that says what it stands for:
 #
-# | array | value | | ----- | ----- | | `["l", ...]`, `["t", ...]`, `["s", ...]`, `["f", ...]` |
-# list, tuple, set, frozenset | | `["d", key, value, ...]`, `["c", key, value, ...]` | dict (unless
-# it is a JSON object), Counter | | `["b", blob]` | bytes | | `["a", blob]`, `["a", blob, error]` |
-# a value of the application, or why it cannot be encoded | | `["j", blob, state, token, duplicate,
-# row]` | a job | | `["T", column, ...]` | a list of tuples of one length | | `["S", blob]` | a list
-# of strings, one on each line | | `["R", count, value]` | a list of equal outcomes, or of `None` |
-# | `["J", [job, ids, tokens], ...]` | jobs, in groups that differ only in id, token and data | |
-# `["e", class, name]` | a member of an enum | | `["n", class, ...]`, `["o", class, name, value,
-# ...]` | a named tuple, another object | | `["r", number]` | a `JobSpec` or `FlowNode`, by its
-# index in the message's last value | | `["x", class, args, attributes]` | an exception | | `["p",
-# path]` | a function | | `["v", tag, ...]` | a date, a time or another value that JSON lacks | |
-# `["*"]`, `["+"]` | `ANY`, `APPLIED` | | `["?", text]` | something that cannot be sent, as its
-# `repr` |
+#     ["l", ...], ["t", ...]                    list, tuple
+#     ["s", ...], ["f", ...]                    set, frozenset
+#     ["d", key, value, ...]                    dict, unless it is a JSON object
+#     ["c", key, value, ...]                    Counter
+#     ["b", blob]                               bytes
+#     ["a", blob]                               a value of the application
+#     ["a", blob, error]                        why such a value cannot be encoded
+#     ["j", blob, state, token, duplicate, row] a job
+#     ["T", column, ...]                        a list of tuples of one length
+#     ["S", blob]                               a list of strings, one on each line
+#     ["R", count, value]                       a list of equal outcomes, or of `None`
+#     ["J", [job, ids, tokens], ...]            groups of jobs that differ in id, token and data
+#     ["e", class, name]                        a member of an enum
+#     ["n", class, ...]                         a named tuple
+#     ["o", class, name, value, ...]            another object
+#     ["r", number]                             a `JobSpec` or `FlowNode` in the last value
+#     ["x", class, args, attributes]            an exception
+#     ["p", path]                               a function
+#     ["v", tag, ...]                           a date, a time or another value that JSON lacks
+#     ["*"], ["+"]                              `ANY`, `APPLIED`
+#     ["?", text]                               something that cannot be sent, as its `repr`
 #
 # `blob` is an index into the blobs of the message. The last value of a message is the list of its
 # `JobSpec` and `FlowNode` objects, which may refer to each other, or 0 if the message has none.

@@ -508,12 +508,7 @@ class AcceptedCode:
         with file.transaction():
             history = file.choose_task(repr((task.queue, task.name)))
             old = history.code or Code({}, {}, [])
-            if (
-                history.results
-                and history.code is None
-                and history.defaults not in (None, defaults)
-            ):
-                raise self._refusal_of_defaults()
+            self._refuse_other_defaults(history, defaults)
             changed = self._changes(history, source)
             is_new_version = version is not None and version not in old.versions
             if changed and history.results and not is_new_version:
@@ -541,6 +536,11 @@ class AcceptedCode:
                 f"another map has opened {self._resuming.path} with other code for "
                 f"{self._task.name!r} ({', '.join(changed)}). Give each run a checkpoint of its own"
             )
+
+    def _refuse_other_defaults(self, history: History, defaults: bytes) -> None:
+        """A checkpoint without a `Code` knows the task's defaults only by their digest."""
+        if history.results and history.code is None and history.defaults not in (None, defaults):
+            raise self._refusal_of_defaults()
 
     def _changes(self, history: History, source: bytes) -> list[str]:
         if history.code is not None:

@@ -237,7 +237,12 @@ class JobCalls(Operations):
         Removing the first run of a repeating job ends its series. With `is_series`, the caller
         knows that the job is such a run in `queue`, so the job itself need not exist any more.
         """
-        series_queue = queue if is_series else None if only_dead else self._queue_of_series(job_id)
+        if is_series:
+            series_queue = queue
+        elif only_dead:
+            series_queue = None
+        else:
+            series_queue = self._queue_of_series(job_id)
         refused = self.remove_jobs([job_id], Scope(queue, _DEAD if only_dead else NOT_ACTIVE))
         is_active = job_id in refused and refused[job_id].state is JobState.ACTIVE
         may_end = queue in (None, series_queue) and not is_active

@@ -228,6 +228,15 @@ def changed_progress(
     return _without_excluded_run(definition, progress, clock)
 
 
+def _outstanding_ms(progress: Progress, clock: int) -> int | None:
+    """The time of a run that is owed or due, if there is one."""
+    if progress.owed_ms is not None:
+        return progress.owed_ms
+    planned = progress.planned_ms
+    is_due = planned is not None and planned <= clock and progress.resume_ms is None
+    return planned if is_due else None
+
+
 def _retimed(old: Timing, progress: Progress, new: Definition, now: int, wall: int) -> Progress:
     """Returns the progress of a scheduler whose timing has changed.
 
@@ -241,9 +250,7 @@ def _retimed(old: Timing, progress: Progress, new: Definition, now: int, wall: i
     planned = progress.planned_ms
     resume = progress.resume_ms
     adds_run = resume is not None or (new.immediately and not progress.paused)
-    outstanding = progress.owed_ms
-    if outstanding is None and planned is not None and planned <= old_clock and resume is None:
-        outstanding = planned
+    outstanding = _outstanding_ms(progress, old_clock)
     covered = progress.covered_before(outstanding or planned or old_clock, old) + clock - old_clock
     since = moved(progress.since_ms, clock - old_clock)
     progress = progress._replace(covered_ms=covered, since_ms=since, owed_ms=None, is_blocked=False)

@@ -274,10 +274,9 @@ class Tags:
         has_keys = type(top.source) in _DICTS
         for key, child in top.items:
             top.key = key  # The path in an error needs the key, even if the key is refused.
-            if has_keys and mode == "model" and type(key) is not str:
-                top.key = self._encode(key, mode, shapes)
-            elif has_keys:
-                top.key = _checked_key(key, mode)
+            if has_keys:
+                is_encoded = mode == "model" and type(key) is not str
+                top.key = self._encode(key, mode, shapes) if is_encoded else _checked_key(key, mode)
             kind = type(child)
             leaf = leaves.get(kind)
             if leaf is not None:

@@ -206,38 +206,44 @@ class HungHandlers:
         this."""
         running = runners.handlers_that_may_hang()
         self._note_ended_runs(running, now)
-        hung = {
-            runner: jobs[0]
-            for runner, jobs in running.items()
-            if self._hung_from_ms.get(jobs[0].token, now + 1) <= now
-        }
+        hung = self._hung_for(0, running, now)
         self._replaced &= {job.token for job in hung.values()}
-        most, after_ms = self._replacement
-        wait_ms = after_ms - HUNG_AFTER_MS
-        replaceable = {
-            runner: job
-            for runner, job in hung.items()
-            if self._hung_from_ms[job.token] + wait_ms <= now
-        }
+        wait_ms = self._replacement.after_ms - HUNG_AFTER_MS
+        replaceable = self._hung_for(wait_ms, running, now)
         lapse_ms = max(0, self._options.lease_ms - HUNG_AFTER_MS)
-        self.lapsed = [
-            runner
-            for runner, job in hung.items()
-            if self._hung_from_ms[job.token] + lapse_ms <= now
-        ]
+        self.lapsed = list(self._hung_for(lapse_ms, running, now))
         is_blocked = any(map(runners.blocks_all_slots, hung))
-        for runner, job in replaceable.items():
-            has_room = len(self._replaced) < most and not is_blocked
-            if has_room and job.token not in self._replaced and runners.free_slot_of(runner):
-                self._replaced.add(job.token)
-                self._log_replacement(job)
+        if not is_blocked:
+            self._replace(runners, replaceable)
         self.runs = {
             job.token: first.token in self._replaced
             for runner, first in hung.items()
             for job in running[runner]
         }
-        was_stuck, needed_restart = self.is_stuck, self.needs_restart
-        is_used_up = len(replaceable) >= self._options.concurrency + most
+        self._note_stuck(len(replaceable), is_blocked=is_blocked)
+        delays_ms = 0, wait_ms, lapse_ms
+        times_ms = [ms + later for ms in self._hung_from_ms.values() for later in delays_ms]
+        return min((ms for ms in times_ms if ms > now), default=None)
+
+    def _hung_for(self, ms: int, running: Mapping[Any, Sequence[Job]], now: int) -> dict[Any, Job]:
+        """Returns the first job of each runner whose handler has counted as hung for that long."""
+        return {
+            runner: jobs[0]
+            for runner, jobs in running.items()
+            if self._hung_from_ms.get(jobs[0].token, now + 1) + ms <= now
+        }
+
+    def _replace(self, runners: Runners, replaceable: Mapping[Any, Job]) -> None:
+        for runner, job in replaceable.items():
+            has_room = len(self._replaced) < self._replacement.most
+            if has_room and job.token not in self._replaced and runners.free_slot_of(runner):
+                self._replaced.add(job.token)
+                self._log_replacement(job)
+
+    def _note_stuck(self, replaceable: int, *, is_blocked: bool) -> None:
+        was_stuck = self.is_stuck
+        needed_restart = self.needs_restart
+        is_used_up = replaceable >= self._options.concurrency + self._replacement.most
         self.is_stuck = is_blocked or is_used_up
         # A blocked event loop may only be in one slow call, so by default it gets no restart.
         self.needs_restart = is_used_up or (is_blocked and self._options.max_hung is not None)
@@ -245,9 +251,6 @@ class HungHandlers:
             self._log_stuck(is_blocked)
         if self.needs_restart and not needed_restart:
             self._on_stuck()
-        delays_ms = 0, wait_ms, lapse_ms
-        times_ms = [ms + later for ms in self._hung_from_ms.values() for later in delays_ms]
-        return min((ms for ms in times_ms if ms > now), default=None)
 
     @property
     def is_watching(self) -> bool:

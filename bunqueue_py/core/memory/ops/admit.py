@@ -160,12 +160,18 @@ def admit(
         # The caller's `Job` needs the data, even if `remove_on_fail` has deleted the job.
         record.data = data
         return record, JobState.FAILED
-    if queue.waiters.line and not queue.paused:
-        if ready:
-            queue.wake(1, now)
-        else:
-            queue.update_timer(now, state.wall())
+    if queue.waiters.line:
+        _wake_for_new_job(state, queue, now, ready=ready)
     return record, job_state
+
+
+def _wake_for_new_job(state: State, queue: QueueState, now: int, *, ready: bool) -> None:
+    if queue.paused:
+        return
+    if ready:
+        queue.wake(1, now)
+    else:
+        queue.update_timer(now, state.wall())
 
 
 def _enters_tail(

@@ -295,6 +295,16 @@ def has_retried_dependency(state: State, record: JobRecord) -> bool:
     return links is not None and any(_must_reopen(state, record, *e) for e in links.edges.items())
 
 
+def _reopen_outdated(state: State, record: JobRecord, links: Links, edges: dict[str, int]) -> bool:
+    """Reopens those of the `edges` whose status no longer holds. Returns whether there were any."""
+    outdated = [i for i, code in edges.items() if _must_reopen(state, record, i, code)]
+    for job_id in outdated:
+        links.reopen(job_id)
+    if any(status_of(edges[job_id]) == FAILED_CHILD for job_id in outdated):
+        links.await_skipped()
+    return bool(outdated)
+
+
 def _must_reopen(state: State, record: JobRecord, job_id: str, code: int) -> bool:
     if status_of(code) in (UNMET, SKIPPED):
         return False
@@ -551,11 +561,7 @@ def review(state: State, record: JobRecord, links: Links) -> Failure | None:
     also applies its policy for failed or deleted dependencies. Returns the job's failure if it must
     fail. The shard's lock is held."""
     before = links.edges.copy()
-    outdated = [i for i, code in before.items() if _must_reopen(state, record, i, code)]
-    for job_id in outdated:
-        links.reopen(job_id)
-    if any(status_of(before[job_id]) == FAILED_CHILD for job_id in outdated):
-        links.await_skipped()
+    has_reopened = _reopen_outdated(state, record, links, before)
     of_steps = _children_of_steps(record)
     if record.state == PENDING and links.unmet and _goes_on_without(links, of_steps):
         links.skip_unmet()
@@ -571,7 +577,7 @@ def review(state: State, record: JobRecord, links: Links) -> Failure | None:
         elif record.state == PENDING and job_id in of_steps:
             # The child may be waiting for a later step of this job.
             links.settle(job_id, SKIPPED)
-    if outdated or any(c != before[i] and status_of(c) != MET for i, c in links.edges.items()):
+    if has_reopened or any(c != before[i] and status_of(c) != MET for i, c in links.edges.items()):
         store_edges(record.queue, record, links)
     return failure
 

@@ -720,13 +720,7 @@ def delete_record(
     if job_id in dependents:
         _tell_dependents_of_deletion(state, queue, record, was, on_file=on_file)
     if record.result_size >= 0:
-        keep = record.options.remove_on_complete
-        age_ms = keep.age_ms if keep.__class__ is Keep else None
-        if erase or age_ms is not None:
-            due_ms = 0 if erase else record.entered_ms + (age_ms or 0)
-            state.results.release_until(job_id, due_ms, state.now())
-        elif job_id in state.results.held:
-            state.results.release(job_id)
+        _release_result(state, record, erase=erase)
     queue.departed += 1
     if queue.departed == queue.admitted:
         plan_queue_deletion(state, queue)
@@ -751,6 +745,17 @@ def _tell_dependents_of_deletion(
         keep_outcome(state, queue, record, was, on_file=on_file)
     if was != COMPLETED:
         note_effect(state, queue.shard, Effect(GONE, record.id, queue.name))
+
+
+def _release_result(state: State, record: JobRecord, *, erase: bool) -> None:
+    keep = record.options.remove_on_complete
+    age_ms = keep.age_ms if keep.__class__ is Keep else None
+    if erase:
+        state.results.release_until(record.id, 0, state.now())
+    elif age_ms is not None:
+        state.results.release_until(record.id, record.entered_ms + age_ms, state.now())
+    elif record.id in state.results.held:
+        state.results.release(record.id)
 
 
 def _remove_from_queue(state: State, queue: QueueState, record: JobRecord) -> None:

@@ -121,8 +121,7 @@ def transact(state: State, shard: Shard, change: Callable[[int], T], ending: End
             raise
         shard.status = OPEN
         follow_up = shard.follow_up
-        if follow_up is not None:
-            shard.follow_up = None
+        shard.follow_up = None
         durable_id = shard.durable_id
         if durable_id is not None:
             shard.durable_id = None
@@ -131,17 +130,18 @@ def transact(state: State, shard: Shard, change: Callable[[int], T], ending: End
             journal_shard(shard.journal, shard)
     if follow_up is not None:
         follow_up()
-    if shard.after and ending != DEFER:
+    if ending == DEFER:
+        return result
+    if shard.after:
         shard.call_after()
-    if state.alarm.needs_start and ending != DEFER:
+    if state.alarm.needs_start:
         state.alarm.start()
-    if is_stored and ending in (WAIT, ENDS_RUN):
+    if is_stored and ending != NO_WAIT:
         if durable_id is not None:
             _wait_for_disk(state, commit, durable_id)
         else:
             # This is `wait_for_writer`, inlined because every job passes here three times.
-            journal = shard.journal
-            if journal is None or journal.behind or journal.owed:
+            if has_unjournaled_changes(shard):
                 save_changes(state)
             state.writer.wait_for_writer()
     return result
@@ -261,12 +261,17 @@ def check_storage_writable(state: State, *, durable: bool) -> None:
         state.writer.refuse_unless(journal_without_waiting(state))
 
 
+def has_unjournaled_changes(shard: Shard) -> bool:
+    """Whether a kill now might lose a change of any shard, since they all share one journal."""
+    journal = shard.journal
+    return journal is None or bool(journal.behind or journal.owed)
+
+
 def wait_for_writer(state: State) -> None:
     """Calls `save_changes`, and then waits while the writer thread has too many changes left to
     write to the database file. Called without a lock."""
     if state.is_stored:
-        journal = state.shards.shards[0].journal
-        if journal is None or journal.behind or journal.owed:
+        if has_unjournaled_changes(state.shards.shards[0]):
             save_changes(state)
         state.writer.wait_for_writer()
 

@@ -336,9 +336,7 @@ def _place_pending(
         queue.seq += 1
         record.key = unqueued_key(queue.seq)
     if queue.sequences is not None:
-        for record in sorted(records, key=_entered):
-            queue.put_behind(record, record.key & _SEQ_MASK)
-        records = [record for record in records if record.id not in queue.behind]
+        records = _without_those_behind(queue, records)
     by_wall_clock: list[JobRecord] = []
     delayed: list[JobRecord] = []
     grouped: list[JobRecord] = []
@@ -393,6 +391,13 @@ def _from_first_duplicate_seq(records: list[JobRecord]) -> list[JobRecord]:
             return records[place:]
         previous = record.key
     return []
+
+
+def _without_those_behind(queue: QueueState, records: list[JobRecord]) -> list[JobRecord]:
+    """Places the jobs that are behind the heads of their sequences, and returns the others."""
+    for record in sorted(records, key=_entered):
+        queue.put_behind(record, record.key & _SEQ_MASK)
+    return [record for record in records if record.id not in queue.behind]
 
 
 def _place_ungrouped(queue: QueueState, records: list[JobRecord], *, lane: bool) -> None:

@@ -578,16 +578,8 @@ def _restore_jobs(state: State, rows: Iterable[JobRow | StorageError]) -> _Resto
             broken.append(row)
             continue
         if row[QUEUE] != name:
-            part = parts.get(row[QUEUE])
-            if part is None:
-                if state.reserved and state.reserved.load().restore_job(row):
-                    continue
-                try:
-                    part = RestoredQueue(_queue_of(state, row[QUEUE]))
-                except ValueError as error:
-                    _log.error("job %s is skipped: %s", row[ID], error)
-                    continue
-                parts[row[QUEUE]] = part
+            if (part := _part_for(state, parts, row)) is None:
+                continue
             name = row[QUEUE]
             restored = part
             queue = part.queue
@@ -626,6 +618,20 @@ def _restore_jobs(state: State, rows: Iterable[JobRow | StorageError]) -> _Resto
         restored.others.append(record)
     _finish_lines(state, parts, outside_lane)
     return _RestoredJobs(parts, active, locks, broken)
+
+
+def _part_for(state: State, parts: dict[str, RestoredQueue], row: JobRow) -> RestoredQueue | None:
+    """Returns the entry of `parts` for the row's queue, and creates it if necessary. Returns `None`
+    if an add-on has taken the row, or if the row is skipped."""
+    if (part := parts.get(row[QUEUE])) is not None:
+        return part
+    if state.reserved and state.reserved.load().restore_job(row):
+        return None
+    try:
+        part = parts[row[QUEUE]] = RestoredQueue(_queue_of(state, row[QUEUE]))
+    except ValueError as error:
+        _log.error("job %s is skipped: %s", row[ID], error)
+    return part
 
 
 def _restore_outside_lane(

@@ -15,6 +15,7 @@ from bunqueue_py.core.memory.ops.locking import (
     DEFER,
     NO_WAIT,
     check_open,
+    has_unjournaled_changes,
     hold,
     journal_changes,
     save_changes,
@@ -165,8 +166,7 @@ def prepare_to_run(
             record_start(state)  # Even a thread that must not block waits for this.
         if shard.step_child_commit and may_be_unsaved_child(queue, jobs):
             state.writer.wait_committed(shard.step_child_commit)
-        journal = shard.journal
-        if journal is None or journal.behind or journal.owed:
+        if has_unjournaled_changes(shard):
             save_changes(state, accepted=False)
     except BaseException:
         requeue_unstarted(state, queue, [(job._id, job.token) for job in jobs])
