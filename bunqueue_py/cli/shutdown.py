@@ -20,7 +20,7 @@ from bunqueue_py.cli.output import (
     say,
     without_password,
 )
-from bunqueue_py.core.api.manager import EXIT_TIMEOUT, find_activity
+from bunqueue_py.core.api.exit_hooks import EXIT_TIMEOUT, find_activity
 from bunqueue_py.core.util import cpython
 from bunqueue_py.core.util.logs import get_logger
 from bunqueue_py.core.util.signals import open_pools_have_tasks

@@ -1,15 +1,12 @@
-"""`Job` and `Flow`: snapshots of a job and of the jobs that it waits for, with methods that act on
-them."""
+"""`Job`: the snapshot of a job, whose methods act on it and on its `Flow`."""
 
 from __future__ import annotations
 
-import logging
 from collections import Counter
 from collections.abc import Callable, Generator, Iterable, Sequence, Sized
-from dataclasses import dataclass
 from datetime import datetime
 from functools import partial
-from typing import Any, Generic, Literal, NamedTuple, Protocol, SupportsFloat, cast, overload
+from typing import Any, Generic, NamedTuple, Protocol, SupportsFloat, cast
 
 from typing_extensions import Self, TypeVar
 
@@ -32,7 +29,6 @@ from bunqueue_py.core.model.rows import (
     JobRow,
     JobSnapshot,
     codes_of,
-    current_snapshot,
     edges_of,
     ids_of,
     step_state_of,
@@ -50,7 +46,6 @@ from bunqueue_py.core.model.steps import (
 )
 from bunqueue_py.core.watch import JobWatch
 from bunqueue_py.errors import (
-    BunqueueError,
     JobNotFoundError,
     JobStateError,
     ManagerClosedError,
@@ -69,9 +64,6 @@ from bunqueue_py.types import (
     Reason,
     TimelineEntry,
 )
-
-# -- job -------------------------------------------------------------------------------------------
-
 
 Data = TypeVar("Data", default=Any, covariant=True)
 Result = TypeVar("Result", default=Any, covariant=True)
@@ -741,77 +733,6 @@ class Ack(NamedTuple):
     token: str | None = None
 
 
-@dataclass(frozen=True)
-class SearchResult(Generic[Data, Result]):
-    """The result of a search.
-
-    - `jobs`: one page of the matching jobs. Large data is read on first access.
-    - `matches`: the number of matching jobs among those that were searched.
-    - `looked_at`: how many jobs were searched. It equals `total` if the search has reached the
-      oldest job.
-    - `total`: the number of jobs in the given states.
-    - `cursor`: pass it to the same search to go on after this page. `None` if no match and no job
-      to search is left.
-    """
-
-    jobs: Sequence[Job[Data, Result]]
-    matches: int
-    looked_at: int
-    total: int
-    cursor: str | None = None
-
-
-@dataclass(frozen=True)
-class DlqEntry(Generic[Data, Result]):
-    """A dead letter: a job that has failed permanently.
-
-    - `job`: a snapshot of the job.
-    - `entered_at`: when it first failed permanently. A failed automatic retry does not change this,
-      nor `expires_at`, but a failure after a manual retry does.
-    - `reason`: why the job failed; see `FailureReason`.
-    - `error`: the job's last error message.
-    - `attempts`: the job's failed runs, as in `Job.failed_attempts`.
-    - `retry_count`: how often it was retried from the dead letters.
-    - `last_retry_at`: when it was last retried after it had finished, or `None`.
-    - `next_retry_at`: the next automatic retry; `None` if there is none.
-    - `expires_at`: when it will be removed; `None`: never.
-    """
-
-    job: Job[Data, Result]
-    entered_at: datetime
-    reason: Reason
-    error: str
-    attempts: Sequence[Attempt]
-    retry_count: int
-    last_retry_at: datetime | None
-    next_retry_at: datetime | None = None
-    expires_at: datetime | None = None
-
-
-def dlq_entry(job: Job) -> DlqEntry:
-    """Returns the `DlqEntry` for the snapshot of a failed job."""
-    extras = job._extras
-    assert extras is not None and extras.failure is not None and extras.dead_letter is not None
-    # For a job that `repeat` has added, `last_retry_ms` does not prove a retry, because the field
-    # also stores when the job's ttl starts. So look for other evidence that such a job was retried.
-    was_retried = (
-        job._options.repeat is None
-        or extras.dlq_retries > 0
-        or any(entry.state == "retried" for entry in job.timeline)
-    )
-    return DlqEntry(
-        job=job,
-        entered_at=ms_to_datetime(extras.dead_letter.since_ms),
-        reason=extras.failure.reason.value,
-        error=extras.failure.error,
-        attempts=job.failed_attempts,
-        retry_count=extras.dlq_retries,
-        last_retry_at=optional_datetime(extras.last_retry_ms if was_retried else None),
-        next_retry_at=optional_datetime(extras.dead_letter.next_retry_ms),
-        expires_at=optional_datetime(extras.dead_letter.expires_ms),
-    )
-
-
 def _attempt_from(row: AttemptRow) -> Attempt:
     started = row.started_ms
     return Attempt(
@@ -824,49 +745,6 @@ def _attempt_from(row: AttemptRow) -> Attempt:
         error_type=row.error_type,
         worker=row.worker,
     )
-
-
-@overload
-def current_job(*, required: Literal[True]) -> Job: ...
-@overload
-def current_job(*, required: bool = False) -> Job | None: ...
-def current_job(*, required: bool = False) -> Job | None:
-    """Returns the job of the handler or task that calls this. In a batch handler, returns the first
-    job of the batch. Outside a handler or task, returns `None`, or raises `BunqueueError` if
-    `required` is true.
-
-    >>> current_job() is None
-    True
-    """
-    job = current_snapshot()
-    if job is None and required:
-        raise BunqueueError(
-            "no job is running here: this code was called directly, or on a thread that the "
-            "handler has started without its context"
-        )
-    return job  # type: ignore[return-value]
-
-
-class JobLogFilter(logging.Filter):
-    """Gives every log record made in a handler a `job_id` and a `queue`; other records get `"-"`.
-    The library's own records about a job already have both attributes.
-
-    Add the filter to a `logging` handler, and name the two attributes in its format. In a batch
-    they are those of the first job. The filter never drops a record.
-
-    >>> import logging
-    >>> handler = logging.StreamHandler()
-    >>> handler.addFilter(JobLogFilter())
-    >>> handler.setFormatter(logging.Formatter("%(queue)s %(job_id)s %(message)s"))
-    """
-
-    def filter(self, record: logging.LogRecord) -> bool:
-        """Adds `job_id` and `queue` to the record."""
-        job = current_snapshot()
-        if not hasattr(record, "job_id"):
-            record.job_id = "-" if job is None else job._id
-            record.queue = "-" if job is None else job._queue
-        return True
 
 
 class UncommittedJob(Job[Data, Result]):
@@ -1010,10 +888,6 @@ def not_found_error(job_id: str) -> JobNotFoundError:
     return JobNotFoundError(
         f"there is no job {job_id!r}: it never existed or was removed", job_id=job_id
     )
-
-
-# -- flow ------------------------------------------------------------------------------------------
-# `Flow`: counts, cancels or retries a job together with all jobs that it waits for.
 
 
 _KEPT_DATA_BYTES = 1_000

@@ -111,7 +111,7 @@ def _from_environment(open_manager: type[bunqueue_py.QueueManager]) -> bunqueue_
 def _refuse_second_manager() -> None:
     """Raises if the program has a manager, since a call has then most likely left it out. That
     call's jobs would stay in memory, where no worker takes them."""
-    from bunqueue_py.core.api.manager import open_managers
+    from bunqueue_py.core.api.exit_hooks import open_managers
 
     for other in open_managers():
         if other._storage_location is None or other._is_of_harness:

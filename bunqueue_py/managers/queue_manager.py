@@ -14,7 +14,9 @@ from typing import TYPE_CHECKING, Any, Literal, cast
 import bunqueue_py
 from bunqueue_py._arguments import shown
 from bunqueue_py.core.api.base_manager import BaseManager
-from bunqueue_py.core.api.manager import EXIT_TIMEOUT, AtExit, Closable, Manager
+from bunqueue_py.core.api.closing import Closable
+from bunqueue_py.core.api.exit_hooks import EXIT_TIMEOUT, AtExit
+from bunqueue_py.core.api.manager import Manager
 from bunqueue_py.core.clock import Clock, Ids, SystemClock, SystemIds
 from bunqueue_py.core.config import ManagerConfig
 from bunqueue_py.core.engine.interface import Engine

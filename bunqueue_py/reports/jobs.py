@@ -14,7 +14,8 @@ from typing_extensions import Unpack
 from bunqueue_py._arguments import datetime_to_ms
 from bunqueue_py.core.api.arguments import search
 from bunqueue_py.core.api.base_manager import BaseManager
-from bunqueue_py.core.job import Job, SearchResult
+from bunqueue_py.core.api.search_result import SearchResult
+from bunqueue_py.core.job import Job
 from bunqueue_py.core.model.checks import UNSUCCESSFUL_STATES, checked_queue_name
 from bunqueue_py.core.model.failure import CANCELLED_REASONS, DEPENDENCY_REASONS, one_line
 from bunqueue_py.core.model.figures import HealthReport, HungRun

@@ -12,7 +12,8 @@ from typing import Any, NamedTuple
 from bunqueue_py._arguments import datetime_to_ms, ms_to_datetime, shown
 from bunqueue_py.core.api.arguments import MAX_PAGE, causes_of, load_in_pages
 from bunqueue_py.core.api.base_manager import BaseManager
-from bunqueue_py.core.job import Job, SearchResult, not_found_error, turns_of
+from bunqueue_py.core.api.search_result import SearchResult
+from bunqueue_py.core.job import Job, not_found_error, turns_of
 from bunqueue_py.core.model.checks import (
     ALL_STATES,
     FINISHED,

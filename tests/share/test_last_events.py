@@ -9,6 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from bunqueue_py import ManagerClosedError, QueueEvents, QueueManager, Worker
+from bunqueue_py.core.api import last_events
 from bunqueue_py.core.api import manager as manager_module
 from bunqueue_py.share import claims, links
 from tests.share.programs import OWNER, impatient, program
@@ -26,7 +27,7 @@ def owner(path):
 
 def test_a_listeners_call_does_not_make_a_close_wait_for_the_next_owner(owner, path, monkeypatch):
     has_no_owner, was_refused = threading.Event(), threading.Event()
-    wait = manager_module.wait_for_listeners
+    wait = last_events.wait_for_listeners
 
     def kill_the_owner_and_wait(inboxes, seconds):
         owner.kill()

@@ -39,7 +39,7 @@ from bunqueue_py import (
     ValidationError,
     Worker,
 )
-from bunqueue_py.core.api.queue import QueueGroup
+from bunqueue_py.core.api.groups import QueueGroup
 from bunqueue_py.core.engine.operations import REPLAY, Operations, Queries
 from bunqueue_py.testing import VirtualClock
 from tests.support.clocks import WallClock

@@ -7,7 +7,8 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import TYPE_CHECKING, overload
 
 from bunqueue_py._arguments import ms_to_datetime, shown, to_ms
-from bunqueue_py.core.job import Job, SearchResult
+from bunqueue_py.core.api.search_result import SearchResult
+from bunqueue_py.core.job import Job
 from bunqueue_py.core.model.checks import (
     ALL_STATES,
     QueueObject,

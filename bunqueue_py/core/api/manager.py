@@ -1,407 +1,53 @@
-"""`Manager`: the core's part of `QueueManager`, which closes everything in order, at the latest at
-exit."""
+"""`Manager`: the core's part of `QueueManager`.
+
+`push`, `pull`, `ack` and the other calls for jobs are inherited from `BaseManager`.
+"""
 
 from __future__ import annotations
 
 import atexit
 import contextlib
-import os
-import sys
 import threading
-import weakref
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable
 from datetime import datetime
-from functools import cache, partial
-from importlib import import_module
-from itertools import dropwhile
+from functools import partial
 from math import inf
-from traceback import walk_stack
-from types import FrameType, TracebackType
-from typing import Any, Protocol
+from types import TracebackType
+from typing import TYPE_CHECKING
 
 from typing_extensions import Self
 
-from bunqueue_py._arguments import optional_datetime, shown, timeout_to_ms
+from bunqueue_py._arguments import optional_datetime, timeout_to_ms
 from bunqueue_py.core.api.aio import AsyncCalls
 from bunqueue_py.core.api.base_manager import BaseManager
+from bunqueue_py.core.api.closing import FLUSH_RESERVE_MS, Closable, ClosingWorker, WorkersClosing
+from bunqueue_py.core.api.interrupted_calls import interrupts_locked_call, may_wait_for_close
+from bunqueue_py.core.api.last_events import wait_for_listeners
 from bunqueue_py.core.api.listeners import EventHub
-from bunqueue_py.core.clock import elapsed
-from bunqueue_py.core.engine.base import HOST
+from bunqueue_py.core.api.worker_list import Workers
 from bunqueue_py.core.engine.interface import Engine
 from bunqueue_py.core.job import Job
-from bunqueue_py.core.model.events import CLOSE_TIMEOUT, EventMailbox, Inbox
-from bunqueue_py.core.model.figures import HealthReport, TaskRuns, WorkerInfo
+from bunqueue_py.core.model.events import Inbox
+from bunqueue_py.core.model.figures import HealthReport, TaskRuns
 from bunqueue_py.core.model.run import Wait
-from bunqueue_py.core.util import cpython, forks
-from bunqueue_py.core.util.cpython import call_with_collector_paused
+from bunqueue_py.core.util import forks
 from bunqueue_py.core.util.locks import MANAGER, make_lock
 from bunqueue_py.core.util.logs import get_logger
-from bunqueue_py.core.util.process import in_multiprocessing_child
-from bunqueue_py.core.util.threads import LibraryThread, library_thread, spawn, wait_for_event
+from bunqueue_py.core.util.threads import library_thread, spawn, wait_for_event
 from bunqueue_py.errors import (
     BunqueueError,
     ForkedManagerError,
     LockError,
     ManagerClosedError,
     StorageError,
-    ValidationError,
 )
 from bunqueue_py.types import Duration
 
-# -- workers ---------------------------------------------------------------------------------------
-# What a closing manager needs of its workers, whose classes belong to a higher layer.
-
-
-class WorkersClosing(Protocol):
-    """A close of all workers of a manager; see `Closing` in `core/workers/closing.py`."""
-
-    def waits_for_caller(self, *, with_lifespans: bool = False) -> bool: ...
-    def after_caller(self, fn: Callable[[], object]) -> None: ...
-    def begin(self) -> None: ...
-    def stop_lingering(self) -> None: ...
-    def finish(self) -> bool: ...
-    def seconds_for_signal_handler(self) -> float | None: ...
-
-
-class ClosingWorker(Protocol):
-    @property
-    def is_closed(self) -> bool: ...
-    def _closing_with_manager(self, timeout_ms: int | None, *, at_exit: bool) -> WorkersClosing: ...
-    def _note_wait(self) -> None: ...
-    def _refuse_deadlock(self, job: Job) -> None: ...
-
-
-# -- interrupted calls -----------------------------------------------------------------------------
-# Finds out whether a signal handler or a finalizer has interrupted a call that holds a lock.
-#
-# Python runs both on the interrupted thread. If they waited for that lock, as `close()` would, the
-# thread would wait for itself forever.
-
-
-_LOCKING_PACKAGES = (
-    *(f"bunqueue_py.core.engine.{name}" for name in ("context", "loop", "runs", "subscriptions")),
-    *(f"bunqueue_py.{name}." for name in ("core.memory", "postgres", "webhooks")),
-    "bunqueue_py.transactions.relay",
-)
-"""Code in these packages may hold a lock that `close()` needs, whatever it has called."""
-_CO_VARARGS = 4  # Importing `inspect` for this flag would slow down every start.
-
-
-def interrupts_locked_call(handler_package: str | None) -> bool:
-    """Whether the caller is a signal handler or finalizer that has interrupted library code, which
-    may hold a lock or be closing already. Searches this thread's stack for a frame of such code.
-
-    The search stops at a frame of `handler_package`. That is the testing kit, which runs job
-    handlers inside engine calls, but only while those calls hold no lock.
-
-    A flag cannot replace the search: it would have to be set and cleared in every call, and a
-    signal can arrive between taking a lock and setting the flag.
-    """
-    unchecked: list[FrameType] = []
-    frame: FrameType | None = sys._getframe(2)
-    while frame is not None:
-        module = _module_of(frame)
-        if module.startswith(_LOCKING_PACKAGES):
-            return True
-        if handler_package is not None and module.startswith(handler_package):
-            return False
-        if not module.startswith("bunqueue_py."):
-            unchecked.append(frame)
-        elif any(_has_interrupted(each, module) for each in unchecked):
-            # The rest of the library also calls the application's code in the ordinary way.
-            return True
-        else:
-            unchecked.clear()
-        frame = frame.f_back
-    return False
-
-
-def may_wait_for_close(engine: Engine, closing: WorkersClosing) -> bool:
-    """Whether a caller for which `interrupts_locked_call` is true can wait while another thread
-    closes. That holds for a signal handler in a connected process, unless it has interrupted the
-    code of a worker, such as another close."""
-    frames = (frame for frame, _ in walk_stack(sys._getframe()))
-    for frame in dropwhile(lambda each: _module_of(each).startswith("bunqueue_py."), frames):
-        is_locked = _module_of(frame).startswith((*_LOCKING_PACKAGES, "bunqueue_py.core.workers."))
-        if is_locked or frame.f_code.co_name == "__del__":
-            return False
-    return not closing.waits_for_caller(with_lifespans=True) and engine.serves_other_threads()
-
-
-def _module_of(frame: FrameType) -> str:
-    return str(frame.f_globals.get("__name__"))
-
-
-def _has_interrupted(frame: FrameType, module: str) -> bool:
-    """Whether the frame is that of a signal handler, which gets the frame below it as an argument,
-    or that of a finalizer in a call to the owner of a shared file."""
-    code = frame.f_code
-    if code.co_name == "__del__":
-        return module.startswith("bunqueue_py.share.")
-    has_varargs = bool(code.co_flags & _CO_VARARGS)
-    if code.co_argcount < 2 and not has_varargs:
-        return False
-    count = code.co_argcount + code.co_kwonlyargcount + has_varargs
-    variables = frame.f_locals
-    arguments = [variables.get(name) for name in code.co_varnames[:count]]
-    if has_varargs and type(arguments[-1]) is tuple:
-        arguments += arguments[-1]
-    return any(each is frame.f_back for each in arguments)
-
-
-# -- last events -----------------------------------------------------------------------------------
-# Lets listeners handle their last events while a closing manager still accepts their calls.
-
-
-MAX_GROWTH = 100
-"""A closing manager stops waiting for its listeners once a listener's backlog has grown by this
-many events. `close()` must deliver the new events too, so letting the backlog grow further would
-make closing many times slower."""
-_POLL_S = 0.002
-
-
-def wait_for_listeners(inboxes: Iterable[Inbox], seconds: float) -> None:
-    """Waits until the listeners have handled the events that their inboxes hold now, but no longer
-    than `seconds`. Gives up if none of them ends a call for `CLOSE_TIMEOUT`, since a listener may
-    be blocked in a call that ends only when the manager has closed."""
-    deadline = elapsed.monotonic() + seconds
-    mailboxes = [inbox for inbox in inboxes if isinstance(inbox, EventMailbox)]
-    # In each round, a mailbox delivers the events that it held when the round began. Wait for two
-    # rounds to end, because the current round may not include the newest events.
-    last_round = {box: box.rounds + 2 for box in mailboxes}
-    backlogs = {box: box.backlog for box in mailboxes}
-    max_backlog = {box: backlogs[box] + MAX_GROWTH for box in mailboxes}
-    last_progress = elapsed.monotonic()
-    while busy := [box for box in mailboxes if box.is_busy and box.rounds < last_round[box]]:
-        # Read the clock before the backlogs. Otherwise, if this thread stalled between the two,
-        # listeners that kept working would look blocked.
-        now = elapsed.monotonic()
-        earlier, backlogs = backlogs, {box: box.backlog for box in mailboxes}
-        if any(backlogs[box] < earlier[box] for box in busy):
-            last_progress = elapsed.monotonic()
-        is_late = now >= min(deadline, last_progress + CLOSE_TIMEOUT)
-        if is_late or any(backlogs[box] >= max_backlog[box] for box in busy):
-            break
-        threading.Event().wait(_POLL_S)
-
-
-# -- at exit ---------------------------------------------------------------------------------------
-# Closes the managers that are still open when the program ends.
+if TYPE_CHECKING:
+    from bunqueue_py.core.api.exit_hooks import AtExit
 
 
 _log = get_logger("bunqueue_py.manager")
-
-EXIT_TIMEOUT = 5.0
-"""How many seconds a manager gets at the program's exit for its listeners and its storage, after
-its workers have closed."""
-_POLL_SECONDS = 0.01
-
-_opened: weakref.WeakKeyDictionary[Manager, None] = weakref.WeakKeyDictionary()
-
-
-def _managers() -> list[Manager]:
-    """Returns the managers that were opened and have not been garbage-collected. Iterates over the
-    atomic copy that `keyrefs` makes, since another thread may open a manager meanwhile."""
-    return [manager for each in _opened.keyrefs() if (manager := each()) is not None]
-
-
-def open_managers() -> list[Any]:
-    """Returns each `QueueManager` that is open."""
-    return [manager for manager in _managers() if manager._closed is None]
-
-
-def forget(manager: Manager) -> None:
-    """Leaves a closed manager out of all later checks."""
-    _opened.pop(manager, None)
-
-
-class AtExit:
-    """Closes a manager that is still open when the program ends, unless it was
-    garbage-collected."""
-
-    def __init__(self, manager: Manager) -> None:
-        self._manager = weakref.ref(manager)
-        atexit.register(self)
-        _opened[manager] = None
-        _call_before_pools_end()
-
-    def __call__(self) -> None:
-        manager = self._manager()
-        if manager is not None:
-            with contextlib.suppress(ForkedManagerError):
-                _close(manager)
-
-
-def close_workers_at_exit(manager: Manager) -> None:
-    """Closes the manager's workers, each within its `close_timeout`. Ctrl-C ends that wait, also
-    for the workers of the other managers."""
-    manager._engine.check_not_forked()
-    try:
-        if (closing := manager._closing_of_workers(None, at_exit=True)) is not None:
-            closing.finish()
-    except BaseException:  # A signal handler, such as gunicorn's, may raise `SystemExit`.
-        for each in _managers():
-            if not each.backend.is_forked and (
-                closing := each._closing_of_workers(0, at_exit=True)
-            ):
-                closing.finish()
-        raise
-
-
-def _close(manager: Manager, later: Sequence[Manager] = ()) -> None:
-    """`later`: the managers that close next. Their handlers may use this one, and so end first."""
-    manager._engine.check_not_forked()
-    try:
-        for each in (manager, *later):
-            if each._closed is None:
-                each._closes.begin_to_close()
-            close_workers_at_exit(each)
-        if manager._closed is not None:
-            wait_for_event(manager._closed, None)  # Another thread has begun the close.
-    finally:
-        manager._close(round(EXIT_TIMEOUT * 1000), at_exit=True)
-
-
-@cache
-def _call_before_pools_end() -> None:
-    # Ignore the error if this version of Python lacks the private exit hook of `threading`. The
-    # managers are then still closed, but later, by `atexit`.
-    with contextlib.suppress(AttributeError, RuntimeError):
-        # `_before_pools_end` must run before the exit hook that shuts down thread pools. Python
-        # calls the hooks in reverse order, so first import the module that registers the pools'
-        # hook. `forks.barrier` delays forks meanwhile, since a child could never finish a half-done
-        # import.
-        with forks.barrier:
-            import_module("concurrent.futures.thread")
-        cpython.register_threading_exit(_before_pools_end)
-
-
-def _before_pools_end() -> None:
-    """Closes the managers that have workers. Runs at exit, just before Python shuts down the pools
-    of `concurrent.futures`.
-
-    `atexit` hooks run only after that shutdown, so handlers that use a pool, as
-    `asyncio.to_thread()` does, would fail in between. However, if threads of the application are
-    still running, they may need the managers. The managers then stay open until `atexit` closes
-    them.
-    """
-    managers = [
-        manager
-        for manager in _managers()
-        if not manager.backend.is_forked and manager._open_workers
-    ]
-    if managers and not _application_runs(managers):
-        for number, manager in enumerate(managers):
-            try:
-                _close(manager, managers[number + 1 :])
-            except StorageError as error:
-                # If the storage is still open, the `atexit` hook tries again and reports it.
-                if not manager._engine.storage_is_open:
-                    _log.error("%s", error)
-    if in_multiprocessing_child():
-        # A child of `multiprocessing` may never call its `atexit` hooks, but it does wait for
-        # non-daemon threads. So such a thread closes the managers.
-        LibraryThread(target=_close_after_threads, name="bunqueue-exit", daemon=False).start()
-
-
-def _close_after_threads() -> None:
-    """Closes all managers when the other non-daemon threads have ended, as `atexit` would."""
-    me = threading.current_thread()
-    while others := [
-        t for t in threading.enumerate() if not t.daemon and t is not me and t.is_alive()
-    ]:
-        others[0].join()
-    for manager in _managers():
-        try:
-            manager._at_exit()
-        except StorageError as error:
-            _log.error("%s", error)
-
-
-def _application_runs(managers: Sequence[Manager]) -> bool:
-    """Whether the application itself still has threads, or tasks in a pool."""
-    threads, busy_pool_threads = find_activity()
-    if threads or not busy_pool_threads:
-        return bool(threads)
-    return _pool_tasks_outlast_handlers(managers)
-
-
-def _pool_tasks_outlast_handlers(managers: Sequence[Manager]) -> bool:
-    """Whether a `concurrent.futures` pool stays busy while no job handler is running. If so, the
-    pool works for the application rather than for a handler. Pauses the workers meanwhile, so that
-    no new handler starts. Before it returns False, it stops their claims."""
-    workers = [worker for manager in managers for worker in manager._engine.attached()]
-    workers = [worker for worker in workers if not worker.is_paused]
-    for worker in workers:
-        worker.pause()
-    idle_polls = 0
-    timer = threading.Event()
-    for _ in range(round(EXIT_TIMEOUT / 2 / _POLL_SECONDS)):
-        timer.wait(_POLL_SECONDS)
-        idle_polls = 0 if _count_running_handlers(managers) else idle_polls + 1
-        if not any(find_activity()):
-            idle_polls = 0
-            break
-        if idle_polls == 10:
-            break
-    for manager in managers:
-        if idle_polls < 10 and (closing := manager._closing_of_workers(None, at_exit=True)):
-            closing.begin()
-    for worker in workers:
-        worker.resume()  # A paused worker would not start a job that a handler waits for.
-    return idle_polls == 10
-
-
-def _count_running_handlers(managers: Sequence[Manager]) -> int:
-    infos = [info for manager in managers for info in manager.workers.list()]
-    return sum(info.active for info in infos if (info.host, info.pid) == (HOST, os.getpid()))
-
-
-def find_activity(*, with_pools_of_handlers: bool = False) -> tuple[list[str], list[str]]:
-    """Returns two lists of thread names: the program's non-daemon threads outside of pools, and the
-    pool threads that have tasks. Reads the threads' stacks, since `concurrent.futures` has no other
-    way to tell.
-
-    With `with_pools_of_handlers`, the second list includes daemon threads. The threads that a
-    handler has started in a pool are daemons, like the handler's own thread, but Python still waits
-    for them at exit.
-    """
-    # Pause the garbage collector while reading the stacks. In Python 3.11, a collection can let
-    # another thread return from the frame that is being read, which crashes the interpreter.
-    return call_with_collector_paused(_read_activity, with_pools_of_handlers)
-
-
-def _read_activity(with_pools_of_handlers: bool) -> tuple[list[str], list[str]]:
-    frames = sys._current_frames()
-    threads, busy_pool_threads = [], []
-    waiting = threading.current_thread(), threading.main_thread()
-    for thread in threading.enumerate():
-        if thread in waiting or (thread.daemon and not with_pools_of_handlers):
-            continue
-        is_busy = cpython.pool_thread_has_tasks(thread, frames.get(thread.ident or 0))
-        if is_busy:
-            busy_pool_threads.append(thread.name)
-        elif is_busy is None and not thread.daemon:  # The thread is not in a pool.
-            threads.append(thread.name)
-    return threads, busy_pool_threads
-
-
-# -- manager ---------------------------------------------------------------------------------------
-# `Manager`: the core's part of `QueueManager`, which closes workers, listeners and the engine.
-#
-# `push`, `pull`, `ack` and the other calls for jobs are inherited from `BaseManager`.
-
-
-FLUSH_RESERVE_MS = 2_000
-"""The part of its timeout that `close()` reserves for writing the last jobs to the storage. If the
-timeout is under 5 s, `close()` reserves 40 % of the timeout instead."""
-
-
-class Closable(Protocol):
-    """An engine, or whatever owns the engine and closes it; see `Engine.close`."""
-
-    def begin_to_close(self) -> None: ...
-    def close(self, deadline: int | None) -> tuple[bool, StorageError | None]: ...
 
 
 class Manager(BaseManager):
@@ -710,28 +356,3 @@ class Manager(BaseManager):
         and any problems, as sentences. Does not block, except for a few seconds at most on
         PostgreSQL, or while the owner of a shared file does not answer."""
         return self._engine.health()
-
-
-class Workers:
-    """`manager.workers`: the running workers."""
-
-    def __init__(self, manager: BaseManager) -> None:
-        self._manager = manager
-
-    def list(self) -> list[WorkerInfo]:
-        """All workers that have started and not ended, in the order in which they started.
-
-        >>> from bunqueue_py import Queue, QueueManager, Worker
-        >>> with QueueManager() as manager:
-        ...     with Worker(Queue("sums", manager), lambda job: 1, name="adder", concurrency=2):
-        ...         [(info.name, info.concurrency, info.stale) for info in manager.workers.list()]
-        [('adder', 2, False)]
-        """
-        return self._manager.backend.worker_infos()
-
-    def get(self, worker_id: str) -> WorkerInfo | None:
-        """The worker with that id; `None` if there is none, or it has ended."""
-        infos = self.list()
-        if not isinstance(worker_id, str):
-            raise ValidationError(f"worker_id must be text, not {shown(worker_id)}")
-        return next((info for info in infos if info.id == worker_id), None)

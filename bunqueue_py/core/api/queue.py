@@ -1,43 +1,41 @@
-"""`Queue`, its parts such as `queue.dlq`, and the manager's methods that repeat a queue's."""
+"""`Queue`: adds jobs to one queue, reads them, and controls the queue.
+
+A method checks its arguments and calls the engine. It calls the manager instead if the manager
+has the same operation without a queue: adding jobs, changing one job, and searching all queues.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Sequence
-from datetime import datetime
+from collections.abc import Iterable, Iterator
 from functools import partial
-from types import EllipsisType
 from typing import TYPE_CHECKING, Any, Generic, Literal, Protocol, cast, get_origin, overload
 
 from typing_extensions import TypeVar, Unpack
 
-from bunqueue_py._arguments import optional_datetime, shown, timeout_to_ms, to_ms
+from bunqueue_py._arguments import shown, timeout_to_ms, to_ms
 from bunqueue_py.core.add_ons import add_ons
 from bunqueue_py.core.api import lazy_types
 from bunqueue_py.core.api.adds import captured_specs, data_capture
 from bunqueue_py.core.api.arguments import (
     States,
     check_page,
-    checked_concurrency,
     checked_limit,
-    checked_rate_limit,
     checked_state,
     checked_states,
     matching_jobs,
 )
 from bunqueue_py.core.api.awaiting import awaiting, wait_in_parts
+from bunqueue_py.core.api.dead_letters import DeadLetterQueue, retried_states
+from bunqueue_py.core.api.deduplication import DeduplicationKeys
+from bunqueue_py.core.api.groups import QueueGroups
+from bunqueue_py.core.api.limits import QueueLimits
 from bunqueue_py.core.api.schedulers import QueueSchedulers
+from bunqueue_py.core.api.search_result import SearchResult
+from bunqueue_py.core.api.stalls import StallCheck
 from bunqueue_py.core.api.waits import DueSchedulers
 from bunqueue_py.core.engine.operations import CLEANABLE
-from bunqueue_py.core.job import DlqEntry, Job, SearchResult, dlq_entry, id_of_job
-from bunqueue_py.core.model.checks import (
-    FINISHED,
-    UNFINISHED,
-    UNSUCCESSFUL_STATES,
-    checked_bool,
-    checked_name,
-    checked_queue_name,
-    name_of_queue,
-)
+from bunqueue_py.core.job import Job
+from bunqueue_py.core.model.checks import FINISHED, checked_bool, checked_queue_name, name_of_queue
 from bunqueue_py.core.model.figures import MinuteCount, ending_index
 from bunqueue_py.core.model.functions import DeclaredTypes
 from bunqueue_py.core.model.options import (
@@ -52,402 +50,24 @@ from bunqueue_py.core.model.options import (
 from bunqueue_py.core.model.search import (
     ALL_JOBS,
     NO_LIMIT,
-    JobFilter,
     Load,
     Order,
     Scope,
     SearchTerms,
     Window,
-    dead_letter_filter,
-    dlq_config,
-    dlq_settings,
     job_filter,
-    stall_config,
-    stall_settings,
 )
 from bunqueue_py.core.util.objects import kept_part
 from bunqueue_py.errors import ValidationError
-from bunqueue_py.types import (
-    Deduplication,
-    DlqCause,
-    DlqConfig,
-    DlqStats,
-    Duration,
-    JobCounts,
-    JobState,
-    LimitStatus,
-    LogPage,
-    Reason,
-    StallConfig,
-    StateName,
-)
+from bunqueue_py.types import Deduplication, Duration, JobCounts, JobState, LogPage, StateName
 
 if TYPE_CHECKING:
     from bunqueue_py.core.api.base_manager import BaseManager
     from bunqueue_py.core.engine.interface import Engine
 
 
-# -- queue -----------------------------------------------------------------------------------------
-# `Queue`, and its parts for dead letters, deduplication keys, groups, limits and stalled jobs.
-#
-# A method checks its arguments and calls the engine. It calls the manager instead if the manager
-# has the same operation without a queue: adding jobs, changing one job, and searching all queues.
-
-
 Data = TypeVar("Data", default=Any)
 Result = TypeVar("Result", default=Any)
-
-
-class QueuePart:
-    """Base class of `queue.dlq`, `queue.limits` and so on."""
-
-    def __init__(self, manager: lazy_types.BaseManager, queue: str) -> None:
-        self._manager = manager
-        self._queue = queue
-
-    def __repr__(self) -> str:
-        return f"<{type(self).__name__} of {self._queue!r}>"
-
-    @property
-    def _engine(self) -> Engine:
-        return self._manager._engine
-
-
-class StallCheck(QueuePart):
-    """`queue.stalls`: detects jobs whose run was lost, for example because the process died."""
-
-    def configure(
-        self,
-        enabled: bool = True,
-        interval: Duration = 30,
-        max_stalls: int = 3,
-        grace: Duration = 5,
-    ) -> None:
-        """Changes all settings; those not given return to their defaults. Active jobs are affected
-        too.
-
-        A job pulled without a lock is suspected when it has sent no heartbeat for `interval` (or
-        its own `stall_timeout`), but not in the first `grace` seconds of a run. If there is still
-        no heartbeat 5 s later, the job has stalled and runs again. `enabled=False` disables this
-        check. A job pulled with a lock has stalled when its lock expires. The `max_stalls`-th stall
-        of a job fails it permanently, with the reason `stalled`; 0 means no limit.
-        """
-        settings = stall_settings(enabled, interval, max_stalls, grace)
-        self._engine.configure_stalls(self._queue, settings)
-
-    @property
-    def config(self) -> StallConfig:
-        """The current settings."""
-        return stall_config(self._engine.get_stall_settings(self._queue))
-
-
-class QueueLimits(QueuePart):
-    """`queue.limits`: the limits of one queue, shared by all workers and pulls.
-
-    >>> from bunqueue_py import Queue, QueueManager
-    >>> with QueueManager() as manager:
-    ...     mails = Queue("mails", manager)
-    ...     mails.limits.set_rate_limit(100, per=60)
-    ...     mails.limits.status().rate_limit.max
-    100
-    """
-
-    def set_concurrency(self, bound: int | None) -> None:
-        """Allows at most `bound` (1 to 100,000) active jobs in the queue; `None` removes the
-        limit."""
-        self._engine.set_concurrency(self._queue, None, checked_concurrency(bound))
-
-    def set_rate_limit(self, max: int, per: Duration = 1, ttl: Duration | None = None) -> None:
-        """Allows at most `max` jobs (1 to 100,000) to start in any period of length `per`. With
-        `ttl`, the limit expires after that duration.
-
-        A new limit counts the starts that the previous one has recorded, unless you call
-        `clear_rate_limit` first.
-        """
-        self._engine.set_rate(self._queue, None, *checked_rate_limit(max, per, ttl))
-
-    def clear_rate_limit(self) -> None:
-        """Removes the rate limit."""
-        self._engine.clear_rate(self._queue, None)
-
-    def cool_down(self, duration: Duration) -> None:
-        """Starts no jobs for the given duration. A longer cool-down stays, but 0 ends it."""
-        self._engine.cool_down(self._queue, None, to_ms(duration, "duration"))
-
-    def status(self) -> LimitStatus:
-        """Returns the limits, and their current usage."""
-        return self._engine.limits_of(self._queue).status()
-
-
-class QueueGroup(QueuePart, Generic[Data, Result]):
-    """`queue.groups[name]`: one group of a queue. Its settings are kept even when the group has no
-    jobs."""
-
-    def __init__(self, manager: lazy_types.BaseManager, queue: str, name: str) -> None:
-        super().__init__(manager, queue)
-        self._name = name
-
-    def __repr__(self) -> str:
-        return f"<QueueGroup {self._name!r} of {self._queue!r}>"
-
-    @property
-    def name(self) -> str:
-        """The group's name."""
-        return self._name
-
-    def pause(self) -> None:
-        """Pauses the group: none of its jobs start. Active jobs continue."""
-        self._engine.set_group_paused(self._queue, self._name, True)
-
-    def resume(self) -> None:
-        """Resumes the group."""
-        self._engine.set_group_paused(self._queue, self._name, False)
-
-    @property
-    def is_paused(self) -> bool:
-        """Whether the group is paused."""
-        return self._engine.group_of(self._queue, self._name).paused
-
-    def set_concurrency(self, bound: int | None) -> None:
-        """Allows at most `bound` (1 to 100,000) active jobs in the group; `None` removes the
-        limit."""
-        self._engine.set_concurrency(self._queue, self._name, checked_concurrency(bound))
-
-    def set_rate_limit(self, max: int, per: Duration) -> None:
-        """Allows at most `max` of the group's jobs (1 to 100,000) to start in any period of length
-        `per`."""
-        self._engine.set_rate(self._queue, self._name, *checked_rate_limit(max, per, None))
-
-    def clear_rate_limit(self) -> None:
-        """Removes the rate limit."""
-        self._engine.clear_rate(self._queue, self._name)
-
-    def cool_down(self, duration: Duration) -> None:
-        """Starts none of the group's jobs for the given duration. A longer cool-down stays, but 0
-        ends it."""
-        self._engine.cool_down(self._queue, self._name, to_ms(duration, "duration"))
-
-    def jobs(self) -> list[Job[Data, Result]]:
-        """Returns the group's unfinished jobs, oldest first: those that are ready, delayed, active
-        or waiting for other jobs."""
-        scope = Scope(self._queue, UNFINISHED)
-        found = matching_jobs(self._engine, scope, job_filter({"group": self._name}))
-        return sorted(found, key=lambda job: (job._created_ms, job.id))
-
-    def cancel(self, reason: str | None = None) -> int:
-        """Cancels the group's unfinished jobs like `Job.cancel`, and returns how many. Jobs that
-        are added during the call may stay."""
-        if reason is not None and not isinstance(reason, str):
-            raise ValidationError(f"reason must be text, not {shown(reason)}")
-        return self._engine.cancel_matching(self._queue, job_filter({"group": self._name}), reason)
-
-    def pending(self) -> int:
-        """Returns the number of the group's pending jobs, ready or delayed."""
-        return sum(self._engine.group_of(self._queue, self._name).pending.values())
-
-    def active(self) -> int:
-        """Returns the number of the group's active jobs."""
-        return self._engine.group_of(self._queue, self._name).active
-
-    def counts_per_priority(self) -> dict[int, int]:
-        """Returns the number of the group's pending jobs by priority, highest first."""
-        pending = self._engine.group_of(self._queue, self._name).pending
-        return dict(sorted(pending.items(), reverse=True))
-
-
-class QueueGroups(QueuePart, Generic[Data, Result]):
-    """`queue.groups`: the groups of one queue. Iteration gives the sorted names of groups that have
-    jobs or settings. Any other name gives an empty group."""
-
-    def __getitem__(self, name: str) -> QueueGroup[Data, Result]:
-        return QueueGroup(self._manager, self._queue, checked_name(name, "group"))
-
-    def __iter__(self) -> Iterator[str]:
-        return iter(self._engine.group_names(self._queue))
-
-    def __len__(self) -> int:
-        return len(self._engine.group_names(self._queue))
-
-    def __contains__(self, name: object) -> bool:
-        return name in self._engine.group_names(self._queue)
-
-
-def _retried_states(skip_cancelled: bool) -> Sequence[JobState]:
-    skips = checked_bool(skip_cancelled, "skip_cancelled")
-    return [JobState.FAILED] if skips else UNSUCCESSFUL_STATES
-
-
-class DeadLetterQueue(QueuePart, Generic[Data, Result]):
-    """`queue.dlq`: the jobs of one queue that have failed permanently, oldest first."""
-
-    def __len__(self) -> int:
-        return self._engine.count(self._queue, [JobState.FAILED])
-
-    def __bool__(self) -> bool:
-        return True
-
-    def configure(
-        self,
-        auto_retry: bool = False,
-        retry_interval: Duration = 3600,
-        max_retries: int = 3,
-        max_age: Duration | EllipsisType | None = ...,
-        max_entries: int | None = None,
-    ) -> None:
-        """Changes all settings; those not given return to their defaults. Existing dead letters are
-        affected too.
-
-        - `auto_retry`: whether dead letters are retried automatically.
-        - `retry_interval`: the wait before the first automatic retry. If the job fails again, the
-          wait is twice that time, four times and so on.
-        - `max_retries` (0 to 1000): the maximum number of automatic retries of a job.
-        - `max_age`: each dead letter is removed that long after it first failed permanently.
-          By default that never happens. A manual retry resets this age; an automatic retry does
-          not. Cancelled jobs are removed after seven days or a longer `max_age`, and never if you
-          pass `None`. Expired jobs are removed after seven days unless you pass an age or `None`.
-        - `max_entries` (1 to 1,000,000): if there are more, the oldest are removed (`None`: no
-          limit).
-        """
-        age = None if max_age is ... else max_age
-        settings = dlq_settings(
-            auto_retry, retry_interval, max_retries, age, max_entries, max_age is None
-        )
-        self._engine.configure_dead_letters(self._queue, settings)
-
-    @property
-    def config(self) -> DlqConfig:
-        """The current settings."""
-        return dlq_config(self._engine.get_dlq_settings(self._queue))
-
-    def entries(
-        self,
-        reason: Reason | None = None,
-        older_than: Duration | datetime | None = None,
-        newer_than: Duration | datetime | None = None,
-        retriable: bool | None = None,
-        offset: int = 0,
-        limit: int = 100,
-        **terms: Unpack[SearchTerms],
-    ) -> list[DlqEntry[Data, Result]]:
-        """Returns a page of the dead letters with their attempts, oldest first.
-
-        The filters:
-
-        - `reason`: a `FailureReason`.
-        - `older_than` and `newer_than`: an age or a time, compared with `entered_at`.
-        - `retriable`: whether an automatic retry is scheduled.
-        - `name`, `tag`, `group`, `sequence`, `error`, `cause` and `text`: see `Queue.find`.
-
-        With a filter, the call reads all dead letters of the queue.
-        """
-        check_page(offset, limit)
-        now = self._engine.clock.timeline_ms()
-        wanted = dead_letter_filter(now, reason, older_than, newer_than, retriable, terms)
-        window = Window(Order.OLDEST, Load.DATA, offset, limit)
-        page = self._engine.select(Scope(self._queue, [JobState.FAILED]), wanted, window)
-        return [dlq_entry(job) for job in page.jobs]
-
-    def holding(self, offset: int = 0, limit: int = 100) -> list[Job[Data, Result]]:
-        """Returns a page of the dead letters that hold their sequences, oldest first. Retry or
-        remove such a job to let the later jobs of `job.sequence` run."""
-        check_page(offset, limit)
-        window = Window(Order.OLDEST, Load.DATA, offset, limit)
-        scope = Scope(self._queue, [JobState.FAILED])
-        return list(self._engine.select(scope, JobFilter(holding=True), window).jobs)
-
-    def causes(
-        self,
-        reason: Reason | None = None,
-        older_than: Duration | datetime | None = None,
-        newer_than: Duration | datetime | None = None,
-        retriable: bool | None = None,
-        **terms: Unpack[SearchTerms],
-    ) -> list[DlqCause]:
-        """Counts the dead letters that match the filters of `entries()` by their name and the class
-        of their error. The largest group comes first."""
-        return self._manager.dlq_causes(
-            self._queue, reason, older_than, newer_than, retriable, **terms
-        )
-
-    def stats(self) -> DlqStats:
-        """Returns how many dead letters there are, by reason, and how old they are."""
-        stats = self._engine.dead_letter_stats(self._queue)
-        return DlqStats(
-            stats.by_reason.total(),
-            dict(stats.by_reason.most_common()),
-            stats.retriable,
-            stats.retried,
-            optional_datetime(stats.oldest_ms),
-            optional_datetime(stats.newest_ms),
-        )
-
-    def retry(self, job: Job | str) -> bool:
-        """Runs the job again with a fresh set of attempts. Raises `JobNotFoundError`,
-        `JobStateError` if the job is not a dead letter or an unfinished job has its custom id, and
-        `DuplicateJobError` if an unfinished job owns its deduplication key."""
-        self._engine.retry_job(id_of_job(job), self._queue, only_dead=True)
-        return True
-
-    def retry_all(
-        self,
-        reason: Reason | None = None,
-        older_than: Duration | datetime | None = None,
-        newer_than: Duration | datetime | None = None,
-        retriable: bool | None = None,
-        *,
-        spread: Duration = 0,
-        skip_cancelled: bool = True,
-        **terms: Unpack[SearchTerms],
-    ) -> int:
-        """Retries all dead letters that match the filters of `entries()`, except those that
-        `retry()` would refuse. Returns the number of retried jobs. With `spread`, the jobs become
-        ready one by one over that duration, which avoids overloading a service that has just
-        recovered.
-
-        Jobs of a task with `at_most_once` are left out if they have started, and expired jobs
-        unless `reason` is `ttl_expired`. With `skip_cancelled=False`, the matching cancelled jobs
-        are retried too."""
-        states = _retried_states(skip_cancelled)
-        now = self._engine.clock.timeline_ms()
-        wanted = dead_letter_filter(
-            now, reason, older_than, newer_than, retriable, terms, with_cancelled=not skip_cancelled
-        )
-        return self._engine.retry_dead_letters(
-            self._queue, wanted, states=states, spread_ms=to_ms(spread, "spread")
-        )
-
-    def purge(
-        self,
-        reason: Reason | None = None,
-        older_than: Duration | datetime | None = None,
-        newer_than: Duration | datetime | None = None,
-        retriable: bool | None = None,
-        **terms: Unpack[SearchTerms],
-    ) -> int:
-        """Removes all dead letters that match the filters of `entries()`. Returns the number of
-        removed jobs."""
-        now = self._engine.clock.timeline_ms()
-        wanted = dead_letter_filter(now, reason, older_than, newer_than, retriable, terms)
-        return self._engine.purge_dead_letters(self._queue, wanted)
-
-    def remove(self, job: Job | str) -> bool:
-        """Removes one dead letter. Raises `JobNotFoundError`, `JobStateError`."""
-        self._engine.remove_job(id_of_job(job), self._queue, only_dead=True)
-        return True
-
-
-class DeduplicationKeys(QueuePart):
-    """`queue.deduplication`: the deduplication keys of one queue."""
-
-    def owner(self, key: str) -> str | None:
-        """Returns the id of the job that owns the key, `None` if the key is free. With
-        `hold="ttl"`, that job may be finished."""
-        return self._engine.key_owner(self._queue, checked_name(key, "key"))
-
-    def release(self, key: str) -> bool:
-        """Frees the key, so that another job can be added with it. The job that owned the key is
-        not changed. Returns True if a job owned the key, and False if the key was already free."""
-        return self._engine.release_key(self._queue, checked_name(key, "key"))
 
 
 class _NotGiven:
@@ -919,7 +539,7 @@ class Queue(Generic[Data, Result]):
         See `DeadLetterQueue.retry_all` for `skip_cancelled`, `at_most_once` and expired jobs."""
         finished = checked_state(state, FINISHED)
         limit = checked_limit(limit)
-        states = _retried_states(skip_cancelled)
+        states = retried_states(skip_cancelled)
         if finished is JobState.COMPLETED:
             return self._engine.retry_completed(self._name, limit)
         if finished is JobState.CANCELLED:
@@ -999,7 +619,6 @@ def queue_without_creating(name: Queue | str, manager: lazy_types.BaseManager) -
     return queue
 
 
-# -- queue mirrors ---------------------------------------------------------------------------------
 # `QueueMirrors`: the manager's methods that repeat the method of `Queue` with the same name. They
 # take the queue as their first argument, and do not create it. Add new operations only to `Queue`.
 

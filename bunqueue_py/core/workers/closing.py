@@ -12,11 +12,12 @@ from weakref import WeakKeyDictionary
 
 from bunqueue_py._arguments import timeout_to_ms
 from bunqueue_py.core.api.awaiting import MAX_IDS
+from bunqueue_py.core.api.interrupted_calls import interrupts_locked_call, may_wait_for_close
 from bunqueue_py.core.api.listeners import check_process
-from bunqueue_py.core.api.manager import interrupts_locked_call, may_wait_for_close
 from bunqueue_py.core.clock import elapsed
+from bunqueue_py.core.current_job import current_job
 from bunqueue_py.core.engine.runs import needs_isolation
-from bunqueue_py.core.job import Job, current_job
+from bunqueue_py.core.job import Job
 from bunqueue_py.core.model.checks import READY
 from bunqueue_py.core.model.run import Wait, fail_fast
 from bunqueue_py.core.model.search import ALL_JOBS, Load, Order, Scope, Window

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from bunqueue_py import ManagerClosedError, QueueEvents, QueueManager, StorageError, Worker
-from bunqueue_py.core.api import manager as last_events
+from bunqueue_py.core.api import last_events
 from tests.support.waiting import TIMEOUT, until
 
 

@@ -11,7 +11,9 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
 from bunqueue_py import ANY, Backoff, Job, QueueManager
-from bunqueue_py.core.api.queue import QueueGroup, QueueLimits, queue_without_creating
+from bunqueue_py.core.api.groups import QueueGroup
+from bunqueue_py.core.api.limits import QueueLimits
+from bunqueue_py.core.api.queue import queue_without_creating
 from bunqueue_py.testing import SeededIds, VirtualClock
 from tests.support.checks import check
 from tests.support.internals import memory_engine

@@ -252,7 +252,7 @@ LEFT_RUNNING = """
 import asyncio, os, signal, sys, threading, time
 from pathlib import Path
 from bunqueue_py import Queue, QueueManager, StorageError, Worker
-from bunqueue_py.core.api import manager as at_exit
+from bunqueue_py.core.api import exit_hooks
 
 def work(job):
     Path("begun").touch()
@@ -306,7 +306,7 @@ def fail_to_save():
     manager.backend.close = lambda deadline: (close(deadline)[0], StorageError("the disk is full"))
 
 if __name__ == "__main__":
-    at_exit.EXIT_TIMEOUT = 0.3  # This is shorter than the handlers.
+    exit_hooks.EXIT_TIMEOUT = 0.3  # This is shorter than the handlers.
     manager = QueueManager("jobs.db", share=True)
     {program}
 """

@@ -10,7 +10,7 @@ from tests.support.waiting import TIMEOUT
 
 PROGRAM = """
 import gc, threading, time
-from bunqueue_py.core.api.manager import find_activity
+from bunqueue_py.core.api.exit_hooks import find_activity
 from bunqueue_py.core.workers.hung import stack_of_thread
 
 def descend(depth):
