@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from bunqueue_py.cli.jobs import job_fields
 from bunqueue_py.cli.location import find_location, require_queues
 from bunqueue_py.cli.output import EXIT_OK, print_json, print_table, say
-from bunqueue_py.core.api.base_manager import BaseManager
+from bunqueue_py.core.api.manager import Manager
 from bunqueue_py.core.model.failure import one_line
 from bunqueue_py.core.model.figures import QueueOverview
 from bunqueue_py.core.model.search import SHORT_ID
@@ -50,7 +50,7 @@ def show_sequences(args: Namespace) -> int:
     return EXIT_OK
 
 
-def notes_on_holds(manager: BaseManager, queues: Sequence[QueueOverview]) -> Iterator[str]:
+def notes_on_holds(manager: Manager, queues: Sequence[QueueOverview]) -> Iterator[str]:
     """Yields a line for each queue that has a held sequence."""
     for queue in queues:
         if jobs := holding_letters(manager, [queue], 2):

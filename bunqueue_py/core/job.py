@@ -112,7 +112,7 @@ class RunManager(Protocol):
 
 
 class JobManager(RunManager, Protocol):
-    """Everything that a `Job` needs of its manager. `BaseManager` documents the methods."""
+    """Everything that a `Job` needs of its manager. `Manager` documents the methods."""
 
     def get_job(self, job_id: str, /) -> Job | None: ...
     def get_result(self, job_id: str, /) -> Any: ...

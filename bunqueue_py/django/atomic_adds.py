@@ -7,7 +7,7 @@ from contextlib import closing
 from functools import partial
 from typing import Any
 
-from bunqueue_py.core.api.base_manager import BaseManager
+from bunqueue_py.core.api.manager import Manager
 from bunqueue_py.core.engine.interface import Transaction
 from bunqueue_py.django.atomic_blocks import AtomicBlock
 from bunqueue_py.errors import ValidationError
@@ -20,7 +20,7 @@ from bunqueue_py.transactions.held_writes import OpenManagers
 _OPT_OUT = "`with bunqueue_py.django.ignoring_atomic():`, which adds the job at once"
 
 
-def transaction_in(blocks: list[AtomicBlock], manager: BaseManager) -> Transaction:
+def transaction_in(blocks: list[AtomicBlock], manager: Manager) -> Transaction:
     """Returns what takes the manager's jobs. `blocks` has a block of each open transaction."""
     block, *others = blocks
     # With autocommit off, the application commits by hand, at a time that no block reports. A job
@@ -50,13 +50,13 @@ def write_in_own_database(block: AtomicBlock) -> Callable[[], None]:
             return write_before_commit(block.connection.connection, writes)
 
 
-def _joined(block: AtomicBlock, manager: BaseManager) -> Transaction | None:
+def _joined(block: AtomicBlock, manager: Manager) -> Transaction | None:
     """Returns the `Transaction` through which the manager's jobs are written in the block. A
     harness has none, since it would record a job even if that is rolled back."""
     return None if is_harness(manager) else _probed(block, manager)
 
 
-def _probed(block: AtomicBlock, manager: BaseManager) -> Transaction | None:
+def _probed(block: AtomicBlock, manager: Manager) -> Transaction | None:
     """Returns the engine's `Transaction` if the block is on the manager's PostgreSQL database."""
     engine = manager.backend
     if block.connection.vendor != "postgresql" or not engine.uses_network:
@@ -89,13 +89,13 @@ def _check_and_keep(blocks: list[AtomicBlock], add: HeldAdd) -> None:
         block.log.keep(add)
 
 
-def _storage_of(manager: BaseManager) -> object:
+def _storage_of(manager: Manager) -> object:
     """Returns the manager's storage, or the one that it replaces in a test."""
     source = getattr(manager, "_replaced_storage", None) or getattr(manager, "_source", None)
     return checked_storage(source)
 
 
-def _is_own_database(block: AtomicBlock, manager: BaseManager) -> bool:
+def _is_own_database(block: AtomicBlock, manager: Manager) -> bool:
     """Whether the application keeps the manager's jobs in the block's database."""
     storage = _storage_of(manager)
     if manager.backend.uses_network or not isinstance(storage, PostgresStorage):
@@ -106,7 +106,7 @@ def _is_own_database(block: AtomicBlock, manager: BaseManager) -> bool:
     return bool(block.connection.vendor == "postgresql")
 
 
-def _remedy(blocks: list[AtomicBlock], manager: BaseManager) -> str:
+def _remedy(blocks: list[AtomicBlock], manager: Manager) -> str:
     for block in blocks:
         if _is_own_database(block, manager) or _can_have_outbox(block.connection, manager):
             return (
@@ -116,7 +116,7 @@ def _remedy(blocks: list[AtomicBlock], manager: BaseManager) -> str:
     return _OPT_OUT
 
 
-def _can_have_outbox(connection: Any, manager: BaseManager) -> bool:
+def _can_have_outbox(connection: Any, manager: Manager) -> bool:
     if connection.vendor != "sqlite" or isinstance(_storage_of(manager), PostgresStorage):
         return False
     return is_harness(manager) or not connection.is_in_memory_db()

@@ -25,7 +25,7 @@ from bunqueue_py.core.api.adds import HeldJobs, ImplicitBlock, implicit_blocks
 from bunqueue_py.transactions.held_log import HeldLog
 
 if TYPE_CHECKING:
-    from bunqueue_py.core.api.base_manager import BaseManager
+    from bunqueue_py.core.api.manager import Manager
     from bunqueue_py.core.engine.interface import Transaction
 
 _STACK = "_bunqueue_blocks"
@@ -49,7 +49,7 @@ class AtomicBlock(ImplicitBlock):
         self.commits = len(connection.atomic_blocks) == 1 and connection.commit_on_exit
         self.log: HeldLog = HeldLog() if outer is None else outer.log
         #: for each manager, how it joins this transaction; `None` if it is in another database
-        self.joined: dict[BaseManager, Transaction | None] = {} if outer is None else outer.joined
+        self.joined: dict[Manager, Transaction | None] = {} if outer is None else outer.joined
         self._process = os.getpid()
 
     def applies(self) -> bool:
@@ -67,12 +67,12 @@ class AtomicBlock(ImplicitBlock):
     # The imports in these methods load the engines' rules, which a project that adds no jobs does
     # not need.
 
-    def transaction_for(self, manager: BaseManager) -> Transaction:
+    def transaction_for(self, manager: Manager) -> Transaction:
         from bunqueue_py.django.atomic_adds import transaction_in
 
         return transaction_in(self._one_for_each_database(), manager)
 
-    def held_jobs(self, manager: BaseManager) -> HeldJobs | None:
+    def held_jobs(self, manager: Manager) -> HeldJobs | None:
         logs = [block.log for block in self._one_for_each_database()]
         if not logs[0]:
             return None

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any, Literal, cast
 
 import bunqueue_py
 from bunqueue_py._arguments import shown
-from bunqueue_py.core.api.base_manager import BaseManager
+from bunqueue_py.core.api.aio import AsyncCalls
 from bunqueue_py.core.api.closing import Closable
 from bunqueue_py.core.api.exit_hooks import EXIT_TIMEOUT, AtExit
 from bunqueue_py.core.api.manager import Manager
@@ -85,6 +85,9 @@ class QueueManager(Manager):
     [1, 2, 3]
     """
 
+    aio: AsyncCalls
+    """Coroutine versions of the manager's blocking methods."""
+
     # This uses `cast`, because an annotation would make `get_type_hints` fail: `Sharing` is
     # imported only if needed.
     _sharing = cast("Sharing | None", None)
@@ -138,6 +141,7 @@ class QueueManager(Manager):
             else:
                 engine = self._choose_engine(checked, clock, background, share)
             self._begin(engine)
+            self.aio = AsyncCalls(self)
             vars(self).pop("metrics", None)  # A harness opens its manager again after a crash.
             with self._opening(engine.current()):
                 self._at_exit = AtExit(self)
@@ -269,7 +273,7 @@ class QueueManager(Manager):
         self._in_memory = engine if engine.is_in_memory else None
 
     @property
-    def _actual(self) -> BaseManager:
+    def _actual(self) -> Manager:
         if DJANGO_TEST_MODULE in sys.modules:
             suites.current_suite()  # This may turn the manager into a stand-in.
         return self._actual if self._is_stand_in else self
@@ -310,7 +314,7 @@ class QueueManager(Manager):
     def _reopen(self) -> QueueManager | None:
         """Opens another manager on the file or database of this closed one. Returns `None` if the
         close is not over, or if this manager was in memory or belongs to a harness."""
-        is_over = self._closed is not None and self._closed.is_set()
+        is_over = self._shutdown.is_over
         if not is_over or self._is_of_harness or checked_storage(self._source) is None:
             return None
         # The working directory may have changed since a relative path was resolved.

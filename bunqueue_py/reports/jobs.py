@@ -13,7 +13,7 @@ from typing_extensions import Unpack
 
 from bunqueue_py._arguments import datetime_to_ms
 from bunqueue_py.core.api.arguments import search
-from bunqueue_py.core.api.base_manager import BaseManager
+from bunqueue_py.core.api.manager import Manager
 from bunqueue_py.core.api.search_result import SearchResult
 from bunqueue_py.core.job import Job
 from bunqueue_py.core.model.checks import UNSUCCESSFUL_STATES, checked_queue_name
@@ -40,7 +40,7 @@ _IN_BLOCKED = "blocked."
 
 
 def find_later(
-    manager: BaseManager,
+    manager: Manager,
     queue: str | None,
     *,
     retrying: bool = False,
@@ -138,7 +138,7 @@ class HungJob(NamedTuple):
         return f"{task} of {self.run.queue} hangs (job {self.run.job_id}). {self.description}"
 
 
-def hung_jobs(manager: BaseManager, job_id: str | None = None) -> list[HungJob]:
+def hung_jobs(manager: Manager, job_id: str | None = None) -> list[HungJob]:
     """Returns the jobs whose handlers still run after their attempts have ended, oldest first.
     `job_id` limits the result to one job. For a read-only manager, the list is empty."""
     if not isinstance(manager, QueueManager):
@@ -158,7 +158,7 @@ def hung_jobs(manager: BaseManager, job_id: str | None = None) -> list[HungJob]:
     ]
 
 
-def hung_of_tasks(manager: BaseManager, causes: Iterable[DlqCause]) -> list[HungJob]:
+def hung_of_tasks(manager: Manager, causes: Iterable[DlqCause]) -> list[HungJob]:
     """Returns the hung jobs that may be among these groups of dead letters. Matches by queue and
     name, since a `DlqCause` does not list the ids of its jobs."""
     tasks = {(cause.queue, cause.name) for cause in causes}
@@ -227,7 +227,7 @@ def _option_text(name: str, value: object) -> str:
     return str(value)
 
 
-def schedule_of(manager: BaseManager, job: Job) -> str | None:
+def schedule_of(manager: Manager, job: Job) -> str | None:
     """Returns the id of the schedule that has added the job, or `None` if none is found. A schedule
     remembers only its last ten jobs."""
     candidates = manager.schedulers.list(job.queue, with_data=False)
@@ -264,18 +264,18 @@ class Dependents(NamedTuple):
     last: list[str]
 
 
-def dependents_of(manager: BaseManager, job_id: str) -> Dependents:
+def dependents_of(manager: Manager, job_id: str) -> Dependents:
     above = manager._engine.dependents_above(job_id)
     last = {other for others in above.values() for other in others if other not in above}
     return Dependents(sorted(above.get(job_id, ())), sorted(last))
 
 
-def jobs_to_name(manager: BaseManager, ids: list[str]) -> list[Job]:
+def jobs_to_name(manager: Manager, ids: list[str]) -> list[Job]:
     """Reads the first `MAX_NAMED` of these jobs, to show them in a list of related jobs."""
     return manager._engine.get_many(ids[:MAX_NAMED])
 
 
-def counts_of(manager: BaseManager, jobs: Sequence[Job]) -> JobCounts:
+def counts_of(manager: Manager, jobs: Sequence[Job]) -> JobCounts:
     """Counts a flow's jobs by state. `jobs` is the result of `Flow.jobs()`.
 
     Reads the flow again only if some of its jobs were deleted. A read-only view cannot tell how the
@@ -319,7 +319,7 @@ class FirstFailures:
     """
 
     def __init__(
-        self, manager: BaseManager, error_of: Callable[[Job], str | None] = lambda job: job.error
+        self, manager: Manager, error_of: Callable[[Job], str | None] = lambda job: job.error
     ) -> None:
         self._manager = manager
         self._error_of = error_of
@@ -383,7 +383,7 @@ def _quoted_job(reason: str | None, error: str | None) -> str | None:
     return ids[-1] if ids else None
 
 
-def lacks_a_job(manager: BaseManager, job_id: str) -> bool:
+def lacks_a_job(manager: Manager, job_id: str) -> bool:
     """Whether the job's flow can never be retried, because a job that it needs was deleted."""
     if isinstance(manager, ReadonlyManager):
         return False  # It cannot tell how a deleted job had ended.
@@ -395,9 +395,7 @@ def lacks_a_job(manager: BaseManager, job_id: str) -> bool:
     return False
 
 
-def retry_flow(
-    manager: BaseManager, job_id: str, include_cancelled: bool, if_cancelled: str
-) -> int:
+def retry_flow(manager: Manager, job_id: str, include_cancelled: bool, if_cancelled: str) -> int:
     """Retries the job's flow, and returns the number of retried jobs. Rewords the errors of
     `Flow.retry` for an operator, who cannot follow advice to call Python methods. `if_cancelled` is
     the advice to give if a cancelled job prevents the retry."""

@@ -8,7 +8,7 @@ from contextlib import suppress
 from typing import Any, NamedTuple
 
 from bunqueue_py._arguments import datetime_to_ms
-from bunqueue_py.core.api.base_manager import BaseManager
+from bunqueue_py.core.api.manager import Manager
 from bunqueue_py.core.engine.schedules import blockage_of, may_be_blocked
 from bunqueue_py.core.model.schedule import Scheduler
 from bunqueue_py.core.util.display import as_json_value, time_span
@@ -28,9 +28,7 @@ class LateSchedule(NamedTuple):
     text: str
 
 
-def blocked_schedules(
-    manager: BaseManager, schedulers: Sequence[Scheduler]
-) -> Iterator[LateSchedule]:
+def blocked_schedules(manager: Manager, schedulers: Sequence[Scheduler]) -> Iterator[LateSchedule]:
     """Yields the schedules that skip their runs because one of their jobs is unfinished."""
     candidates = list(filter(may_be_blocked, schedulers))
     keys = [(each.queue, each.id) for each in candidates]
@@ -47,9 +45,7 @@ def blocked_schedules(
             yield LateSchedule(each.queue, seconds, text)
 
 
-def overdue_schedules(
-    manager: BaseManager, schedulers: Sequence[Scheduler]
-) -> Iterator[LateSchedule]:
+def overdue_schedules(manager: Manager, schedulers: Sequence[Scheduler]) -> Iterator[LateSchedule]:
     """Yields the schedules that no process fires. A running manager advances a schedule even when
     it skips a run, so these are the ones whose next run is in the past."""
     now = manager.now
@@ -74,7 +70,7 @@ def data_text(data: Any) -> str:
 
 
 def search_schedules(
-    manager: BaseManager,
+    manager: Manager,
     among: Sequence[Scheduler],
     text: str = "",
     show: Callable[[Any], str] = data_text,

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from bunqueue_py.core.api.base_manager import BaseManager
+from bunqueue_py.core.api.manager import Manager
 from bunqueue_py.core.job import Job
 from bunqueue_py.core.model.figures import QueueOverview
 from bunqueue_py.core.model.search import JobFilter, Load, Order, Scope, Window
 from bunqueue_py.types import JobState
 
 
-def holding_letters(manager: BaseManager, queues: Iterable[QueueOverview], limit: int) -> list[Job]:
+def holding_letters(manager: Manager, queues: Iterable[QueueOverview], limit: int) -> list[Job]:
     """Returns up to `limit` dead letters of each queue that hold their sequences, oldest first.
     They lack their data if it is long."""
     select = manager._engine.select

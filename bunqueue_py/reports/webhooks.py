@@ -7,7 +7,7 @@ from contextlib import suppress
 from functools import partial
 
 from bunqueue_py._arguments import datetime_to_ms
-from bunqueue_py.core.api.base_manager import BaseManager
+from bunqueue_py.core.api.manager import Manager
 from bunqueue_py.core.memory.state import RESERVED_KIND
 from bunqueue_py.core.model.job_record import FAILED
 from bunqueue_py.managers.queue_manager import QueueManager
@@ -25,7 +25,7 @@ _COUNTS = f"""SELECT queue, COUNT(*), SUM(state IS {FAILED}) FROM jobs
     WHERE id >= '/' AND id < '0' GROUP BY queue"""
 
 
-def list_webhooks(manager: BaseManager) -> list[Webhook]:
+def list_webhooks(manager: Manager) -> list[Webhook]:
     """Returns all webhooks, oldest first."""
     if isinstance(manager, ReadonlyManager):
         return [hook.view() for hook in _stored_hooks(manager)]

@@ -17,7 +17,7 @@ from typing import Any, Concatenate, NoReturn, ParamSpec, TypeVar
 from typing_extensions import Self
 
 from bunqueue_py._arguments import ms_to_datetime, shown
-from bunqueue_py.core.api.base_manager import BaseManager
+from bunqueue_py.core.api.manager import Manager
 from bunqueue_py.core.clock import Clock, SystemClock
 from bunqueue_py.core.config import ManagerConfig
 from bunqueue_py.core.engine import explain, health
@@ -824,7 +824,7 @@ def _unknown_serializer(stored_name: object) -> Callable[[bytes], Any]:
     return loads
 
 
-class ReadonlyManager(BaseManager):
+class ReadonlyManager(Manager):
     """Reads the file of a manager without changing it; returned by `QueueManager.open_readonly`.
 
     Each call reads the file as it is at the time of the call. The manager's latest changes, up to
@@ -841,6 +841,7 @@ class ReadonlyManager(BaseManager):
     """
 
     _engine: ReadonlyEngine  # type: ignore[assignment]
+    _is_readonly = True
 
     def __init__(
         self,
@@ -851,7 +852,7 @@ class ReadonlyManager(BaseManager):
         _serializer: Serializer | None = None,
     ) -> None:
         self._config = ManagerConfig(serializer=_serializer or JsonSerializer())
-        super().__init__(
+        self._use(
             ReadonlyEngine(self, reader, loads, clock or SystemClock())  # type: ignore[arg-type]
         )
 
@@ -879,9 +880,9 @@ READS = frozenset(
     """.split()
 )
 """The methods of the manager that a read-only view supports. The others raise `StorageError` before
-they check their arguments. Add each new query of `BaseManager` here."""
+they check their arguments. Add each new query of `Manager` here."""
 
-_CALLS_OF_QUEUE_MANAGER = ("backup", "health", "joining", "next_due", "run_pending", "verify")
+_CALLS_OF_QUEUE_MANAGER = ("backup", "joining", "verify")
 
 
 def _refusing_call(name: str) -> Callable[..., NoReturn]:
@@ -893,7 +894,7 @@ def _refusing_call(name: str) -> Callable[..., NoReturn]:
     return refuse
 
 
-for _name in {*dir(BaseManager), *_CALLS_OF_QUEUE_MANAGER} - READS:
+for _name in {*dir(Manager), *_CALLS_OF_QUEUE_MANAGER} - READS:
     if not _name.startswith("_"):
         setattr(ReadonlyManager, _name, _refusing_call(_name))
 for _name in ("events", "metrics", "webhooks"):

@@ -12,7 +12,7 @@ from bunqueue_py.transactions.connections import ConnectionBridge, is_async_conn
 from bunqueue_py.transactions.outbox_table import beginning_before_savepoints
 
 if TYPE_CHECKING:
-    from bunqueue_py.core.api.base_manager import BaseManager
+    from bunqueue_py.core.api.manager import Manager
     from bunqueue_py.core.engine.interface import Transaction
     from bunqueue_py.core.job import Job
     from bunqueue_py.core.model.flow_node import FlowPlan
@@ -21,7 +21,7 @@ _T = TypeVar("_T")
 
 
 @contextmanager
-def joining(manager: BaseManager, connection: Any) -> Iterator[None]:
+def joining(manager: Manager, connection: Any) -> Iterator[None]:
     manager.backend.check_open()
     if is_async_connection(connection):
         raise ValidationError(
@@ -34,7 +34,7 @@ def joining(manager: BaseManager, connection: Any) -> Iterator[None]:
 
 
 @asynccontextmanager
-async def joining_async(manager: BaseManager, connection: Any) -> AsyncIterator[None]:
+async def joining_async(manager: Manager, connection: Any) -> AsyncIterator[None]:
     manager.backend.check_open()
     transaction = AsyncTransaction(manager, connection)
     await transaction.begin()
@@ -53,7 +53,7 @@ class AsyncTransaction(AsyncAdds):
     code that SQLAlchemy calls, such as a flush listener.
     """
 
-    def __init__(self, manager: BaseManager, connection: object) -> None:
+    def __init__(self, manager: Manager, connection: object) -> None:
         import asyncio
 
         self._manager = manager

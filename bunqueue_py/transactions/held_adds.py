@@ -29,7 +29,7 @@ from bunqueue_py.transactions.outbox import (
 )
 
 if TYPE_CHECKING:
-    from bunqueue_py.core.api.base_manager import BaseManager
+    from bunqueue_py.core.api.manager import Manager
 
 
 class HeldJob(UncommittedJob):
@@ -59,7 +59,7 @@ class HeldJob(UncommittedJob):
 class HeldAdd(ABC):
     """The jobs of one call, from the call until they are in their queues."""
 
-    def __init__(self, manager: BaseManager) -> None:
+    def __init__(self, manager: Manager) -> None:
         self.manager = manager
         #: the jobs as the caller has got them
         self.jobs: list[HeldJob] = []
@@ -208,7 +208,7 @@ class HoldingTransaction:
     """The `Transaction` that writes nothing. It passes the jobs of each call to `keep`, which may
     refuse them by raising."""
 
-    def __init__(self, manager: BaseManager, keep: Callable[[HeldAdd], None]) -> None:
+    def __init__(self, manager: Manager, keep: Callable[[HeldAdd], None]) -> None:
         manager.backend.check_open()
         self._manager = manager
         self._keep = keep

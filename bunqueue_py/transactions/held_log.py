@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from bunqueue_py.core.util.locks import unranked_lock
 
 if TYPE_CHECKING:
-    from bunqueue_py.core.api.base_manager import BaseManager
+    from bunqueue_py.core.api.manager import Manager
     from bunqueue_py.transactions.held_adds import HeldAdd, HeldJob
 
 
@@ -95,7 +95,7 @@ class HeldLog:
         # An asyncio task that has inherited the context would keep all jobs in memory.
         self._entries, self._index = [], defaultdict(list)
 
-    def find(self, manager: BaseManager, *key: object) -> list[HeldJob]:
+    def find(self, manager: Manager, *key: object) -> list[HeldJob]:
         """Returns the jobs that have one of the keys of `keys_of`, oldest first. Withdrawn jobs are
         among them."""
         wanted = _storage_of(manager), key
@@ -120,7 +120,7 @@ def keys_of(job: HeldJob) -> list[tuple[str, ...]]:
     return keys + [("waits for", other) for other in (*job.depends_on, *job.children_ids)]
 
 
-def _storage_of(manager: BaseManager) -> object:
+def _storage_of(manager: Manager) -> object:
     """Returns a value that is equal for managers with the same jobs."""
     return manager.backend.location or manager
 

@@ -14,14 +14,14 @@ from bunqueue_py.transactions.held_adds import HeldJob
 from bunqueue_py.transactions.held_log import HeldLog
 
 if TYPE_CHECKING:
-    from bunqueue_py.core.api.base_manager import BaseManager
+    from bunqueue_py.core.api.manager import Manager
 
 
 class HeldView:
     """The `HeldJobs` of one manager. `logs` has one for each database with an open transaction,
     outermost first. The outermost has all adds, since an add waits for every open transaction."""
 
-    def __init__(self, manager: BaseManager, logs: Sequence[HeldLog]) -> None:
+    def __init__(self, manager: Manager, logs: Sequence[HeldLog]) -> None:
         self._manager = manager
         self._logs = logs
 

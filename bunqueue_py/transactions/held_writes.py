@@ -12,7 +12,7 @@ from bunqueue_py.errors import BulkAddError, ManagerClosedError
 from bunqueue_py.transactions.held_adds import HeldAdd
 
 if TYPE_CHECKING:
-    from bunqueue_py.core.api.base_manager import BaseManager
+    from bunqueue_py.core.api.manager import Manager
     from bunqueue_py.managers.queue_manager import QueueManager
 
 _log = get_logger("bunqueue_py.jobs")
@@ -30,7 +30,7 @@ class OpenManagers:
     def __init__(self) -> None:
         self._reopened: dict[object, QueueManager] = {}
 
-    def call(self, manager: BaseManager, fn: Callable[[BaseManager], _T]) -> _T:
+    def call(self, manager: Manager, fn: Callable[[Manager], _T]) -> _T:
         """Calls `fn` with the manager, or with its replacement if it is closed."""
         try:
             return fn(manager)
@@ -74,7 +74,7 @@ def release(adds: Sequence[HeldAdd]) -> Exception | None:
     return next(iter([*errors, *_errors_of([managers.close, *callbacks])]), None)
 
 
-def _write(add: HeldAdd, manager: BaseManager) -> None:
+def _write(add: HeldAdd, manager: Manager) -> None:
     engine = manager.backend
     try:
         add.write(engine, engine)

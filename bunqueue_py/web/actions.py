@@ -11,7 +11,7 @@ from typing import Any, NamedTuple
 
 from bunqueue_py._arguments import datetime_to_ms, ms_to_datetime, shown
 from bunqueue_py.core.api.arguments import MAX_PAGE, causes_of, load_in_pages
-from bunqueue_py.core.api.base_manager import BaseManager
+from bunqueue_py.core.api.manager import Manager
 from bunqueue_py.core.api.search_result import SearchResult
 from bunqueue_py.core.job import Job, not_found_error, turns_of
 from bunqueue_py.core.model.checks import (
@@ -91,7 +91,7 @@ class DeadLetters:
     """The dead letters that match the terms, and that failed no later than `until`."""
 
     def __init__(
-        self, manager: BaseManager, hider: Hider, terms: SearchTerms, until: datetime | None
+        self, manager: Manager, hider: Hider, terms: SearchTerms, until: datetime | None
     ) -> None:
         self._manager = manager
         self._hider = hider
@@ -159,7 +159,7 @@ TABS = {**STATES_BY_WORD, "retrying": ("delayed",)}
 class JobList:
     """The jobs that match the filters in a query."""
 
-    def __init__(self, manager: BaseManager, query: Mapping[str, str], hider: Hider) -> None:
+    def __init__(self, manager: Manager, query: Mapping[str, str], hider: Hider) -> None:
         self._manager = manager
         self._engine = manager._engine  # noqa: SLF001
         self._hider = hider
@@ -383,30 +383,30 @@ def exact_terms(query: Query) -> SearchTerms:
     )
 
 
-def chosen_dead_letters(manager: BaseManager, query: Query, hider: Hider) -> DeadLetters:
+def chosen_dead_letters(manager: Manager, query: Query, hider: Hider) -> DeadLetters:
     """Returns the dead letters that the query's filters select. A button passes `until`, to exclude
     jobs that have failed since its page was rendered."""
     until = ms_to_datetime(number_in(query, "until", 1 << 44)) if "until" in query else None
     return DeadLetters(manager, hider, exact_terms(query), until)
 
 
-def _retry_dead_letters(manager: BaseManager, query: Query, hider: Hider) -> Changes:
+def _retry_dead_letters(manager: Manager, query: Query, hider: Hider) -> Changes:
     return chosen_dead_letters(manager, query, hider).retry(
         query["queue"],
         spread=number_in(query, "spread", 7 * 86_400),
     )
 
 
-def _purge_dead_letters(manager: BaseManager, query: Query, hider: Hider) -> Changes:
+def _purge_dead_letters(manager: Manager, query: Query, hider: Hider) -> Changes:
     return chosen_dead_letters(manager, query, hider).purge(query["queue"])
 
 
-def _changes_of(manager: BaseManager, jobs: Sequence[Job]) -> Changes:
+def _changes_of(manager: Manager, jobs: Sequence[Job]) -> Changes:
     """Returns the `Changes` that skip each of these jobs if it changes after it was read."""
     return Changes(manager.backend, max((Seen.of(job).entered_ms for job in jobs), default=None))
 
 
-def _change_one(manager: BaseManager, query: Query, hider: Hider) -> Changes:
+def _change_one(manager: Manager, query: Query, hider: Hider) -> Changes:
     """Runs the action of a button for one job. Raises an error that says why, if it is skipped."""
     job = manager.get_job(query["id"])
     if job is None:
@@ -426,7 +426,7 @@ def _change_one(manager: BaseManager, query: Query, hider: Hider) -> Changes:
     return changes
 
 
-def _change_selected(manager: BaseManager, query: Query, hider: Hider) -> Changes:
+def _change_selected(manager: Manager, query: Query, hider: Hider) -> Changes:
     """In the query, `seen` has a `Seen` for each job in `ids`."""
     ids = query["ids"].split()
     seen = dict(zip(ids, map(Seen.parse, query.get("seen", "").split()), strict=False))
@@ -439,7 +439,7 @@ def _change_selected(manager: BaseManager, query: Query, hider: Hider) -> Change
     return changes
 
 
-def _change_matching(manager: BaseManager, query: Query, hider: Hider) -> Changes:
+def _change_matching(manager: Manager, query: Query, hider: Hider) -> Changes:
     """Applies a bulk action to the jobs that the confirmation page has counted.
 
     In the query, `until` is the time of that page, `first` and `last` are the lowest and highest
@@ -466,14 +466,14 @@ def signal_of(query: Query) -> tuple[str, Any]:
         ) from None
 
 
-def _send_signal(manager: BaseManager, query: Query) -> None:
+def _send_signal(manager: Manager, query: Query) -> None:
     if not manager.signal(query["id"], *signal_of(query)):
         raise JobStateError(
             "The job has finished, its wait has timed out, or another value came first."
         )
 
 
-def _retry_flow(manager: BaseManager, query: Query, hider: Hider) -> int:
+def _retry_flow(manager: Manager, query: Query, hider: Hider) -> int:
     include_cancelled = bool(number_in(query, "include_cancelled", 1))
     remedy = 'To run cancelled jobs too, choose "Retry the flow" again'
     try:
@@ -491,7 +491,7 @@ class Action(NamedTuple):
     message if that is 0."""
 
     needs: tuple[str, ...]
-    run: Callable[[BaseManager, Query, Hider], object]
+    run: Callable[[Manager, Query, Hider], object]
     done: str
     if_none: str = ""
     unit: str = "job"
@@ -550,7 +550,7 @@ ACTIONS = {
 }
 
 
-def act(manager: BaseManager, query: Query, hider: Hider, back: Query) -> dict[str, Any]:
+def act(manager: Manager, query: Query, hider: Hider, back: Query) -> dict[str, Any]:
     """Runs the action. Returns the query of the next page: `back`, with the action's result.
     In the query, `confirmed` is the number of jobs on the confirmation page."""
     action = ACTIONS.get(query.get("do", ""))
@@ -574,7 +574,7 @@ RERUNS = {"retry": "Retry", "run-again": "Run again", "promote": "Run now"}
 """The actions that start one job again, with the labels of their buttons."""
 
 
-def question_before(manager: BaseManager, action: Query) -> Query | None:
+def question_before(manager: Manager, action: Query) -> Query | None:
     """Returns the query of a confirmation page if the action would start a job beside one that
     should run alone, and otherwise `None`. Checking when the button is pressed also covers a page
     that was rendered before that job started or hung."""
@@ -587,7 +587,7 @@ def question_before(manager: BaseManager, action: Query) -> Query | None:
     return {"page": "job", "id": action["id"], "ask": action["do"], "seen": action.get("seen", "")}
 
 
-def overlapping_jobs(manager: BaseManager, query: Query) -> list[str]:
+def overlapping_jobs(manager: Manager, query: Query) -> list[str]:
     """Returns the ids of a schedule's unfinished jobs, if the schedule prevents overlaps."""
     scheduler = manager.schedulers.get(query["queue"], query["id"])
     if scheduler is None or not scheduler.prevent_overlap:
@@ -596,5 +596,5 @@ def overlapping_jobs(manager: BaseManager, query: Query) -> list[str]:
     return [each.job_id for each in history if each.state in UNFINISHED]
 
 
-def hung_among(manager: BaseManager, job_ids: Container[str]) -> list[HungJob]:
+def hung_among(manager: Manager, job_ids: Container[str]) -> list[HungJob]:
     return [hung for hung in hung_jobs(manager) if hung.run.job_id in job_ids]

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from bunqueue_py._arguments import datetime_to_ms
-from bunqueue_py.core.api.base_manager import BaseManager
+from bunqueue_py.core.api.manager import Manager
 from bunqueue_py.core.job import Job
 from bunqueue_py.core.model.codec import HOUR_MS
 from bunqueue_py.core.model.failure import one_line
@@ -52,7 +52,7 @@ class Alert(NamedTuple):
 
 
 def find_alerts(
-    manager: BaseManager, queues: Sequence[QueueOverview], health: HealthReport | None, hider: Hider
+    manager: Manager, queues: Sequence[QueueOverview], health: HealthReport | None, hider: Hider
 ) -> list[Alert]:
     """Returns the alerts, worst first. `health` is `None` for a read-only view."""
     hung = hung_jobs(manager)
@@ -94,7 +94,7 @@ def _of_health(
 
 
 def _held_sequences(
-    manager: BaseManager, queues: Sequence[QueueOverview], health: HealthReport | None, hider: Hider
+    manager: Manager, queues: Sequence[QueueOverview], health: HealthReport | None, hider: Hider
 ) -> Iterator[Alert]:
     """Reads the jobs instead of quoting `health`, since a sequence's name may be a hidden value.
     The subject of a finding is a queue, or the id of a deadlocked head."""
@@ -121,7 +121,7 @@ def _of_webhook(problem: str) -> Alert:
     return Alert(problem, "", "See the webhooks", link(page="webhooks"))
 
 
-def _stored_webhooks(manager: BaseManager) -> Iterator[Alert]:
+def _stored_webhooks(manager: Manager) -> Iterator[Alert]:
     """A view has no `health()`, but the file tells which webhooks fail."""
     if isinstance(manager, ReadonlyManager):
         yield from map(_of_webhook, stored_webhook_problems(manager))
@@ -135,7 +135,7 @@ def _waiting_jobs(queue: QueueOverview) -> str:
     return link(page="jobs", queue=queue.name, state="waiting")
 
 
-def _file_not_open(manager: BaseManager, queues: Sequence[QueueOverview]) -> Iterator[Alert]:
+def _file_not_open(manager: Manager, queues: Sequence[QueueOverview]) -> Iterator[Alert]:
     if not isinstance(manager, ReadonlyManager):
         return
     if read_owner(f"{manager._engine.reader.path}.lock").may_live:  # noqa: SLF001
@@ -176,7 +176,7 @@ def _hanging(hung: Sequence[HungJob]) -> Iterator[Alert]:
             yield Alert(headline, detail, "See the job", link(page="job", id=oldest.run.job_id))
 
 
-def _failing(manager: BaseManager, queues: Sequence[QueueOverview]) -> Iterator[Alert]:
+def _failing(manager: Manager, queues: Sequence[QueueOverview]) -> Iterator[Alert]:
     """Counts the dead letters themselves. The counts by minute include jobs that were retried or
     removed since, and can have one job several times."""
     hour_ago_ms = datetime_to_ms(manager.now, "now") - HOUR_MS
@@ -195,15 +195,13 @@ def _failing(manager: BaseManager, queues: Sequence[QueueOverview]) -> Iterator[
             )
 
 
-def _dead_since(manager: BaseManager, queue: QueueOverview, since_ms: int) -> int:
+def _dead_since(manager: Manager, queue: QueueOverview, since_ms: int) -> int:
     window = Window(Order.NEWEST, Load.IDS, limit=0, look_at=MAX_DEAD + 1)
     scope = Scope(queue.name, [JobState.FAILED])
     return manager._engine.select(scope, JobFilter(newer_ms=since_ms), window).matches  # noqa: SLF001
 
 
-def _retrying(
-    manager: BaseManager, queues: Sequence[QueueOverview], hider: Hider
-) -> Iterator[Alert]:
+def _retrying(manager: Manager, queues: Sequence[QueueOverview], hider: Hider) -> Iterator[Alert]:
     if not any(queue.counts.delayed for queue in queues):
         return
     found = find_later(manager, None, retrying=True, limit=MAX_RETRYING, look_at=MAX_RETRYING)
@@ -247,7 +245,7 @@ def _behind(waiting: Sequence[QueueOverview], hung: Sequence[HungJob]) -> Iterat
             )
 
 
-def _paused(manager: BaseManager, queues: Sequence[QueueOverview]) -> Iterator[Alert]:
+def _paused(manager: Manager, queues: Sequence[QueueOverview]) -> Iterator[Alert]:
     for queue in sorted(queues, key=lambda queue: -queue.ready):
         if queue.paused:
             since = queue.paused_since
@@ -262,7 +260,7 @@ def _paused(manager: BaseManager, queues: Sequence[QueueOverview]) -> Iterator[A
             )
 
 
-def _paused_schedules(manager: BaseManager) -> Iterator[Alert]:
+def _paused_schedules(manager: Manager) -> Iterator[Alert]:
     paused = [each for each in manager.schedulers.list(with_data=False) if each.paused]
     if paused:
         name = paused[0].id.removeprefix(PERIODIC_PREFIX)

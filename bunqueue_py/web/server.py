@@ -10,14 +10,14 @@ from socketserver import ThreadingMixIn
 from typing import Any
 from wsgiref.simple_server import WSGIRequestHandler, WSGIServer
 
-from bunqueue_py.core.api.base_manager import BaseManager
+from bunqueue_py.core.api.manager import Manager
 from bunqueue_py.core.clock import new_secret
 from bunqueue_py.web.dashboard import Dashboard
 
 IDLE_TIMEOUT = 60
 """Seconds after which a silent connection is closed, since each one holds a thread."""
 
-Connect = Callable[[], AbstractContextManager[BaseManager]]
+Connect = Callable[[], AbstractContextManager[Manager]]
 
 
 class _QuietHandler(WSGIRequestHandler):

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Any, cast
 
-from bunqueue_py.core.api.base_manager import BaseManager
+from bunqueue_py.core.api.manager import Manager
 from bunqueue_py.managers.queue_manager import QueueManager
 from bunqueue_py.reports.webhooks import list_webhooks
 from bunqueue_py.webhooks.model import Webhook, host_of
@@ -24,9 +24,9 @@ def _is_fine(hook: Webhook) -> bool:
     return hook.failing_since is None and not hook.dead
 
 
-def retry_webhook(manager: BaseManager, query: Mapping[str, str], _: object) -> int:
+def retry_webhook(manager: Manager, query: Mapping[str, str], _: object) -> int:
     return cast(QueueManager, manager).webhooks.retry(query["id"])
 
 
-def enable_webhook(manager: BaseManager, query: Mapping[str, str], _: object) -> bool:
+def enable_webhook(manager: Manager, query: Mapping[str, str], _: object) -> bool:
     return cast(QueueManager, manager).webhooks.enable(query["id"])

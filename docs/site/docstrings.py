@@ -8,7 +8,7 @@ import griffe
 EXAMPLE = re.compile(r"^>>>.*(?:\n.+)*", re.M)
 # What the reference shows instead of classes, aliases and type variables that are not public.
 PUBLIC_TYPES = {
-    "BaseManager": "QueueManager",
+    "Manager": "QueueManager",
     "Datetimes": "list[datetime]",
     "EventType": "str",
     "Hook": "Callable",
@@ -70,7 +70,7 @@ class RuntimeMethods(griffe.Extension):
 
 
 def async_method(attribute: griffe.Attribute) -> griffe.Function:
-    """The method that a line such as `push = _off_loop(BaseManager.push)` creates."""
+    """The method that a line such as `push = _off_loop(Manager.push)` creates."""
     blocking = attribute.modules_collection[attribute.value.arguments[0].canonical_path]
     method = griffe.Function(
         attribute.name,

@@ -9,7 +9,7 @@ from unittest.mock import patch
 import pytest
 
 from bunqueue_py import Queue, QueueManager, Tasks
-from bunqueue_py.core.api.base_manager import BaseManager
+from bunqueue_py.core.api.manager import Manager
 from tests.support.commands import run_command
 
 
@@ -115,9 +115,7 @@ def test_tables_show_the_stored_error_once_the_first_job_is_deleted(run, path, b
 
 
 def test_a_table_reads_the_job_that_failed_first_once(run, broken):
-    with patch.object(
-        BaseManager, "get_job", autospec=True, side_effect=BaseManager.get_job
-    ) as get:
+    with patch.object(Manager, "get_job", autospec=True, side_effect=Manager.get_job) as get:
         assert run("jobs")[1].count("download failed: no answer") == 2
     assert get.call_count == 1
 

@@ -181,7 +181,7 @@ def test_a_close_tries_only_once_to_read_the_last_events(storage, monkeypatch):
 def test_the_last_read_does_not_limit_the_time_for_listeners(storage, monkeypatch):
     limits = []
     monkeypatch.setattr(
-        "bunqueue_py.core.api.manager.wait_for_listeners", lambda _, seconds: limits.append(seconds)
+        "bunqueue_py.core.api.closing.wait_for_listeners", lambda _, seconds: limits.append(seconds)
     )
     with QueueManager(storage) as manager:
         manager.events.subscribe(id)

@@ -9,8 +9,8 @@ from types import SimpleNamespace
 import pytest
 
 from bunqueue_py import ManagerClosedError, QueueEvents, QueueManager, Worker
+from bunqueue_py.core.api import closing as closing_module
 from bunqueue_py.core.api import last_events
-from bunqueue_py.core.api import manager as manager_module
 from bunqueue_py.share import claims, links
 from tests.share.programs import OWNER, impatient, program
 from tests.support.waiting import TIMEOUT, until
@@ -42,7 +42,7 @@ def test_a_listeners_call_does_not_make_a_close_wait_for_the_next_owner(owner, p
         except ManagerClosedError:
             was_refused.set()
 
-    monkeypatch.setattr(manager_module, "wait_for_listeners", kill_the_owner_and_wait)
+    monkeypatch.setattr(closing_module, "wait_for_listeners", kill_the_owner_and_wait)
     with QueueManager(path, share="join") as manager:
         manager.events.subscribe(add_receipt, "mail", "pushed")
         manager.push("mail")
@@ -137,7 +137,7 @@ def test_a_close_succeeds_if_the_owner_freezes_while_the_listeners_finish(owner,
             frozen.append(owner)
 
         monkeypatch.setattr(claims, "NOTICES_S", TIMEOUT)
-        monkeypatch.setattr(manager_module, "wait_for_listeners", freeze_the_owner)
+        monkeypatch.setattr(closing_module, "wait_for_listeners", freeze_the_owner)
         assert manager.close(TIMEOUT)
     assert frozen == [owner]
 

@@ -1,5 +1,4 @@
 """What applications call: the manager, `Queue`, flows, schedulers and events.
 
-Start at `manager.py`, which closes a manager, and `base_manager.py`, which has `push`,
-`pull`, `ack` and its other calls.
+Start at `Manager`, which has `push`, `pull` and `ack`. `Queue` and `Job` call it, or its engine.
 """

@@ -30,7 +30,7 @@ from bunqueue_py.core.util.objects import copied
 from bunqueue_py.errors import FlowError, GroupFullError, ValidationError
 
 if TYPE_CHECKING:
-    from bunqueue_py.core.api.base_manager import BaseManager
+    from bunqueue_py.core.api.manager import Manager
     from bunqueue_py.core.engine.interface import Transaction
 
 
@@ -44,7 +44,7 @@ if TYPE_CHECKING:
 
 _T = TypeVar("_T")
 
-BLOCKS: ContextVar[tuple[dict[BaseManager, Transaction] | ImplicitBlock, ...]] = ContextVar(
+BLOCKS: ContextVar[tuple[dict[Manager, Transaction] | ImplicitBlock, ...]] = ContextVar(
     "bunqueue_py transactions", default=()
 )
 """One dict for each active `with manager.joining(...)` block, innermost first. A dict is emptied
@@ -59,7 +59,7 @@ _ENDED_ELSEWHERE = (
 
 
 @contextmanager
-def in_block(block: dict[BaseManager, Transaction]) -> Iterator[None]:
+def in_block(block: dict[Manager, Transaction]) -> Iterator[None]:
     BLOCKS.set((block, *BLOCKS.get()))
     try:
         yield
@@ -75,7 +75,7 @@ def in_block(block: dict[BaseManager, Transaction]) -> Iterator[None]:
         BLOCKS.set(tuple(filter(None, BLOCKS.get())))
 
 
-def _check_context(block: dict[BaseManager, Transaction]) -> None:
+def _check_context(block: dict[Manager, Transaction]) -> None:
     if not any(each is block for each in BLOCKS.get()):
         raise ValidationError(_ENDED_ELSEWHERE)
 
@@ -88,16 +88,16 @@ class AsyncAdds(ABC):
         """Runs `call`, which adds jobs through the manager, without blocking the event loop."""
 
 
-class _ForAllManagers(dict["BaseManager", "Transaction"]):
+class _ForAllManagers(dict["Manager", "Transaction"]):
     """A `joining` block for all managers. It creates each manager's `Transaction` on first use."""
 
-    def __init__(self, make: Callable[[BaseManager], Any]) -> None:
-        self._make: Callable[[BaseManager], Any] | None = make
+    def __init__(self, make: Callable[[Manager], Any]) -> None:
+        self._make: Callable[[Manager], Any] | None = make
 
     def __bool__(self) -> bool:
         return self._make is not None
 
-    def get(self, manager: BaseManager) -> Transaction | None:  # type: ignore[override]
+    def get(self, manager: Manager) -> Transaction | None:  # type: ignore[override]
         if self._make is not None and manager not in self:
             self[manager] = self._make(manager)
         return super().get(manager)
@@ -107,7 +107,7 @@ class _ForAllManagers(dict["BaseManager", "Transaction"]):
         super().clear()
 
 
-def adding_with_all_managers(make: Callable[[BaseManager], Any]) -> AbstractContextManager[None]:
+def adding_with_all_managers(make: Callable[[Manager], Any]) -> AbstractContextManager[None]:
     """Returns a context manager inside which jobs are added in a transaction, whichever manager
     adds them. `make` creates a manager's `Transaction` on first use.
 
@@ -139,7 +139,7 @@ class ImplicitBlock:
     def __bool__(self) -> bool:
         return self.is_open
 
-    def get(self, manager: BaseManager) -> None:
+    def get(self, manager: Manager) -> None:
         """Returns the transaction of `manager.joining`, of which this block has none."""
 
     def open(self) -> None:
@@ -155,11 +155,11 @@ class ImplicitBlock:
         its job, although it may have inherited the context, as on a `Harness`."""
         return self.is_open and _current_job_id() in (None, self._job_id)
 
-    def transaction_for(self, manager: BaseManager) -> Transaction:
+    def transaction_for(self, manager: Manager) -> Transaction:
         """Returns what takes the manager's new jobs."""
         raise NotImplementedError
 
-    def held_jobs(self, manager: BaseManager) -> HeldJobs | None:
+    def held_jobs(self, manager: Manager) -> HeldJobs | None:
         """Returns the manager's jobs that this block and those around it hold, if there are any."""
         return None
 
@@ -180,7 +180,7 @@ def deciding_block() -> ImplicitBlock | None:
     return blocks[0] if blocks and ImplicitBlock not in map(type, blocks) else None
 
 
-def held_jobs(manager: BaseManager) -> HeldJobs | None:
+def held_jobs(manager: Manager) -> HeldJobs | None:
     """Returns the manager's jobs that the caller's blocks hold, if there are any."""
     for block in implicit_blocks():
         if type(block) is not ImplicitBlock:
@@ -304,7 +304,7 @@ _SCALARS = frozenset({str, int, float, bool, type(None)})
 Capture = Callable[[Any], Any]
 
 
-def data_capture(manager: BaseManager, *methods: Callable[..., Any]) -> Capture | None:
+def data_capture(manager: Manager, *methods: Callable[..., Any]) -> Capture | None:
     """Returns a function that fixes a job's data, or `None` if the add will begin at once.
 
     `methods` are those through which the data will pass. If the application has replaced one, in a
@@ -315,7 +315,7 @@ def data_capture(manager: BaseManager, *methods: Callable[..., Any]) -> Capture 
     return _encoder(manager) if all(map(_is_of_library, methods)) else copied
 
 
-def _encoder(manager: BaseManager) -> Capture:
+def _encoder(manager: Manager) -> Capture:
     dumps = bounded_dumps(manager.backend.serializer, manager._config.max_data_bytes)
 
     def encoded(data: Any) -> Any:
@@ -343,9 +343,7 @@ def captured_spec(spec: Any, capture: Capture) -> Any:
     return captured
 
 
-def read_specs(
-    manager: BaseManager, specs: Iterable[Any], *methods: Callable[..., Any]
-) -> list[Any]:
+def read_specs(manager: Manager, specs: Iterable[Any], *methods: Callable[..., Any]) -> list[Any]:
     """Reads the entries of a bulk add, up to one beyond the limit. Runs the hooks of each entry and
     fixes its data before it reads the next. See `data_capture` for `methods`."""
     encoded = _encoder(manager) if all(map(_is_of_library, methods)) else copied
@@ -374,7 +372,7 @@ def read_specs(
 
 
 async def captured_specs(
-    manager: BaseManager, specs: Iterable[Any], *methods: Callable[..., Any]
+    manager: Manager, specs: Iterable[Any], *methods: Callable[..., Any]
 ) -> list[Any]:
     """Returns the entries of a bulk add, after their hooks and with their data fixed."""
     import asyncio

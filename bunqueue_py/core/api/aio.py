@@ -11,7 +11,7 @@ from typing import Any, Concatenate, ParamSpec, TypeVar
 
 from bunqueue_py._arguments import timeout_to_ms
 from bunqueue_py.core.api.adds import captured_specs, data_capture
-from bunqueue_py.core.api.base_manager import BaseManager
+from bunqueue_py.core.api.manager import Manager
 from bunqueue_py.core.api.queue import Queue
 from bunqueue_py.core.job import Ack, Job
 from bunqueue_py.core.model.checks import checked_iterable
@@ -21,11 +21,11 @@ from bunqueue_py.types import ANY, Duration, GroupChoice
 
 _P = ParamSpec("_P")
 _T = TypeVar("_T")
-_Prepare = Callable[[BaseManager, Any], Awaitable[Any]]
+_Prepare = Callable[[Manager, Any], Awaitable[Any]]
 
 
 def _off_loop(
-    call: Callable[Concatenate[BaseManager, _P], _T],
+    call: Callable[Concatenate[Manager, _P], _T],
     *,
     adds: bool = False,
     fixes: tuple[str, _Prepare] | None = None,
@@ -58,11 +58,11 @@ def _off_loop(
     return method
 
 
-async def _fixed_value(manager: BaseManager, value: Any) -> Any:
+async def _fixed_value(manager: Manager, value: Any) -> Any:
     return copied(value) if manager.backend.may_block else value
 
 
-async def _fixed_acks(manager: BaseManager, items: Any) -> Any:
+async def _fixed_acks(manager: Manager, items: Any) -> Any:
     if not (manager.backend.may_block and isinstance(items, list | tuple)):
         return items
     return [
@@ -70,12 +70,12 @@ async def _fixed_acks(manager: BaseManager, items: Any) -> Any:
     ]
 
 
-async def _fixed_data(manager: BaseManager, data: Any) -> Any:
+async def _fixed_data(manager: Manager, data: Any) -> Any:
     capture = data_capture(manager, manager.push)
     return data if capture is None else capture(data)
 
 
-async def _fixed_specs(manager: BaseManager, specs: Any) -> Any:
+async def _fixed_specs(manager: Manager, specs: Any) -> Any:
     """Consumes the iterable on the caller's thread. The call itself may run on another thread,
     where a generator could not use objects that belong to the caller's thread."""
     if isinstance(specs, list | tuple):
@@ -106,22 +106,22 @@ class AsyncCalls:
     6
     """
 
-    def __init__(self, manager: BaseManager) -> None:
+    def __init__(self, manager: Manager) -> None:
         self._manager = manager
 
-    push = _off_loop(BaseManager.push, adds=True, fixes=("data", _fixed_data))
-    push_batch = _off_loop(BaseManager.push_batch, adds=True, fixes=("specs", _fixed_specs))
-    ack = _off_loop(BaseManager.ack, fixes=("result", _fixed_value))
-    ack_batch = _off_loop(BaseManager.ack_batch, fixes=("items", _fixed_acks))
-    fail = _off_loop(BaseManager.fail)
-    release = _off_loop(BaseManager.release)
-    release_owner = _off_loop(BaseManager.release_owner)
-    get_job = _off_loop(BaseManager.get_job)
-    get_state = _off_loop(BaseManager.get_state)
-    get_result = _off_loop(BaseManager.get_result)
-    flush = _off_loop(BaseManager.flush)
-    cancel = _off_loop(BaseManager.cancel)
-    signal = _off_loop(BaseManager.signal, fixes=("value", _fixed_value))
+    push = _off_loop(Manager.push, adds=True, fixes=("data", _fixed_data))
+    push_batch = _off_loop(Manager.push_batch, adds=True, fixes=("specs", _fixed_specs))
+    ack = _off_loop(Manager.ack, fixes=("result", _fixed_value))
+    ack_batch = _off_loop(Manager.ack_batch, fixes=("items", _fixed_acks))
+    fail = _off_loop(Manager.fail)
+    release = _off_loop(Manager.release)
+    release_owner = _off_loop(Manager.release_owner)
+    get_job = _off_loop(Manager.get_job)
+    get_state = _off_loop(Manager.get_state)
+    get_result = _off_loop(Manager.get_result)
+    flush = _off_loop(Manager.flush)
+    cancel = _off_loop(Manager.cancel)
+    signal = _off_loop(Manager.signal, fixes=("value", _fixed_value))
 
     @contextlib.asynccontextmanager
     async def joining(self, connection: Any) -> AsyncIterator[None]:

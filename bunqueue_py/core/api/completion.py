@@ -91,7 +91,7 @@ def _manager_of(job: Any) -> Manager:
         raise ValidationError(f"jobs must be Job objects, not {shown(job)}")
     # A job that was added in a transaction has a proxy in place of its manager.
     manager = vars(job._manager).get("manager", job._manager)
-    if not isinstance(manager, Manager):
+    if not isinstance(manager, Manager) or manager._is_readonly:
         raise ValidationError(f"{job!r} cannot be waited for: it is not from a QueueManager")
     return manager
 

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from bunqueue_py._arguments import shown
 from bunqueue_py.core.add_ons import add_ons
 from bunqueue_py.core.api.adds import data_capture
-from bunqueue_py.core.api.base_manager import BaseManager
+from bunqueue_py.core.api.manager import Manager
 from bunqueue_py.core.api.search_result import SearchResult
 from bunqueue_py.core.api.waits import checked_read
 from bunqueue_py.core.job import Job, UncommittedJob
@@ -137,7 +137,7 @@ class FlowProducer:
     `-- page 2 (pages) waiting
     """
 
-    def __init__(self, manager: BaseManager | None = None) -> None:
+    def __init__(self, manager: Manager | None = None) -> None:
         if manager is None:
             manager = add_ons.default_manager()
         if not hasattr(manager, "add_flows"):

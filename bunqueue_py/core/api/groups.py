@@ -25,7 +25,7 @@ class QueueGroup(QueuePart, Generic[Data, Result]):
     """`queue.groups[name]`: one group of a queue. Its settings are kept even when the group has no
     jobs."""
 
-    def __init__(self, manager: lazy_types.BaseManager, queue: str, name: str) -> None:
+    def __init__(self, manager: lazy_types.Manager, queue: str, name: str) -> None:
         super().__init__(manager, queue)
         self._name = name
 

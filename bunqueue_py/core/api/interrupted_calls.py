@@ -10,9 +10,12 @@ import sys
 from itertools import dropwhile
 from traceback import walk_stack
 from types import FrameType
+from typing import TYPE_CHECKING
 
-from bunqueue_py.core.api.closing import WorkersClosing
 from bunqueue_py.core.engine.interface import Engine
+
+if TYPE_CHECKING:
+    from bunqueue_py.core.api.closing import WorkersClosing
 
 _LOCKING_PACKAGES = (
     *(f"bunqueue_py.core.engine.{name}" for name in ("context", "loop", "runs", "subscriptions")),

@@ -15,11 +15,11 @@ from typing import TYPE_CHECKING
 
 from bunqueue_py.core.util import forks
 
-UNEXPORTED = {"BaseManager": "bunqueue_py.core.api.base_manager"}
+UNEXPORTED = {"Manager": "bunqueue_py.core.api.manager"}
 """The modules of the classes that the package does not export."""
 
 if TYPE_CHECKING:
-    from bunqueue_py.core.api.base_manager import BaseManager as BaseManager
+    from bunqueue_py.core.api.manager import Manager as Manager
     from bunqueue_py.core.api.queue import Queue as Queue
     from bunqueue_py.managers.queue_manager import QueueManager as QueueManager
 else:

@@ -15,7 +15,7 @@ from weakref import WeakSet
 
 from bunqueue_py._arguments import shown, timeout_to_ms
 from bunqueue_py.core.add_ons import add_ons
-from bunqueue_py.core.api.base_manager import BaseManager
+from bunqueue_py.core.api import lazy_types
 from bunqueue_py.core.api.queue import Queue
 from bunqueue_py.core.clock import Clock
 from bunqueue_py.core.engine.interface import Engine
@@ -232,7 +232,7 @@ class Emitter(Generic[Name]):
 class EventHub:
     """`manager.events`: subscriptions to the events of all queues, or of one queue."""
 
-    def __init__(self, manager: BaseManager) -> None:
+    def __init__(self, manager: lazy_types.Manager) -> None:
         self._engine = manager.backend
         self._numbers = count(1)
         self._lock = make_lock("event hub", WORKER)

@@ -1,41 +1,30 @@
 """`Queue`: adds jobs to one queue, reads them, and controls the queue.
 
-A method checks its arguments and calls the engine. It calls the manager instead if the manager
-has the same operation without a queue: adding jobs, changing one job, and searching all queues.
+A method calls the manager if that has the same operation. Otherwise it checks its arguments and
+calls the engine. The manager never calls a `Queue`.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from functools import partial
-from typing import TYPE_CHECKING, Any, Generic, Literal, Protocol, cast, get_origin, overload
+from typing import TYPE_CHECKING, Any, Generic, Literal, Protocol, get_origin, overload
 
 from typing_extensions import TypeVar, Unpack
 
-from bunqueue_py._arguments import shown, timeout_to_ms, to_ms
+from bunqueue_py._arguments import shown, timeout_to_ms
 from bunqueue_py.core.add_ons import add_ons
 from bunqueue_py.core.api import lazy_types
 from bunqueue_py.core.api.adds import captured_specs, data_capture
-from bunqueue_py.core.api.arguments import (
-    States,
-    check_page,
-    checked_limit,
-    checked_state,
-    checked_states,
-    matching_jobs,
-)
-from bunqueue_py.core.api.awaiting import awaiting, wait_in_parts
-from bunqueue_py.core.api.dead_letters import DeadLetterQueue, retried_states
+from bunqueue_py.core.api.arguments import States
+from bunqueue_py.core.api.dead_letters import DeadLetterQueue
 from bunqueue_py.core.api.deduplication import DeduplicationKeys
 from bunqueue_py.core.api.groups import QueueGroups
 from bunqueue_py.core.api.limits import QueueLimits
 from bunqueue_py.core.api.schedulers import QueueSchedulers
 from bunqueue_py.core.api.search_result import SearchResult
 from bunqueue_py.core.api.stalls import StallCheck
-from bunqueue_py.core.api.waits import DueSchedulers
-from bunqueue_py.core.engine.operations import CLEANABLE
 from bunqueue_py.core.job import Job
-from bunqueue_py.core.model.checks import FINISHED, checked_bool, checked_queue_name, name_of_queue
+from bunqueue_py.core.model.checks import checked_queue_name, name_of_queue
 from bunqueue_py.core.model.figures import MinuteCount, ending_index
 from bunqueue_py.core.model.functions import DeclaredTypes
 from bunqueue_py.core.model.options import (
@@ -47,22 +36,12 @@ from bunqueue_py.core.model.options import (
     copied_options,
     merged_options,
 )
-from bunqueue_py.core.model.search import (
-    ALL_JOBS,
-    NO_LIMIT,
-    Load,
-    Order,
-    Scope,
-    SearchTerms,
-    Window,
-    job_filter,
-)
+from bunqueue_py.core.model.search import SearchTerms
 from bunqueue_py.core.util.objects import kept_part
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.types import Deduplication, Duration, JobCounts, JobState, LogPage, StateName
 
 if TYPE_CHECKING:
-    from bunqueue_py.core.api.base_manager import BaseManager
     from bunqueue_py.core.engine.interface import Engine
 
 
@@ -174,7 +153,7 @@ class Queue(Generic[Data, Result]):
     def __init__(
         self,
         name: Queue[Data, Result] | str,
-        manager: lazy_types.BaseManager | None = None,
+        manager: lazy_types.Manager | None = None,
         *,
         defaults: JobOptions | None = None,
     ) -> None:
@@ -386,11 +365,14 @@ class Queue(Generic[Data, Result]):
         """Returns a page of the jobs in those states (`None`: all), in the order in which they
         entered their state. With `with_data=False` their data is read on first access to
         `job.data`. Takes O(offset + limit) time."""
-        check_page(offset, limit)
-        scope = Scope(self._name, checked_states(states))
-        order = Order.NEWEST if checked_bool(newest_first, "newest_first") else Order.OLDEST
-        load = Load.DATA if checked_bool(with_data, "with_data") else Load.NO_DATA
-        return list(self._engine.select(scope, ALL_JOBS, Window(order, load, offset, limit)).jobs)
+        return self._manager.get_jobs(
+            self._name,
+            states,
+            offset=offset,
+            limit=limit,
+            newest_first=newest_first,
+            with_data=with_data,
+        )
 
     def find(
         self,
@@ -450,16 +432,13 @@ class Queue(Generic[Data, Result]):
         Jobs may change during the iteration. Each job is returned at most once. Jobs that are
         added, or that change their state or position, during the iteration may be missing.
         """
-        chosen = checked_states(states)
-        wanted = job_filter({"name": name, "tag": tag, "group": group, "sequence": sequence})
-        if wanted == ALL_JOBS:
-            self._engine.check_open()
-            return self._engine.iter_jobs(self._name, chosen)
-        return matching_jobs(self._engine, Scope(self._name, chosen), wanted)
+        return self._manager.iter_jobs(
+            self._name, states, name=name, tag=tag, group=group, sequence=sequence
+        )
 
     def counts_per_priority(self) -> dict[int, int]:
         """Returns the number of pending jobs, ready or delayed, by priority, highest first."""
-        return self._engine.counts_per_priority(self._name)
+        return self._manager.counts_per_priority(self._name)
 
     def counts(self) -> JobCounts:
         """Returns how many jobs are in each state. Takes O(log n) time, or O(n) on PostgreSQL."""
@@ -481,29 +460,29 @@ class Queue(Generic[Data, Result]):
 
     def pause(self) -> None:
         """Pauses the queue: no more jobs start. Active jobs continue."""
-        self._engine.set_paused(self._name, True)
+        self._manager.pause(self._name)
 
     def resume(self) -> None:
         """Resumes the queue."""
-        self._engine.set_paused(self._name, False)
+        self._manager.resume(self._name)
 
     @property
     def is_paused(self) -> bool:
         """Whether the queue is paused."""
-        return self._engine.is_paused(self._name)
+        return self._manager.is_paused(self._name)
 
     def drain(self, delayed: bool = True) -> int:
         """Removes the waiting jobs, and returns their number. With `delayed=False`, delayed jobs
         are kept. Jobs that wait for other jobs, jobs that have stored a step, and pending calls of
         a task's `on_failure` function are kept too. A job that waits for a removed job may fail.
         Jobs that are added during the call stay."""
-        return self._engine.drain(self._name, delayed=checked_bool(delayed, "delayed"))
+        return self._manager.drain(self._name, delayed)
 
     def obliterate(self, force: bool = False) -> int:
         """Removes all jobs, including finished jobs and dead letters. Returns the number of removed
         jobs. Raises `JobStateError` while jobs are active, unless `force` is set: their handlers
         then keep running, but their results are ignored."""
-        return self._engine.obliterate(self._name, force=checked_bool(force, "force"))
+        return self._manager.obliterate(self._name, force)
 
     def remove(self, job: Job | str) -> bool:
         """Removes a job. Raises `JobNotFoundError`, and `JobStateError` if it is active.
@@ -537,14 +516,7 @@ class Queue(Generic[Data, Result]):
         steps, so an interrupted call may have retried some of them.
 
         See `DeadLetterQueue.retry_all` for `skip_cancelled`, `at_most_once` and expired jobs."""
-        finished = checked_state(state, FINISHED)
-        limit = checked_limit(limit)
-        states = retried_states(skip_cancelled)
-        if finished is JobState.COMPLETED:
-            return self._engine.retry_completed(self._name, limit)
-        if finished is JobState.CANCELLED:
-            states = [finished]
-        return self._engine.retry_dead_letters(self._name, ALL_JOBS, states=states, limit=limit)
+        return self._manager.retry_all(self._name, state, limit, skip_cancelled=skip_cancelled)
 
     def clean(
         self, older_than: Duration, *, state: JobState | StateName, limit: int | None = None
@@ -552,13 +524,7 @@ class Queue(Generic[Data, Result]):
         """Removes all jobs that entered `state` at least `older_than` ago, or the oldest `limit` of
         them. Returns their ids. `state`: waiting, prioritized, delayed, completed, failed or
         cancelled."""
-        limit = checked_limit(limit)
-        return self._engine.clean(
-            self._name,
-            to_ms(older_than, "older_than"),
-            checked_state(state, CLEANABLE),
-            NO_LIMIT if limit is None else limit,
-        )
+        return self._manager.clean(self._name, older_than, state=state, limit=limit)
 
     def promote(self, job: Job | str) -> bool:
         """Makes a delayed job ready now, behind the jobs that are already ready. Returns False if
@@ -570,7 +536,7 @@ class Queue(Generic[Data, Result]):
         """Makes the delayed jobs ready now, except those that have stored a step. With `limit`,
         promotes at most that many, soonest first. Returns the number of promoted jobs. A job that
         is delayed during the call, such as a promoted job that fails, keeps its delay."""
-        return self._engine.promote_all(self._name, checked_limit(limit))
+        return self._manager.promote_all(self._name, limit)
 
     def discard(self, job: Job | str) -> bool:
         """Cancels a waiting job, with the reason `discarded`.
@@ -603,13 +569,10 @@ class Queue(Generic[Data, Result]):
         """Waits until no job of the queue is pending or active. Raises `WaitTimeoutError`, and
         `SequenceHeldError` if dead letters hold all the jobs that are left.
         First waits up to 5 s until the queue's schedulers that are due have added their jobs."""
-        left_ms = DueSchedulers(self._engine, self._name, timeout_to_ms(timeout)).wait()
-        with awaiting(queue=self._name), self._manager._missing_worker.naming_file():
-            engine = self._engine
-            wait_in_parts(engine, partial(engine.wait_until_empty, self._name), left_ms)
+        self._manager.wait_until_empty(self._name, timeout)
 
 
-def queue_without_creating(name: Queue | str, manager: lazy_types.BaseManager) -> Queue:
+def queue_without_creating(name: Queue | str, manager: lazy_types.Manager) -> Queue:
     """Returns a `Queue` object without creating the queue in the engine. A call that only reads, or
     that has a mistyped name, must not leave a new queue behind."""
     queue = Queue.__new__(Queue)
@@ -617,98 +580,3 @@ def queue_without_creating(name: Queue | str, manager: lazy_types.BaseManager) -
     queue._name = name_of_queue(name)
     queue._defaults = {}
     return queue
-
-
-# `QueueMirrors`: the manager's methods that repeat the method of `Queue` with the same name. They
-# take the queue as their first argument, and do not create it. Add new operations only to `Queue`.
-
-
-class QueueMirrors:
-    """The methods of `BaseManager` that take a queue and repeat a method of `Queue`."""
-
-    def _queue(self, queue: Queue | str) -> Queue:
-        return queue_without_creating(queue, cast("BaseManager", self))
-
-    def get_jobs(
-        self,
-        queue: Queue | str,
-        states: States = None,
-        *,
-        offset: int = 0,
-        limit: int = 100,
-        newest_first: bool = False,
-        with_data: bool = True,
-    ) -> list[Job]:
-        """See `Queue.get_jobs`."""
-        return self._queue(queue).get_jobs(
-            states, offset=offset, limit=limit, newest_first=newest_first, with_data=with_data
-        )
-
-    def iter_jobs(
-        self,
-        queue: Queue | str,
-        states: States = None,
-        *,
-        name: str | None = None,
-        tag: str | None = None,
-        group: str | None = None,
-        sequence: str | None = None,
-    ) -> Iterator[Job]:
-        """See `Queue.iter_jobs`."""
-        return self._queue(queue).iter_jobs(
-            states, name=name, tag=tag, group=group, sequence=sequence
-        )
-
-    def counts_per_priority(self, queue: Queue | str) -> dict[int, int]:
-        """See `Queue.counts_per_priority`."""
-        return self._queue(queue).counts_per_priority()
-
-    def pause(self, queue: Queue | str) -> None:
-        """See `Queue.pause`."""
-        self._queue(queue).pause()
-
-    def resume(self, queue: Queue | str) -> None:
-        """See `Queue.resume`."""
-        self._queue(queue).resume()
-
-    def is_paused(self, queue: Queue | str) -> bool:
-        """See `Queue.is_paused`."""
-        return self._queue(queue).is_paused
-
-    def drain(self, queue: Queue | str, delayed: bool = True) -> int:
-        """See `Queue.drain`."""
-        return self._queue(queue).drain(delayed)
-
-    def obliterate(self, queue: Queue | str, force: bool = False) -> int:
-        """See `Queue.obliterate`."""
-        return self._queue(queue).obliterate(force)
-
-    def clean(
-        self,
-        queue: Queue | str,
-        older_than: Duration,
-        *,
-        state: JobState | StateName,
-        limit: int | None = None,
-    ) -> list[str]:
-        """See `Queue.clean`."""
-        return self._queue(queue).clean(older_than, state=state, limit=limit)
-
-    def retry_all(
-        self,
-        queue: Queue | str,
-        state: JobState | StateName = JobState.FAILED,
-        limit: int | None = None,
-        *,
-        skip_cancelled: bool = True,
-    ) -> int:
-        """See `Queue.retry_all`."""
-        return self._queue(queue).retry_all(state, limit, skip_cancelled=skip_cancelled)
-
-    def promote_all(self, queue: Queue | str, limit: int | None = None) -> int:
-        """See `Queue.promote_all`."""
-        return self._queue(queue).promote_all(limit)
-
-    def wait_until_empty(self, queue: Queue | str, timeout: Duration | None = None) -> None:
-        """See `Queue.wait_until_empty`."""
-        self._queue(queue).wait_until_empty(timeout)

@@ -13,8 +13,8 @@ from typing_extensions import Self
 
 from bunqueue_py._arguments import shown
 from bunqueue_py.core.add_ons import add_ons
-from bunqueue_py.core.api.base_manager import BaseManager
 from bunqueue_py.core.api.listeners import ALL, Emitter, Listeners, check_process
+from bunqueue_py.core.api.manager import Manager
 from bunqueue_py.core.api.queue import Queue
 from bunqueue_py.core.engine.interface import Engine, EventSubscription
 from bunqueue_py.core.model.checks import name_of_queue
@@ -78,9 +78,7 @@ class QueueEvents(Emitter[EventType | Literal["*"]]):
         def once(self, event: EventType | Literal["*"], fn: TakesEvent) -> TakesEvent: ...
         def once(self, event: Any, fn: Any = None) -> Any: ...
 
-    def __init__(
-        self, queue: Queue | str | None = None, manager: BaseManager | None = None
-    ) -> None:
+    def __init__(self, queue: Queue | str | None = None, manager: Manager | None = None) -> None:
         if isinstance(queue, Queue):
             if manager is not None and queue.manager._actual is not manager._actual:
                 raise ValidationError("manager is not the one that the queue belongs to")

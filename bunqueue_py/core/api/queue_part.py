@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 class QueuePart:
     """Base class of `queue.dlq`, `queue.limits` and so on."""
 
-    def __init__(self, manager: lazy_types.BaseManager, queue: str) -> None:
+    def __init__(self, manager: lazy_types.Manager, queue: str) -> None:
         self._manager = manager
         self._queue = queue
 

@@ -55,7 +55,7 @@ class QueueSchedulers(Generic[Data]):
 
     def __init__(
         self,
-        manager: lazy_types.BaseManager,
+        manager: lazy_types.Manager,
         queue: str,
         _defaults: dict[str, Any] | None = None,
     ) -> None:
@@ -219,7 +219,7 @@ class ManagerSchedulers:
     """`manager.schedulers`: the schedulers of all queues. The methods are those of
     `queue.schedulers`, with the queue (its name or a `Queue`) as first argument."""
 
-    def __init__(self, manager: lazy_types.BaseManager) -> None:
+    def __init__(self, manager: lazy_types.Manager) -> None:
         self._manager = manager
 
     def __len__(self) -> int:

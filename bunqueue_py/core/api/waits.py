@@ -38,7 +38,7 @@ from bunqueue_py.errors import (
 from bunqueue_py.types import JobState
 
 if TYPE_CHECKING:
-    from bunqueue_py.core.api.base_manager import BaseManager
+    from bunqueue_py.core.api.manager import Manager
     from bunqueue_py.core.engine.interface import Engine
 
 
@@ -134,7 +134,7 @@ class DueSchedulers:
 # Reading the value of one step or signal from outside of its job.
 
 
-def has_equal_signal(manager: BaseManager, job_id: str, name: str, encoded: bytes | None) -> bool:
+def has_equal_signal(manager: Manager, job_id: str, name: str, encoded: bytes | None) -> bool:
     """Whether the job has already received the signal `name` with a value equal to `encoded`.
     Compares the decoded values. The engines compare only bytes, which can differ for equal dicts or
     sets whose items are in another order."""
@@ -155,9 +155,7 @@ class StepWait:
     """Waits until a job has stored the named step, for one call of `step_result`. Polls, because
     storing a step emits no event."""
 
-    def __init__(
-        self, manager: BaseManager, job_id: str, name: str, timeout_ms: int | None
-    ) -> None:
+    def __init__(self, manager: Manager, job_id: str, name: str, timeout_ms: int | None) -> None:
         self._manager = manager
         self._job_id = job_id
         self._name = name
@@ -339,7 +337,7 @@ T = TypeVar("T")
 _BY_ID = "use children_values(), which has the results by id"
 
 
-def checked_read(manager: BaseManager, job: Job | str, read: Callable[[str], T]) -> T:
+def checked_read(manager: Manager, job: Job | str, read: Callable[[str], T]) -> T:
     """Returns `read(job_id)`, where `read` fetches information on the job's children and
     dependencies.
 
@@ -378,9 +376,7 @@ def checked_read(manager: BaseManager, job: Job | str, read: Callable[[str], T])
     )
 
 
-def require_results(
-    manager: BaseManager, job: Job | str, results: Container[str], page: slice
-) -> None:
+def require_results(manager: Manager, job: Job | str, results: Container[str], page: slice) -> None:
     """Raises `ResultExpiredError` if a running job lacks the result of one of its dependencies.
 
     This happens if the dependency had completed before the run began, and a retry has deleted its
@@ -411,7 +407,7 @@ def require_results(
             raise retried_error(run.id, other)
 
 
-def result_by_name(manager: BaseManager, job: Job | str, name: str) -> Any:
+def result_by_name(manager: Manager, job: Job | str, name: str) -> Any:
     """Returns the result of the job's one child or dependency of that name."""
     job_id = id_of_job(job)
     parent = manager.get_job(job_id)
@@ -439,7 +435,7 @@ def result_by_name(manager: BaseManager, job: Job | str, name: str) -> Any:
     return results[child_id]
 
 
-def _run_of(manager: BaseManager, job: Job | str) -> Job | None:
+def _run_of(manager: Manager, job: Job | str) -> Job | None:
     """Returns a `Job` object for `job` that has the token of a run. That is either the argument
     itself, or the job that the calling handler is processing. Returns `None` if neither fits, or if
     the job has no children or dependencies."""
@@ -458,14 +454,14 @@ def _is_handled(run: Job) -> bool:
     return current is not None and current._queue == run.queue
 
 
-def _has_lock(manager: BaseManager, run: Job) -> bool:
+def _has_lock(manager: Manager, run: Job) -> bool:
     try:
         return manager.heartbeat(run)
     except LockError:
         return False
 
 
-def _has_finished(manager: BaseManager, run: Job) -> bool:
+def _has_finished(manager: Manager, run: Job) -> bool:
     return manager._engine.get_state(run.id) in FINISHED
 
 

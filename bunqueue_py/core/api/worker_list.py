@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from bunqueue_py._arguments import shown
-from bunqueue_py.core.api.base_manager import BaseManager
+from bunqueue_py.core.api import lazy_types
 from bunqueue_py.core.model.figures import WorkerInfo
 from bunqueue_py.errors import ValidationError
 
@@ -11,7 +11,7 @@ from bunqueue_py.errors import ValidationError
 class Workers:
     """`manager.workers`: the running workers."""
 
-    def __init__(self, manager: BaseManager) -> None:
+    def __init__(self, manager: lazy_types.Manager) -> None:
         self._manager = manager
 
     def list(self) -> list[WorkerInfo]:

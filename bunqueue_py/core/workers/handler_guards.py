@@ -24,12 +24,12 @@ from bunqueue_py.core.workers.options import (
 from bunqueue_py.core.workers.unreadable_jobs import ReadCheck
 
 if TYPE_CHECKING:
-    from bunqueue_py.core.api.base_manager import BaseManager
+    from bunqueue_py.core.api.manager import Manager
     from bunqueue_py.core.workers.worker import Worker
 
 
 def guarded_tracing(
-    manager: BaseManager,
+    manager: Manager,
     handler: Any,
     checked: CheckedHandler,
     options: WorkerOptions,

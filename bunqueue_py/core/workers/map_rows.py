@@ -23,7 +23,7 @@ from bunqueue_py.core.model.rows import OPTIONS
 from bunqueue_py.errors import BunqueueError
 
 if TYPE_CHECKING:
-    from bunqueue_py.core.api.base_manager import BaseManager
+    from bunqueue_py.core.api.manager import Manager
 
 
 _PARKED_MS = 86_400_000
@@ -97,7 +97,7 @@ def this_process() -> str:
     return f"{HOST[-200:]}:{os.getpid()}:{_NONCE}"
 
 
-def serves(manager: BaseManager, process: str, queue: str) -> bool:
+def serves(manager: Manager, process: str, queue: str) -> bool:
     """Whether that process has a living worker for the queue."""
     place, _, nonce = process.rpartition(":")
     if place == this_process().rpartition(":")[0] and nonce != _NONCE:
@@ -112,7 +112,7 @@ def serves(manager: BaseManager, process: str, queue: str) -> bool:
 class RowGate:
     """The rule for one worker."""
 
-    def __init__(self, manager: BaseManager) -> None:
+    def __init__(self, manager: Manager) -> None:
         self._manager = manager
         self._created = next(_moments)
         #: when the last postponed row comes back, and when the last held row is let go

@@ -24,7 +24,7 @@ from bunqueue_py.core.workers.outcomes import results_by_job
 from bunqueue_py.errors import SerializationError, UnrecoverableError
 
 if TYPE_CHECKING:
-    from bunqueue_py.core.api.base_manager import BaseManager
+    from bunqueue_py.core.api.manager import Manager
 
 _log = get_logger("bunqueue_py.worker")
 
@@ -127,7 +127,7 @@ class _PartialBatch:
 class UnreadableJobs:
     """Decides for one worker whether a job that it cannot read is postponed or fails."""
 
-    def __init__(self, manager: BaseManager, extensions: Callable[[], Extensions]) -> None:
+    def __init__(self, manager: Manager, extensions: Callable[[], Extensions]) -> None:
         self._manager = manager
         self._extensions = extensions
         self._lock = make_lock("unreadable jobs", LEAF)

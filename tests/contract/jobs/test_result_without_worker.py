@@ -24,7 +24,7 @@ each_wait = pytest.mark.parametrize(
 @pytest.fixture(autouse=True)
 def checks(manager, monkeypatch):
     """Shortens the ten seconds. Returns the jobs whose waits have checked."""
-    monkeypatch.setattr("bunqueue_py.core.api.base_manager.WARN_AFTER_MS", 1)
+    monkeypatch.setattr("bunqueue_py.core.api.manager.WARN_AFTER_MS", 1)
     checked = []
     check = manager._missing_worker._check
 
