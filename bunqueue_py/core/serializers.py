@@ -4,16 +4,17 @@ from __future__ import annotations
 
 import json
 import pickle
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
 from enum import Enum
 from functools import partial
+from importlib import import_module
 from io import BytesIO
 from types import BuiltinFunctionType
 from typing import Any, Final, NoReturn, Protocol, TypeVar, cast, runtime_checkable
 
 from bunqueue_py._arguments import shown
-from bunqueue_py.core.util import cpython
+from bunqueue_py.core.util import cpython, forks
 from bunqueue_py.core.util.json_tags import (
     MAX_DEPTH,
     Mode,
@@ -33,9 +34,6 @@ from bunqueue_py.types import ResultOf
 #
 # JSON payloads need no table, because their decoder finds a moved class by its own name.
 
-
-_PRIVATE_HOMES = ("types", "core.model.events", "core.model.flow_node", "core.job")
-"""The modules of the private classes and functions that the pickles of public classes name."""
 
 _CLASSES_IN_DIGESTS = {
     "client.flow_producer": "FlowResult",
@@ -64,18 +62,28 @@ def module_in_digests(cls: type) -> str:
     return f"bunqueue_py.{former}"
 
 
+def _possible_homes(former_module: str) -> Iterator[str]:
+    parts = former_module.split(".")
+    yield from (".".join(parts[:length]) for length in range(1, len(parts)))
+    yield "bunqueue_py.types"
+    with forks.barrier:
+        from pkgutil import iter_modules
+
+        model = import_module("bunqueue_py.core.model")
+    yield from (each.name for each in iter_modules(model.__path__, f"{model.__name__}."))
+
+
 class FormerNamesUnpickler(pickle.Unpickler):
     """Finds a class of this library by its own name if it has left the module that a pickle names.
-    A public class is then in one of the packages around that module, and needs no entry here."""
+    A public class is then in one of the packages around that module. The private classes and
+    functions that its pickle may name are in `types` or in the model."""
 
     def find_class(self, module: str, name: str) -> Any:
         try:
             return super().find_class(module, name)
         except (ImportError, AttributeError):
             if module.startswith("bunqueue_py."):
-                parts = module.split(".")
-                packages = (".".join(parts[:length]) for length in range(1, len(parts)))
-                for home in (*packages, *(f"bunqueue_py.{each}" for each in _PRIVATE_HOMES)):
+                for home in _possible_homes(module):
                     with suppress(ImportError, AttributeError):
                         return super().find_class(home, name)
             raise

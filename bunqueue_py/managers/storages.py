@@ -21,11 +21,11 @@ from bunqueue_py.types import PathInput
 
 
 def is_sqlite(storage: object) -> TypeIs[bunqueue_py.SqliteStorage]:
-    return is_instance_without_import(storage, "bunqueue_py.sqlite.storage", "SqliteStorage")
+    return is_instance_without_import(storage, "bunqueue_py.sqlite.storage.SqliteStorage")
 
 
 def is_postgres(storage: object) -> TypeIs[bunqueue_py.PostgresStorage]:
-    return is_instance_without_import(storage, "bunqueue_py.postgres.storage", "PostgresStorage")
+    return is_instance_without_import(storage, "bunqueue_py.postgres.storage.PostgresStorage")
 
 
 def is_own_storage(storage: object) -> TypeGuard[bunqueue_py.Storage]:

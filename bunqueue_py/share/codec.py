@@ -12,7 +12,7 @@ from datetime import datetime, timedelta
 from enum import Enum
 from functools import cache, lru_cache
 from itertools import chain, groupby, repeat
-from types import NoneType
+from types import ModuleType, NoneType
 from typing import Any, cast, get_args
 
 from bunqueue_py import errors, types
@@ -32,6 +32,7 @@ from bunqueue_py.core.model import (
     options,
     schedule,
     search,
+    sequences,
     steps,
     timing,
 )
@@ -110,6 +111,30 @@ TIMES: dict[type, tuple[str, ...]] = {
 }
 """The fields that have a time on the timeline, in milliseconds or as a `datetime`."""
 
+FIGURES: set[type] = {
+    figures.Distribution,
+    figures.HealthFinding,
+    figures.HealthReport,
+    figures.Histogram,
+    figures.HungRun,
+    figures.Latency,
+    figures.ListenerBuffer,
+    figures.ListenerStats,
+    figures.ManagerStats,
+    figures.MinuteCount,
+    figures.OverdueHandler,
+    figures.QueueOverview,
+    figures.QueueStats,
+    figures.StorageStats,
+    figures.StorageStatus,
+    figures.TaskHealth,
+    figures.TaskOverview,
+    figures.Throughput,
+    figures.Totals,
+    figures.WorkerInfo,
+}
+"""The figures that may be sent. They contain each other, so their parts may have times too."""
+
 
 def to_send(values: Sequence[Any], by_ms: int) -> list[Any]:
     """Returns a copy of the values of a message, with all times `by_ms` later. The application's
@@ -155,7 +180,7 @@ def _moved_deeply(value: Any, by_ms: int) -> Any:
     if kind is dict:
         return {key: _moved_deeply(item, by_ms) for key, item in value.items()}
     names = getattr(kind, "_fields", ())
-    if is_dataclass(kind) and kind.__module__ == figures.__name__:
+    if kind in FIGURES and is_dataclass(kind):
         names = [field.name for field in fields(kind)]
     parts = {name: _moved_deeply(getattr(value, name), by_ms) for name in names}
     return with_moved_times(_replaced(value, parts), by_ms)
@@ -221,36 +246,75 @@ def _moved_event(event: RawEvent, by_ms: int) -> RawEvent:
 # the meaning of a request: a filter without one of its terms selects too many jobs.
 
 
-_NAMES_BY_MODULE = {
-    errors: " ".join(vars(errors)),
-    types: " ".join(vars(types)),
-    failure: "Failure HandlerError RemoteError",
-    figures: """Distribution HealthFinding HealthReport Histogram HungRun Latency ListenerBuffer
-        ListenerStats ManagerStats MinuteCount OverdueHandler QueueOverview QueueStats StorageStats
-        StorageStatus TaskHealth TaskOverview Throughput Totals WorkerInfo""",
-    flow_node: "FlowNode FlowPlan",
-    functions: "ByPath",
-    loop: "TaskStats",
-    operations: """DeadLetterStats FailResult FlowParent GroupView LimitsView MetricsSnapshot Page
-        Refusal""",
-    options: "JobSpec Keep Options StoredTags",
-    protocol: """Claim EventEmitted Greeting GreetingReply Handshake Run RunCancelled RunProgressed
-        RunRevoked WatchEnded WorkerReport""",
-    runs: "RunningHandler",
-    schedule: "Definition Progress ScheduledJob ScheduleFlags Scheduler",
-    search: """CauseCount DlqSettings JobFilter Linked Load Order Scope StallSettings Taken
-        Window""",
-    steps: "Step StepDatabase StepRow StepState",
-    stored_forms: "LogLine",
-    timing: "Backoff Plan Timing",
-    webhooks: "Webhook WebhookSpec WebhookTest",
-}
-_CLASSES: dict[str, type] = {
-    name: cls
-    for module, names in _NAMES_BY_MODULE.items()
-    for name in names.split()
-    if isinstance(cls := getattr(module, name), type) and cls.__module__ == module.__name__
-}
+def _classes_in(module: ModuleType) -> list[type]:
+    classes = [each for each in vars(module).values() if isinstance(each, type)]
+    return [cls for cls in classes if cls.__module__ == module.__name__]
+
+
+_SENT: tuple[type, ...] = (
+    *_classes_in(errors),
+    *_classes_in(types),
+    *FIGURES,
+    failure.Failure,
+    failure.HandlerError,
+    failure.RemoteError,
+    flow_node.FlowNode,
+    flow_node.FlowPlan,
+    functions.ByPath,
+    loop.TaskStats,
+    operations.DeadLetterStats,
+    operations.FailResult,
+    operations.FlowParent,
+    operations.GroupView,
+    operations.LimitsView,
+    operations.MetricsSnapshot,
+    operations.Page,
+    operations.Refusal,
+    options.JobSpec,
+    options.Keep,
+    options.Options,
+    options.StoredTags,
+    protocol.Claim,
+    protocol.EventEmitted,
+    protocol.Greeting,
+    protocol.GreetingReply,
+    protocol.Handshake,
+    protocol.Run,
+    protocol.RunCancelled,
+    protocol.RunProgressed,
+    protocol.RunRevoked,
+    protocol.WatchEnded,
+    protocol.WorkerReport,
+    runs.RunningHandler,
+    schedule.Definition,
+    schedule.Progress,
+    schedule.ScheduledJob,
+    schedule.ScheduleFlags,
+    schedule.Scheduler,
+    search.CauseCount,
+    search.DlqSettings,
+    search.JobFilter,
+    search.Linked,
+    search.Load,
+    search.Order,
+    search.Scope,
+    search.StallSettings,
+    search.Taken,
+    search.Window,
+    sequences.Turn,
+    steps.Step,
+    steps.StepDatabase,
+    steps.StepRow,
+    steps.StepState,
+    stored_forms.LogLine,
+    timing.Backoff,
+    timing.Plan,
+    timing.Timing,
+    webhooks.Webhook,
+    webhooks.WebhookSpec,
+    webhooks.WebhookTest,
+)
+_CLASSES = {cls.__name__: cls for cls in _SENT}
 """The library's classes whose objects may be sent. A message names a class without its module, so
 moving a class does not change the protocol."""
 _NAMED_TUPLES = frozenset(cls for cls in _CLASSES.values() if issubclass(cls, tuple))

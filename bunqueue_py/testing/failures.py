@@ -238,7 +238,7 @@ class DjangoTask(Protocol):
 
 def queue_and_name(target: Any, name: str | None) -> tuple[str, str | None]:
     """Returns the queue's name and the job name for a task, or for a queue and optional `name`."""
-    is_task = is_instance_without_import(target, "bunqueue_py.tasks.task", "Task")
+    is_task = is_instance_without_import(target, "bunqueue_py.tasks.task.Task")
     if not (is_task or isinstance(target, DjangoTask)):
         return name_of_queue(target), None if name is None else checked_name(name, "name")
     if name is not None:

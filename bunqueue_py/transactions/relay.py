@@ -41,7 +41,7 @@ from bunqueue_py.core.model.job_record import ACTIVE
 from bunqueue_py.core.model.options import PerJobOptions
 from bunqueue_py.core.model.rows import QUEUE, record_from
 from bunqueue_py.core.session import file_of
-from bunqueue_py.core.util.locks import LEAF, make_lock
+from bunqueue_py.core.util.locks import LEAF, holds_engine_locks, make_lock
 from bunqueue_py.core.util.threads import join_thread, spawn
 from bunqueue_py.errors import (
     BunqueueError,
@@ -310,6 +310,7 @@ def _is_deleted(path: str) -> bool:
     return False
 
 
+@holds_engine_locks
 class Relay:
     """Moves jobs from the application's outbox tables into the queues of one engine. Polls on its
     own thread; if `threaded` is false, the engine must call `step` instead."""

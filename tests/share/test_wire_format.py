@@ -6,9 +6,10 @@ first, unless you have done so since the last push.
 
 import asyncio
 import json
+from dataclasses import is_dataclass
 from enum import Enum
 from pathlib import Path
-from typing import get_args
+from typing import get_args, get_origin, get_type_hints
 
 import pytest
 
@@ -65,6 +66,21 @@ def wire_format():
 def test_everything_that_is_sent_has_its_stored_fields():
     stored = json.loads(STORED.read_bytes())
     assert wire_format() == stored, 'see "Extend a message" in docs/internals/recipes.md'
+
+
+def test_every_record_that_a_request_or_its_reply_declares_can_be_sent():
+    hints = [hint for each in requests().values() for hint in get_type_hints(each).values()]
+    records = set()
+    while hints:
+        hint = hints.pop()
+        hints += get_args(hint)
+        cls = get_origin(hint) or hint
+        if not isinstance(cls, type) or cls in records or cls.__name__ in SENT_AS_STORED:
+            continue
+        if is_dataclass(cls) or hasattr(cls, "_fields") or issubclass(cls, Enum):
+            records.add(cls)
+            hints += get_type_hints(cls).values()
+    assert {cls.__name__ for cls in records - {*codec._SENT}} == set()
 
 
 @pytest.mark.parametrize(

@@ -294,6 +294,7 @@ def test_every_time_in_the_figures_of_a_message_is_converted():
         if is_dataclass(cls) and cls.__module__.endswith(".figures"):
             times = {field.name for field in fields(cls) if "datetime" in str(field.type)}
             assert times == set(codec.TIMES.get(cls, ())), cls
+            assert cls in codec.FIGURES
 
 
 def test_jumps_change_no_delay_ttl_lock_or_limit_while_a_manager_is_open(path):

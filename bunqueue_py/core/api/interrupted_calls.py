@@ -13,16 +13,11 @@ from types import FrameType
 from typing import TYPE_CHECKING
 
 from bunqueue_py.core.engine.interface import Engine
+from bunqueue_py.core.util.locks import may_hold_engine_lock
 
 if TYPE_CHECKING:
     from bunqueue_py.core.api.closing import WorkersClosing
 
-_LOCKING_PACKAGES = (
-    *(f"bunqueue_py.core.engine.{name}" for name in ("context", "loop", "runs", "subscriptions")),
-    *(f"bunqueue_py.{name}." for name in ("core.memory", "postgres", "webhooks")),
-    "bunqueue_py.transactions.relay",
-)
-"""Code in these packages may hold a lock that `close()` needs, whatever it has called."""
 _CO_VARARGS = 4  # Importing `inspect` for this flag would slow down every start.
 
 
@@ -40,7 +35,7 @@ def interrupts_locked_call(handler_package: str | None) -> bool:
     frame: FrameType | None = sys._getframe(2)
     while frame is not None:
         module = _module_of(frame)
-        if module.startswith(_LOCKING_PACKAGES):
+        if may_hold_engine_lock(module):
             return True
         if handler_package is not None and module.startswith(handler_package):
             return False
@@ -61,7 +56,8 @@ def may_wait_for_close(engine: Engine, closing: WorkersClosing) -> bool:
     code of a worker, such as another close."""
     frames = (frame for frame, _ in walk_stack(sys._getframe()))
     for frame in dropwhile(lambda each: _module_of(each).startswith("bunqueue_py."), frames):
-        is_locked = _module_of(frame).startswith((*_LOCKING_PACKAGES, "bunqueue_py.core.workers."))
+        module = _module_of(frame)
+        is_locked = may_hold_engine_lock(module) or module.startswith("bunqueue_py.core.workers.")
         if is_locked or frame.f_code.co_name == "__del__":
             return False
     return not closing.waits_for_caller(with_lifespans=True) and engine.serves_other_threads()

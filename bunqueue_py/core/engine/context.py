@@ -29,7 +29,7 @@ from bunqueue_py.core.model.job_record import JobRecord
 from bunqueue_py.core.model.options import OptionsCache, PerJobOptions
 from bunqueue_py.core.serializers import Serializer, bounded_dumps, too_large_error
 from bunqueue_py.core.util.display import time_span
-from bunqueue_py.core.util.locks import LEAF, make_lock
+from bunqueue_py.core.util.locks import LEAF, holds_engine_locks, make_lock
 from bunqueue_py.core.util.logs import get_logger
 from bunqueue_py.core.util.threads import PERIOD_MS, LogThrottle
 from bunqueue_py.errors import SerializationError
@@ -45,6 +45,7 @@ from bunqueue_py.types import FailureReason
 _storage_log = get_logger("bunqueue_py.storage")
 
 
+@holds_engine_locks
 class Faults:
     """The ongoing errors of one engine, which `health()` reports. Any thread may call the methods.
     They log, so the caller must not hold a shard's lock."""
@@ -97,6 +98,7 @@ def is_sampled(count: int) -> bool:
     return count % 32 == 0
 
 
+@holds_engine_locks
 class OperationTimes:
     """A histogram of the durations of one operation's sampled calls."""
 
@@ -327,6 +329,7 @@ class _Kind(NamedTuple):
     is_follow_up: bool
 
 
+@holds_engine_locks
 class FailureLog:
     """Logs each failed run: a warning if the job runs again, else an error with the traceback.
 

@@ -26,6 +26,7 @@ from bunqueue_py.core.model.checks import (
     WAITING_STATES,
 )
 from bunqueue_py.core.model.failure import DISCARDED, Failure, cancellation
+from bunqueue_py.core.model.request_types import DurationMs
 from bunqueue_py.core.model.search import (
     ALL_JOBS,
     NO_LIMIT,
@@ -454,7 +455,7 @@ class JobCalls(Operations):
         /,
         *,
         states: Sequence[JobState] = _DEAD,
-        spread_ms: int = 0,
+        spread_ms: DurationMs = 0,
         limit: int | None = None,
         until_ms: int | None = None,
     ) -> int:

@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from bunqueue_py.core.clock import Clock
 from bunqueue_py.core.model.failure import bounded
-from bunqueue_py.core.util.locks import LEAF, make_lock
+from bunqueue_py.core.util.locks import LEAF, holds_engine_locks, make_lock
 from bunqueue_py.core.util.logs import get_logger, warn_once
 from bunqueue_py.core.util.threads import join_thread, spawn
 from bunqueue_py.errors import ManagerClosedError
@@ -21,6 +21,7 @@ from bunqueue_py.errors import ManagerClosedError
 NEVER = 1 << 62
 
 
+@holds_engine_locks
 class Alarm:
     """The next wake-up time of a thread that runs maintenance tasks. The thread waits in `sleep`.
 
@@ -91,6 +92,7 @@ class Alarm:
             self._rung = True
 
 
+@holds_engine_locks
 class DueTime:
     """The time at which one maintenance task runs next. The task does not run until `arm` has set a
     time.
@@ -156,6 +158,7 @@ class TaskStats:
         self.late_ms = late_ms
 
 
+@holds_engine_locks
 class MaintenanceRegistry:
     """The statistics of all maintenance tasks, in the order in which the tasks were added."""
 
@@ -237,6 +240,7 @@ SHARE = 10
 """While other threads are busy, the scheduler thread aims to work `1 / SHARE` of the time."""
 
 
+@holds_engine_locks
 class LetOthersRun:
     """Pauses a long maintenance task, so that other threads get the GIL. Only one scheduler
     thread may call an instance, between two batches of work and with no lock held.
@@ -392,6 +396,7 @@ def _error_text(error: BaseException) -> str:
         return "(its text raised)"
 
 
+@holds_engine_locks
 class MaintenanceLoop:
     """Runs maintenance tasks when they are due. `alarm` holds the next wake-up time.
 

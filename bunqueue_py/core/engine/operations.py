@@ -28,6 +28,14 @@ from bunqueue_py.core.model.figures import (
 from bunqueue_py.core.model.flow_node import FlowPlan
 from bunqueue_py.core.model.job_record import JobRecord
 from bunqueue_py.core.model.options import JobSpec
+from bunqueue_py.core.model.request_types import (
+    Bound,
+    DurationMs,
+    IntervalMs,
+    Level,
+    Name,
+    Priority,
+)
 from bunqueue_py.core.model.schedule import ScheduledJob, ScheduleFlags, Scheduler
 from bunqueue_py.core.model.search import (
     ALL_JOBS,
@@ -46,8 +54,8 @@ from bunqueue_py.core.model.steps import StepKind, StepRow, StepStatus
 from bunqueue_py.core.model.timing import Timing
 from bunqueue_py.errors import StorageError
 from bunqueue_py.types import (
+    AnyGroup,
     FailureReason,
-    GroupChoice,
     JobCounts,
     JobState,
     LimitStatus,
@@ -451,7 +459,7 @@ class Operations(Queries):
     # -- adding --------------------------------------------------------------------------------
 
     @abstractmethod
-    def push(self, queue: str, data: Any, name: str, options: dict[str, Any], /) -> Job:
+    def push(self, queue: str, data: Any, name: Name, options: dict[str, Any], /) -> Job:
         """Adds a job, or returns the job that has its custom id or deduplication key. May empty
         `options`. Raises `ValidationError`, `SerializationError` and `GroupFullError`."""
 
@@ -480,9 +488,9 @@ class Operations(Queries):
         queue: str,
         limit: int,
         timeout_ms: int | None,
-        lease_ms: int | None,
+        lease_ms: DurationMs | None,
         holder: str | None,
-        group: GroupChoice,
+        group: Name | AnyGroup | None,
         /,
     ) -> list[Job]:
         """Starts up to `limit` jobs, each with a new token. Waits up to `timeout_ms` (`None`:
@@ -513,7 +521,7 @@ class Operations(Queries):
         work_done: bool = False,
         cause: FailureReason = FailureReason.UNKNOWN,
         error_type: str | None = None,
-        wait_ms: int | None = None,
+        wait_ms: DurationMs | None = None,
     ) -> FailResult:
         """Ends a run that failed. Counts the attempt, then schedules a retry or fails the job.
 
@@ -538,7 +546,7 @@ class Operations(Queries):
 
     @ends_run(if_ended=True)
     @abstractmethod
-    def release(self, job_id: str, token: str | None, delay_ms: int, /) -> bool:
+    def release(self, job_id: str, token: str | None, delay_ms: DurationMs, /) -> bool:
         """Requeues an active job without using an attempt: at its old position, or to run after
         `delay_ms`. Returns False if the run had ended. Raises `LockError` like `ack`."""
 
@@ -556,7 +564,9 @@ class Operations(Queries):
 
     @ends_run(if_ended=True)
     @abstractmethod
-    def refuse_job(self, job_id: str, token: str | None, delay_ms: int, parks: bool, /) -> bool:
+    def refuse_job(
+        self, job_id: str, token: str | None, delay_ms: DurationMs, parks: bool, /
+    ) -> bool:
         """Like `release`, for a worker that has no handler for the job. The run does not count as
         a start, not even for the rate limits of its queue and group. The job keeps the time of its
         first refusal until it uses an attempt. `parks`: the job is a row that waits for its map."""
@@ -573,7 +583,7 @@ class Operations(Queries):
 
     @repeatable
     @abstractmethod
-    def renew(self, job_id: str, token: str | None, duration_ms: int | None, /) -> bool:
+    def renew(self, job_id: str, token: str | None, duration_ms: DurationMs | None, /) -> bool:
         """Renews the lease of a run. `duration_ms` replaces its duration, also for later renewals.
         For a run without a lease, this is a heartbeat. Returns False if the run has ended. Raises
         `LockError` like `ack`."""
@@ -606,7 +616,7 @@ class Operations(Queries):
 
     @repeatable
     @abstractmethod
-    def add_log(self, job_id: str, token: str | None, text: str, level: str, /) -> None:
+    def add_log(self, job_id: str, token: str | None, text: str, level: Level, /) -> None:
         """Adds a line to the log of an active job. Raises the errors of `update_progress`."""
 
     @abstractmethod
@@ -626,7 +636,7 @@ class Operations(Queries):
         job_id: str,
         token: str | None,
         kind: StepKind,
-        name: str,
+        name: Name,
         status: StepStatus,
         value: bytes | None,
         /,
@@ -641,7 +651,7 @@ class Operations(Queries):
     @ends_run(if_ended=True)
     @abstractmethod
     def suspend(
-        self, job_id: str, token: str | None, kind: StepKind, name: str, delay_ms: int, /
+        self, job_id: str, token: str | None, kind: StepKind, name: Name, delay_ms: DurationMs, /
     ) -> bool:
         """Ends a run without using an attempt, and delays the job until the named sleep or signal
         is due. If that step is no longer `open`, the job is ready at once. If the step does not
@@ -650,7 +660,7 @@ class Operations(Queries):
 
     @repeatable
     @abstractmethod
-    def signal(self, job_id: str, queue: str | None, name: str, value: bytes | None, /) -> bool:
+    def signal(self, job_id: str, queue: str | None, name: Name, value: bytes | None, /) -> bool:
         """Stores the signal as a step with the status `done`, unless the job has finished or the
         step exists and is not `open`. Makes the job ready if it awaits this signal. Returns whether
         the step is now done with this value.
@@ -698,7 +708,7 @@ class Operations(Queries):
     @sets_value
     @abstractmethod
     def change_priority(
-        self, job_id: str, queue: str | None, priority: int, lifo: bool | None, /
+        self, job_id: str, queue: str | None, priority: Priority, lifo: bool | None, /
     ) -> bool:
         """Changes the priority of a job that is waiting to run, and `lifo` unless that is `None`.
         Returns False if nothing changes. Raises `JobNotFoundError`, and `JobStateError` for an
@@ -706,7 +716,7 @@ class Operations(Queries):
 
     @conditional
     @abstractmethod
-    def change_delay(self, job_id: str, queue: str | None, delay_ms: int, /) -> bool:
+    def change_delay(self, job_id: str, queue: str | None, delay_ms: DurationMs, /) -> bool:
         """Schedules a ready or delayed job to run `delay_ms` from now, and moves the end of the
         sleep or signal that it awaits. Returns False if nothing changes. Raises `JobNotFoundError`,
         `JobStateError` in any other state, and `ValidationError` if the job would expire first."""
@@ -736,7 +746,7 @@ class Operations(Queries):
         *,
         fresh: bool = False,
         announces_skips: bool = False,
-        delays_ms: Sequence[int] = (),
+        delays_ms: Sequence[DurationMs] = (),
     ) -> Refusals:
         """Runs finished jobs again, with all their attempts. Refuses a job if an
         unfinished job has its custom id or deduplication key, or if it needs a dependency that has
@@ -841,17 +851,17 @@ class Operations(Queries):
 
     @resent
     @abstractmethod
-    def set_group_paused(self, queue: str, group: str, paused: bool, /) -> None:
+    def set_group_paused(self, queue: str, group: Name, paused: bool, /) -> None:
         """Pauses or resumes the group."""
 
     @resent
     @abstractmethod
-    def set_concurrency(self, queue: str, group: str | None, bound: int | None, /) -> None:
+    def set_concurrency(self, queue: str, group: Name | None, bound: Bound | None, /) -> None:
         """Limits the queue or group to `bound` jobs at once; `None` removes the limit."""
 
     @abstractmethod
     def set_worker_group_concurrency(
-        self, queue: str, worker: object, bound: int | None, /
+        self, queue: str, worker: object, bound: Bound | None, /
     ) -> None:
         """Sets the concurrency that a running worker wants for each group without a limit of its
         own. `None` when the worker stops."""
@@ -859,19 +869,25 @@ class Operations(Queries):
     @resent
     @abstractmethod
     def set_rate(
-        self, queue: str, group: str | None, max_starts: int, per_ms: int, ttl_ms: int | None, /
+        self,
+        queue: str,
+        group: Name | None,
+        max_starts: Bound,
+        per_ms: IntervalMs,
+        ttl_ms: DurationMs | None,
+        /,
     ) -> None:
         """Limits the queue or group to `max_starts` in any window of `per_ms`. The limit lasts for
         `ttl_ms` (`None`: until it is cleared)."""
 
     @resent
     @abstractmethod
-    def clear_rate(self, queue: str, group: str | None, /) -> None:
+    def clear_rate(self, queue: str, group: Name | None, /) -> None:
         """Removes the rate limit of the queue or group."""
 
     @resent
     @abstractmethod
-    def cool_down(self, queue: str, group: str | None, duration_ms: int, /) -> None:
+    def cool_down(self, queue: str, group: Name | None, duration_ms: DurationMs, /) -> None:
         """Lets no job of the queue or group start for that long. A cool-down that ends later stays,
         but 0 ends it."""
 
@@ -882,7 +898,7 @@ class Operations(Queries):
 
     @repeatable
     @abstractmethod
-    def group_of(self, queue: str, group: str, /) -> GroupView:
+    def group_of(self, queue: str, group: Name, /) -> GroupView:
         """The group; an empty one if there is none of that name."""
 
     @repeatable
@@ -935,7 +951,7 @@ class Operations(Queries):
     def upsert_schedule(
         self,
         queue: str,
-        schedule_id: str,
+        schedule_id: Name,
         timing: Timing,
         limit: int | None,
         flags: ScheduleFlags,
@@ -954,25 +970,25 @@ class Operations(Queries):
 
     @conditional
     @abstractmethod
-    def remove_schedule(self, queue: str, schedule_id: str, /) -> bool:
+    def remove_schedule(self, queue: str, schedule_id: Name, /) -> bool:
         """Deletes the scheduler, and its waiting jobs that make up for missed times. Returns
         whether there was one."""
 
     @resent
     @abstractmethod
-    def set_schedule_paused(self, queue: str, schedule_id: str, paused: bool, /) -> bool | None:
+    def set_schedule_paused(self, queue: str, schedule_id: Name, paused: bool, /) -> bool | None:
         """Pauses the scheduler, or resumes it. Returns whether that changed anything; `None` if
         there is no such scheduler."""
 
     @resent
     @abstractmethod
-    def suspend_schedule(self, queue: str, schedule_id: str, /) -> bool:
+    def suspend_schedule(self, queue: str, schedule_id: Name, /) -> bool:
         """Stops the scheduler until its next `upsert_schedule`, and keeps its pause and its next
         time. Returns whether that changed anything."""
 
     @once
     @abstractmethod
-    def run_schedule_now(self, queue: str, schedule_id: str, /) -> Job | None:
+    def run_schedule_now(self, queue: str, schedule_id: Name, /) -> Job | None:
         """Adds the scheduler's job at once, and waits until it is on disk. Returns `None` if there
         is no such scheduler."""
 

@@ -7,7 +7,7 @@ from itertools import count
 from typing import Any, NamedTuple, Protocol
 
 from bunqueue_py.core.model.events import EVENT_TYPES, EventMailbox, Inbox, Mailbox, RawEvent
-from bunqueue_py.core.util.locks import LEAF, make_lock
+from bunqueue_py.core.util.locks import LEAF, holds_engine_locks, make_lock
 
 _HELD_TYPES = EVENT_TYPES - {"worker_joined"}
 """The types of events that `hold` holds back. Every running worker joins a new owner again, and
@@ -53,6 +53,7 @@ class HealthWatcher(Protocol):
         `Subscriptions.touch_at_next_event`."""
 
 
+@holds_engine_locks
 class Subscriptions:
     """The event subscriptions of all listeners of one engine.
 

@@ -28,6 +28,7 @@ from bunqueue_py.core.model.job_record import (
     in_memory,
 )
 from bunqueue_py.core.model.links import continues_parent, dependencies_first
+from bunqueue_py.core.model.request_types import Count, DurationMs, IntervalMs
 from bunqueue_py.core.model.rows import INLINE_BYTES
 from bunqueue_py.core.model.sequences import (
     Turn,
@@ -631,9 +632,9 @@ class StallSettings(NamedTuple):
     """A checked `StallConfig`, in milliseconds. `max_stalls` 0 means no limit."""
 
     enabled: bool = True
-    interval_ms: int = 30_000
-    max_stalls: int = 3
-    grace_ms: int = 5_000
+    interval_ms: IntervalMs = 30_000
+    max_stalls: Count = 3
+    grace_ms: DurationMs = 5_000
 
 
 class DlqSettings(NamedTuple):
@@ -641,10 +642,10 @@ class DlqSettings(NamedTuple):
     has named `max_age=None`, so cancelled and expired jobs have no maximum age either."""
 
     auto_retry: bool = False
-    retry_interval_ms: int = 3_600_000
-    max_retries: int = 3
-    max_age_ms: int | None = None
-    max_entries: int | None = None
+    retry_interval_ms: IntervalMs = 3_600_000
+    max_retries: Count = 3
+    max_age_ms: DurationMs | None = None
+    max_entries: Count | None = None
     keeps_cancelled: bool = False
 
 

@@ -26,7 +26,7 @@ import threading
 from collections.abc import Callable, Iterator
 from functools import partial
 from itertools import repeat, starmap
-from typing import Any, Protocol
+from typing import Any, Protocol, TypeVar
 
 from bunqueue_py.core.util import forks
 
@@ -37,6 +37,27 @@ STORAGE = 50
 SHARD = 100
 LEAF = 1000
 CONNECTION = 1020
+
+
+_Class = TypeVar("_Class", bound=type)
+_locking_modules: set[str] = set()
+_locking_packages: list[str] = []
+
+
+def holds_engine_locks(cls: _Class) -> _Class:
+    """Declares that the code in the module of this class may hold a lock that a manager's `close()`
+    needs, whatever that code has called; see `interrupts_locked_call`."""
+    _locking_modules.add(cls.__module__)
+    return cls
+
+
+def package_holds_engine_locks(package: str) -> None:
+    """Declares the same as `holds_engine_locks` for all modules of a package."""
+    _locking_packages.append(f"{package}.")
+
+
+def may_hold_engine_lock(module: str) -> bool:
+    return module in _locking_modules or module.startswith(tuple(_locking_packages))
 
 
 class LockOrderError(RuntimeError):

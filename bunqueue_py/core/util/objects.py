@@ -25,8 +25,9 @@ def copied(value: _T, except_for: Iterable[object] = ()) -> _T:
         return value
 
 
-def is_instance_without_import(value: object, module: str, name: str) -> bool:
+def is_instance_without_import(value: object, full_name: str) -> bool:
     """`isinstance` for a named class, which has no instances until its module is loaded."""
+    module, _, name = full_name.rpartition(".")
     return isinstance(value, getattr(sys.modules.get(module), name, ()))
 
 

@@ -39,7 +39,5 @@ def test_every_operation_has_a_replay_policy_or_a_method_of_the_shared_engine():
 
 
 def test_the_classes_in_messages_between_processes_have_distinct_names():
-    for module, names in codec._NAMES_BY_MODULE.items():
-        for cls in (getattr(module, name) for name in names.split()):
-            if isinstance(cls, type) and cls.__module__ == module.__name__:
-                assert codec._CLASSES[cls.__name__] is cls
+    for cls in codec._SENT:
+        assert codec._CLASSES[cls.__name__] is cls
