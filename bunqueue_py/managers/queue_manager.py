@@ -314,7 +314,7 @@ class QueueManager(Manager):
     def _reopen(self) -> QueueManager | None:
         """Opens another manager on the file or database of this closed one. Returns `None` if the
         close is not over, or if this manager was in memory or belongs to a harness."""
-        is_over = self._shutdown.is_over
+        is_over = self._closer.is_over
         if not is_over or self._is_of_harness or checked_storage(self._source) is None:
             return None
         # The working directory may have changed since a relative path was resolved.

@@ -207,7 +207,7 @@ def _before_close(patch, call):
 
     def checked_close(manager, *arguments, **options):
         try:
-            if not manager._shutdown.has_begun and is_open(manager):
+            if not manager._closer.has_begun and is_open(manager):
                 call(manager)
         finally:
             done = close(manager, *arguments, **options)

@@ -55,7 +55,7 @@ class Closable(Protocol):
     def close(self, deadline: int | None) -> tuple[bool, StorageError | None]: ...
 
 
-class Shutdown:
+class Closer:
     """The close of one manager. The first caller runs it, and later callers wait for its end."""
 
     def __init__(self, manager: Manager) -> None:

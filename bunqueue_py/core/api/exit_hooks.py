@@ -43,7 +43,7 @@ def _managers() -> list[Manager]:
 
 def open_managers() -> list[Any]:
     """Returns each `QueueManager` that is open."""
-    return [manager for manager in _managers() if not manager._shutdown.has_begun]
+    return [manager for manager in _managers() if not manager._closer.has_begun]
 
 
 def forget(manager: Manager) -> None:
@@ -73,13 +73,11 @@ def close_workers_at_exit(manager: Manager) -> None:
     for the workers of the other managers."""
     manager._engine.check_not_forked()
     try:
-        if (closing := manager._shutdown.of_workers(None, at_exit=True)) is not None:
+        if (closing := manager._closer.of_workers(None, at_exit=True)) is not None:
             closing.finish()
     except BaseException:  # A signal handler, such as gunicorn's, may raise `SystemExit`.
         for each in _managers():
-            if not each.backend.is_forked and (
-                closing := each._shutdown.of_workers(0, at_exit=True)
-            ):
+            if not each.backend.is_forked and (closing := each._closer.of_workers(0, at_exit=True)):
                 closing.finish()
         raise
 
@@ -89,12 +87,12 @@ def _close(manager: Manager, later: Sequence[Manager] = ()) -> None:
     manager._engine.check_not_forked()
     try:
         for each in (manager, *later):
-            if not each._shutdown.has_begun:
+            if not each._closer.has_begun:
                 each._closes.begin_to_close()
             close_workers_at_exit(each)
-        manager._shutdown.wait_if_begun()  # Another thread may have begun the close.
+        manager._closer.wait_if_begun()  # Another thread may have begun the close.
     finally:
-        manager._shutdown.finish(round(EXIT_TIMEOUT * 1000), at_exit=True)
+        manager._closer.finish(round(EXIT_TIMEOUT * 1000), at_exit=True)
 
 
 @cache
@@ -180,7 +178,7 @@ def _pool_tasks_outlast_handlers(managers: Sequence[Manager]) -> bool:
         if idle_polls == 10:
             break
     for manager in managers:
-        if idle_polls < 10 and (closing := manager._shutdown.of_workers(None, at_exit=True)):
+        if idle_polls < 10 and (closing := manager._closer.of_workers(None, at_exit=True)):
             closing.begin()
     for worker in workers:
         worker.resume()  # A paused worker would not start a job that a handler waits for.

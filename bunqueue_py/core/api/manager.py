@@ -42,7 +42,7 @@ from bunqueue_py.core.api.arguments import (
     search,
 )
 from bunqueue_py.core.api.awaiting import await_in_parts, awaiting, wait_in_parts
-from bunqueue_py.core.api.closing import Closable, ClosingWorker, Shutdown
+from bunqueue_py.core.api.closing import Closable, Closer, ClosingWorker
 from bunqueue_py.core.api.dead_letters import retried_states
 from bunqueue_py.core.api.exit_hooks import AtExit
 from bunqueue_py.core.api.interrupted_calls import interrupts_locked_call
@@ -229,7 +229,7 @@ class Manager:
 
     def _begin(self, engine: Engine) -> None:
         """Completes a new manager. The caller then opens the engine."""
-        self._shutdown = Shutdown(self)
+        self._closer = Closer(self)
         self._start_anew(engine)
         self._task_runs = TaskRuns()
         self.workers = Workers(self)
@@ -238,7 +238,7 @@ class Manager:
         """Makes the manager use `engine`, with new locks and no listeners. Called when the manager
         opens, and again in a forked child. The parent's workers, listeners and threads do not exist
         in the child, and may have held any lock at the fork."""
-        self._shutdown.renew_lock()
+        self._closer.renew_lock()
         self._use(engine)
         self._events = EventHub(self)
 
@@ -254,7 +254,7 @@ class Manager:
         self._missing_worker = MissingWorker(lambda: self._engine, self._relative_file)
 
     def __repr__(self) -> str:
-        state = "closed" if self._shutdown.has_begun else "open"
+        state = "closed" if self._closer.has_begun else "open"
         return f"<QueueManager {self._engine!r}, {state}>"
 
     @property
@@ -1421,7 +1421,7 @@ class Manager:
         self._engine.check_not_forked()
         if self._actual is not self:  # Another manager has just taken the place of this one.
             return self.close(timeout)
-        return self._shutdown.close(timeout_ms)
+        return self._closer.close(timeout_ms)
 
     @property
     def _closes(self) -> Closable:

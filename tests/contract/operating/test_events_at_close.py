@@ -109,7 +109,7 @@ def test_the_wait_lasts_for_as_long_as_a_listener_makes_progress(monkeypatch, st
     monkeypatch.setattr(last_events, "elapsed", SimpleNamespace(monotonic=read_clock))
 
     def record(event):
-        until(lambda: manager._shutdown.has_begun, "the manager begins to close")
+        until(lambda: manager._closer.has_begun, "the manager begins to close")
         time.sleep(0.01)
         seconds[0] += last_events.CLOSE_TIMEOUT / 10
         history.append(manager.get_job(event.job_id).data)

@@ -287,7 +287,7 @@ def test_the_manager_waits_for_the_listeners_of_a_worker_that_its_handler_has_cl
     def record(job, result):
         worker._ended.wait(TIMEOUT)
         began.set()
-        until(lambda: manager._shutdown.has_begun, "the manager begins to close")
+        until(lambda: manager._closer.has_begun, "the manager begins to close")
         threading.Event().wait(0.1)
         states.append(job.refresh().state)
 

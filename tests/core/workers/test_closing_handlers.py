@@ -275,7 +275,7 @@ def test_the_manager_waits_for_the_lifespan_of_workers_that_a_handler_has_closed
     def resources():
         yield
         is_ending.set()
-        until(lambda: tasks.manager._shutdown.has_begun, "the manager closes")
+        until(lambda: tasks.manager._closer.has_begun, "the manager closes")
         threading.Event().wait(0.05)
         added.append(stop.delay())
 
