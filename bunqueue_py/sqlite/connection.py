@@ -13,7 +13,6 @@ from typing import NamedTuple, TypeVar
 from urllib.parse import quote
 
 from bunqueue_py._arguments import shown
-from bunqueue_py._locations import check_length
 from bunqueue_py.core.util import forks
 from bunqueue_py.core.util.locks import delaying_forks, let_forks_pass
 from bunqueue_py.errors import (
@@ -23,6 +22,7 @@ from bunqueue_py.errors import (
     StorageLockedError,
     ValidationError,
 )
+from bunqueue_py.managers.file_paths import check_length
 
 # -- fork safety -----------------------------------------------------------------------------------
 # Keeps a forked child from using a file to which it has inherited an SQLite connection.

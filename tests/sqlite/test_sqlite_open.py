@@ -22,7 +22,7 @@ from bunqueue_py import (
     StorageFullError,
     ValidationError,
 )
-from bunqueue_py._locations import MAX_PATH_BYTES, absolute
+from bunqueue_py.managers.file_paths import MAX_PATH_BYTES, absolute
 from bunqueue_py.sqlite import connection as fork_safety
 from bunqueue_py.sqlite import connection as module
 from bunqueue_py.sqlite import database
