@@ -184,6 +184,7 @@ class HungHandlers:
         self._queue = queue
         self._options = options
         self._replacement = replacement_of(options)
+        self._lapse_ms = max(0, options.lease_ms - HUNG_AFTER_MS)
         self._ended_tokens = ended_tokens
         self._on_stuck = on_stuck
         #: from when a handler counts as hung, by the token of its first job
@@ -210,8 +211,7 @@ class HungHandlers:
         self._replaced &= {job.token for job in hung.values()}
         wait_ms = self._replacement.after_ms - HUNG_AFTER_MS
         replaceable = self._hung_for(wait_ms, running, now)
-        lapse_ms = max(0, self._options.lease_ms - HUNG_AFTER_MS)
-        self.lapsed = list(self._hung_for(lapse_ms, running, now))
+        self.lapsed = list(self._hung_for(self._lapse_ms, running, now))
         is_blocked = any(map(runners.blocks_all_slots, hung))
         if not is_blocked:
             self._replace(runners, replaceable)
@@ -221,9 +221,15 @@ class HungHandlers:
             for job in running[runner]
         }
         self._note_stuck(len(replaceable), is_blocked=is_blocked)
-        delays_ms = 0, wait_ms, lapse_ms
+        delays_ms = 0, wait_ms, self._lapse_ms
         times_ms = [ms + later for ms in self._hung_from_ms.values() for later in delays_ms]
         return min((ms for ms in times_ms if ms > now), default=None)
+
+    def check_lapsed(self, runners: Runners, now: int) -> None:
+        """Renews only `lapsed`, for a closing worker, which replaces no handler."""
+        running = runners.handlers_that_may_hang()
+        self._note_ended_runs(running, now)
+        self.lapsed = list(self._hung_for(self._lapse_ms, running, now))
 
     def _hung_for(self, ms: int, running: Mapping[Any, Sequence[Job]], now: int) -> dict[Any, Job]:
         """Returns the first job of each runner whose handler has counted as hung for that long."""

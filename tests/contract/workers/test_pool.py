@@ -202,6 +202,21 @@ def test_a_handler_that_a_close_gives_up_leaves_the_pool(manager, queue, stack):
     assert job.result(TIMEOUT) == "sent"
 
 
+def test_a_hung_handler_leaves_the_pool_while_its_worker_closes(manager, queue, stack):
+    pool, gate, mail = WorkerPool(1), Gate(), Queue("mail", manager)
+    worker = Worker(queue, gate, pool=pool, lock_duration=1).start()
+    closing = threading.Thread(target=worker.close, kwargs={"timeout": 2 * TIMEOUT})
+    stack.enter_context(Worker(mail, lambda job: "sent", pool=pool))
+    queue.add("export", timeout=0.5, attempts=1)
+    gate.await_begun()
+    closing.start()
+    try:
+        assert mail.add("welcome").result(TIMEOUT / 2) == "sent"
+    finally:
+        gate.open.set()
+        closing.join()
+
+
 @pytest.mark.parametrize("kind", ["worker", "task", "async task"])
 def test_a_call_of_on_failure_needs_no_slot(manager, full_pool, stack, kind):
     called, tasks = threading.Event(), Tasks(manager)
