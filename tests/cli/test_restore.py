@@ -14,14 +14,8 @@ import pytest
 
 from bunqueue_py import QueueManager, SqliteStorage, StorageCorruptError, StorageLockedError
 from bunqueue_py.sqlite.database import VERSION
-from tests.released.releases import (
-    HERE,
-    STORIES,
-    assert_same,
-    copied,
-    program_of,
-    story_after_migration,
-)
+from tests.released.releases import HERE, STORIES, assert_same, copied, story_after_migration
+from tests.released.table import story
 from tests.support.commands import clock_in_the_past, files, run_command
 from tests.support.sqlite_files import kill_with_a_journal
 
@@ -272,11 +266,11 @@ def test_an_upgrade_keeps_everything_and_a_restore_rolls_it_back(
     expected = story_after_migration(folder, name)
     if name == "unflushed.sqlite":  # The upgrade has applied the changes, so a view sees them.
         expected["the view differed in"] = {part: [] for part in expected["opened"]}
-    assert_same(program_of(folder).story(path), expected)
+    assert_same(story(release, path), expected)
     assert (run("restore", copy, "-y")[0], version_of(path)) == (0, version)
     if name != "unflushed.sqlite":
         expected = STORIES[folder][name]
-    assert_same(program_of(folder).story(path), expected)
+    assert_same(story(release, path), expected)
 
 
 def test_an_upgrade_fires_no_schedule_and_says_what_it_did(run, path):

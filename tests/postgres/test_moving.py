@@ -32,7 +32,11 @@ from bunqueue_py.core.clock import SystemClock
 from bunqueue_py.postgres.move import move
 from bunqueue_py.testing import Harness, VirtualClock
 from tests.postgres import tools
-from tests.released.releases import FILES, STORIES, TABLE_FILES, assert_same, copied, program_of
+from tests.released import table
+from tests.released.releases import FILES, STORIES, TABLE_FILES, assert_same, copied
+from tests.released.stored_names import load
+from tests.released.stories import by_id
+from tests.released.stories.opening import LATER
 from tests.support.commands import files
 from tests.support.faulty_disk import close_with_a_failing_disk
 from tests.support.internals import memory_engine
@@ -42,7 +46,6 @@ from tests.support.webhook_server import SECRET, URL, FakeReceiver
 
 pytestmark = pytest.mark.slow
 url, run = tools.url, tools.run
-RELEASE = program_of(min(STORIES))
 STATES = "waiting prioritized delayed waiting-children active completed failed".split()
 
 
@@ -53,7 +56,7 @@ def job(path):
 
 
 def look(manager, path):
-    seen = RELEASE.look(manager, path)
+    seen = by_id.look(manager, by_id.values.stored_in(path))
     for name in manager.queues():
         queue = Queue(name, manager)
         seen[f"order of {name}"] = [
@@ -79,12 +82,12 @@ def look(manager, path):
 
 
 def story(where, path, now):
-    clock = VirtualClock(now)
-    with QueueManager(where, clock=clock, background=False, config=RELEASE.config(path)) as manager:
+    clock, config = VirtualClock(now), by_id.values.config_for(path)
+    with QueueManager(where, clock=clock, background=False, config=config) as manager:
         assert manager.verify().problems == ()
         told = look(manager, path)
         manager.push("mixed", name="after the move")
-        told["ran"] = RELEASE.run_all(manager, clock)
+        told["ran"] = by_id.run_all(manager, clock)
         told["left"] = manager.counts()
         told["starts"] = [job.started_at for job in manager.get_jobs("limited")]
         assert manager.verify().problems == ()
@@ -108,24 +111,24 @@ def move_and_compare(path, storage, now):
 def test_a_file_written_by_a_release_can_be_moved(folder, name, tmp_path, storage, monkeypatch):
     FakeReceiver(monkeypatch)  # Some files have undelivered events.
     path = copied(folder, name, tmp_path)
-    if name == "models.sqlite":  # Only the program that wrote this file knows its classes.
-        program = program_of(folder)
-        move(path, storage, VirtualClock(program.LATER))
-        told = program.story_of(storage, program.models().tasks, program.models().run_jobs)
-        assert_same(told, STORIES[folder][name])
-    elif name in TABLE_FILES:  # Only the program that wrote these files can compare their rows.
+    if name == "models.sqlite":  # Only this file's teller knows its classes.
+        (visit,) = table.tellers(folder.name, name)
+        move(path, storage, VirtualClock(visit.start))
+        assert_same(table.story(folder.name, path, storage), STORIES[folder][name])
+    elif name in TABLE_FILES:  # Only the teller of these files can compare their rows.
         move(path, storage, SystemClock())
-        assert_same(program_of(folder).story(path, storage), STORIES[folder][name])
+        assert_same(table.story(folder.name, path, storage), STORIES[folder][name])
     elif Path(f"{path}.answers").exists():  # The batch resumes with its checkpoint and moved jobs.
         move(path, storage, SystemClock())
-        program, calls = program_of(folder), []
+        (resume,) = table.tellers(folder.name, name)
+        batch, calls = load(resume.module), []
         with QueueManager(storage) as manager:
-            tasks, answers = program.batch_of(manager, path, calls.append)
+            tasks, answers = batch.batch_of(manager, path, calls.append)
             with tasks.workers():
-                assert [answer["row"] for answer in answers] == program.ROWS
-        assert sorted(map(program.ROWS.index, calls)) == STORIES[folder][name]["calls"]
+                assert [answer["row"] for answer in answers] == batch.ROWS
+        assert sorted(map(batch.ROWS.index, calls)) == STORIES[folder][name]["calls"]
     else:
-        move_and_compare(path, storage, RELEASE.LATER)
+        move_and_compare(path, storage, LATER)
 
 
 @pytest.mark.parametrize("head", [1_000, 0], ids=["in memory", "in tails"])

@@ -85,7 +85,7 @@ def give_own_reasons(story):
         for name in facts.keys() & OWN_REASONS:
             if "failed_reason" in facts[name]:
                 facts[name]["failed_reason"] = OWN_REASONS[name]
-        # The programs before 0.19 list jobs by id.
+        # The stories before 0.19 list jobs by id.
         letters = facts.get("letters")
         for job_id, letter in letters.items() if isinstance(letters, dict) else ():
             job = facts["jobs"][job_id]
@@ -104,7 +104,7 @@ def give_cancelled_jobs_a_state(story):
             job["timeline"][-1] = job["timeline"][-1].replace("failed", "cancelled")
         elif "timeline" in job:
             job["timeline"] = job["timeline"].removesuffix("failed") + "cancelled"
-    # The programs before 0.19 list jobs by id.
+    # The stories before 0.19 list jobs by id.
     if "opened" in story:
         jobs, letters = story["opened"]["jobs"], story["opened"]["letters"]
         for job_id in [job_id for job_id in letters if is_cancelled(jobs[job_id])]:
@@ -132,7 +132,7 @@ def show_cancelled_jobs_in_runs(story):
             flow["state"] = "cancelled"
             del flow["counts"]["failed"]
         else:
-            # This program retries the single jobs that are in the state `failed`.
+            # This story retries the single jobs that are in the state `failed`.
             ran["calls after a retry"].remove("cancelled")
             for part in ("states", "states after a retry"):
                 ran[part]["cancelled"] = ["cancelled", "cancelled", []]
@@ -151,7 +151,7 @@ KILLED = "the process ended while the job was active"
 
 def keep_places_of_killed_jobs(story):
     """A job that was running at a kill has no back-off, and runs before later jobs."""
-    # The programs before 0.19 open their files at 01:00.
+    # The stories before 0.19 begin at 01:00.
     for job in story.get("opened", {}).get("jobs", {}).values():
         if job.get("stall_count") and job["timeline"][-1] == "retrying 01 01:00:00":
             make_ready(job)

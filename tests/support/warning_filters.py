@@ -19,9 +19,6 @@ FILTERS = [
     "default::pytest.PytestDeprecationWarning",
     # Tests fork on purpose, as servers do.
     "ignore:.*multi-threaded, use of fork:DeprecationWarning",
-    # Python 3.12.0 to 3.12.3 mistake `?1` for a named parameter. The stored program of release 0.2
-    # uses it and must not be changed, so ignore the warning there.
-    "ignore:binding .* is a named parameter:DeprecationWarning:released_0dd773a",
 ]
 
 

@@ -1,34 +1,15 @@
-"""A program written against version 0.11, and the data that it left.
+"""Arrays and the rows of pandas, as the data of jobs and of maps. They must be the same under
+pandas 2 and 3."""
 
-Run with that version, Django 6, pandas 3 and time-machine installed, it writes the files beside
-this one and what it then finds in them. The suite opens copies with today's package, under pandas 2
-and 3, and must find the same.
-
-    tables_jobs.sqlite*        a completed and a waiting job for each array and each row of pandas
-    tables_finished.sqlite*    the queue file and the checkpoint (`.answers`) of an ended batch
-    tables_killed.sqlite*      the same for a killed batch, with completed, active and waiting jobs
-    stories.json               what the program found in those files
-    public.pickle              every public class and function
-
-The PostgreSQL schema is that of 0.9, so there is no dump.
-"""
-
-import importlib
 import math
-import os
-import sys
-import threading
 from dataclasses import dataclass
-from datetime import datetime, timezone
+from datetime import datetime
 from pathlib import Path
-from unittest import mock
 
 import numpy as np
 import pandas as pd
 
 import bunqueue_py as bq
-
-FOLDER = Path(__file__).resolve().parent
 
 
 @dataclass
@@ -42,7 +23,6 @@ def series(values, dtype, labels="abc", name=None):
 
 
 DAYS = pd.DatetimeIndex(["2020-01-02 03:04:05.000006", None, "1969-07-20"], dtype="M8[us]")
-
 #: These rows name their dtypes, so pandas 2 and 3 store the same bytes for them.
 WITH_FIXED_DTYPES = {
     "matrix": np.arange(6, dtype="<i8").reshape(2, 3),
@@ -102,7 +82,8 @@ ROWS = WITH_FIXED_DTYPES | WITH_INFERRED_DTYPES
 def is_same(found, expected, *, compares_dtypes):
     def all_same(these, those):
         return len(these) == len(those) and all(
-            is_same(this, that, compares_dtypes=compares_dtypes) for this, that in zip(these, those)
+            is_same(this, that, compares_dtypes=compares_dtypes)
+            for this, that in zip(these, those, strict=True)
         )
 
     if isinstance(expected, pd.Timestamp):  # It may arrive as a datetime.
@@ -143,6 +124,7 @@ def name_of(found):
 def task_of(manager, before_call):
     tasks = bq.Tasks(manager, backoff=0)
 
+    # Stored checkpoints have a digest of this function's source, so it must stay as it is.
     @tasks.task
     def echo(row: Photo | object):
         before_call(name_of(row))
@@ -157,66 +139,13 @@ def batch_of(manager, path, before_call):
     return tasks, echo.map(ROWS.values(), checkpoint=f"{path}.answers", timeout=60)
 
 
-# -- writing ---------------------------------------------------------------------------------------
-
-
-def write_jobs(path):
-    """Only a map can add jobs with such data. Its rows stay in the queue if the process dies."""
-    manager = bq.QueueManager(path)
-    tasks, echo = task_of(manager, lambda name: None)
-    with tasks.workers(concurrency=1):
-        list(echo.map(ROWS.values(), timeout=60))
-    threading.Thread(target=lambda: list(echo.map(ROWS.values()))).start()
-    while manager.counts().waiting < len(ROWS):
-        threading.Event().wait(0.01)
-    manager.flush()
-    os._exit(0)
-
-
-def write_finished(path):
-    with bq.QueueManager(path) as manager:
-        tasks, answers = batch_of(manager, path, lambda name: None)
-        with tasks.workers():
-            list(answers)
-
-
-def write_killed(path):
-    """Three results are in the checkpoint. Those of the next rows are only in the queue."""
-    body_is_blocked = threading.Event()
-
-    def before_call(name):
-        if name == "transposed":
-            body_is_blocked.wait()
-        if name == "record 1":
-            manager.flush()
-            os._exit(0)
-
-    manager = bq.QueueManager(path)
-    tasks, answers = batch_of(manager, path, before_call)
-    with tasks.workers(concurrency=1, prefetch=1):
-        for _ in range(3):
-            next(answers)
-        body_is_blocked.set()
-        threading.Event().wait()
-
-
-WRITERS = {
-    "tables_jobs.sqlite": write_jobs,
-    "tables_finished.sqlite": write_finished,
-    "tables_killed.sqlite": write_killed,
-}
-
-
-# -- reading ---------------------------------------------------------------------------------------
-
-
-def story(path, storage=None):
-    """Names the rows that it finds and runs. Pass a `storage` if the jobs have moved there."""
+def tell_rows(place):
+    """Names the rows that it finds and runs."""
     calls = []
-    with bq.QueueManager(storage or path) as manager:
+    with bq.QueueManager(place.storage) as manager:
         told = {"problems": list(manager.verify().problems)}
-        if Path(f"{path}.answers").exists():
-            tasks, answers = batch_of(manager, path, calls.append)
+        if Path(f"{place.path}.answers").exists():
+            tasks, answers = batch_of(manager, place.path, calls.append)
             with tasks.workers():
                 told["answers"] = [*map(name_of, answers)]
         else:
@@ -228,30 +157,3 @@ def story(path, storage=None):
                 told["data"] = [name_of(job.data["row"]) for job in jobs]
                 told["results"] = [name_of(job.result(timeout=60)) for job in jobs]
     return told | {"calls": sorted(calls)}
-
-
-# -- all of it -------------------------------------------------------------------------------------
-
-
-def write_all():
-    """Runs an earlier release's functions with this program's folder, writers and reader."""
-    sys.path.insert(0, str(FOLDER.with_name("0.4")))
-    import released_dc4b5b0 as fourth
-
-    own = {"FOLDER": FOLDER, "WRITERS": WRITERS, "story": story}
-    with mock.patch.multiple(fourth, __file__=__file__, **own):
-        fourth.write_files()
-        fourth.write_public_objects()
-
-
-if __name__ == "__main__":
-    program = importlib.import_module(Path(__file__).stem)  # so that tasks and classes have names
-    if sys.argv[1:2] == ["--write"]:
-        import time_machine
-
-        # A harness would not write the checkpoint. With a date in the past, the jobs are due
-        # whatever the reader's clock says.
-        with time_machine.travel(datetime(2020, 1, 1, tzinfo=timezone.utc)):
-            program.WRITERS[sys.argv[2]](Path(sys.argv[2]))
-    else:
-        program.write_all()

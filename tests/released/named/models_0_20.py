@@ -1,4 +1,4 @@
-"""The part of the program that needs pydantic: models and dataclasses as arguments and results."""
+"""Pydantic models and dataclasses as arguments and results."""
 
 import enum
 from dataclasses import dataclass, field

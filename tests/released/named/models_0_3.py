@@ -1,5 +1,4 @@
-"""The part of the program that needs pydantic: typical models as arguments, results, values of
-steps and signals."""
+"""Typical pydantic models as arguments, results, values of steps and signals."""
 
 import enum
 from datetime import date, datetime, timedelta, timezone
@@ -139,19 +138,6 @@ def fulfil(order: Order, waits_for: str) -> Order:
         child = steps.start("copy", echo.using(delay=timedelta(hours=4)).node("nested", order))
         check(child.result(), ORDER)
     return check(order, ORDER)
-
-
-def add_jobs(h):
-    with tasks.on(h.manager):
-        with tasks.workers():
-            for name, model in MODELS.items():
-                echo.delay(name, model)
-            for waits_for in ("time", "signal", "child"):
-                fulfil.using(custom_id=f"model {waits_for}").delay(ORDER, waits_for)
-            h.run_until_idle()
-        for name, model in MODELS.items():
-            echo.delay(name, model)
-        fulfil.delay(ORDER, "signal").signal("approval", PAYMENT)
 
 
 def run_jobs(h):
