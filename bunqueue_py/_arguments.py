@@ -1,4 +1,8 @@
-"""Converts the durations and numbers of public calls, and shows a refused value in a message."""
+"""Converts the values that public calls take, such as durations.
+
+Conversions between the times of public calls (seconds, `timedelta`, aware `datetime`) and the
+integer milliseconds used inside.
+"""
 
 from __future__ import annotations
 
@@ -13,7 +17,6 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError, available_timezones
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.types import Duration
 
-# -- reprs -----------------------------------------------------------------------------------------
 # How a value appears in an error message. Nearly every module needs this, so it imports nothing of
 # the package.
 
@@ -37,10 +40,6 @@ def shown(value: object) -> str:
     if len(text) > 120 and not is_path:
         text = text[:117] + "..."
     return text.encode("utf-8", "backslashreplace").decode()
-
-
-# -- numpy scalars ---------------------------------------------------------------------------------
-# Converts numpy's scalars to Python's own types, without importing numpy.
 
 
 _FINER_THAN_MICROSECONDS = ("[ns]", "[ps]", "[fs]", "[as]")
@@ -68,11 +67,6 @@ def _from_numpy_time(value: Any) -> Any:
     plain = rounded.item()
     # `item` returns a bare number for a time that Python cannot express. NaT equals nothing.
     return plain if rounded == value and not isinstance(plain, int) else value
-
-
-# -- durations -------------------------------------------------------------------------------------
-# Conversions between the times of public calls (seconds, `timedelta`, aware `datetime`) and the
-# integer milliseconds used inside.
 
 
 MAX_DURATION_MS = 36_500 * 86_400_000

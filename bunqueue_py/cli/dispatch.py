@@ -7,10 +7,23 @@ from argparse import Namespace
 from collections.abc import Callable
 from contextlib import suppress
 
-from bunqueue_py.cli import add, jobs, monitoring, schedules, sequences, storage
-from bunqueue_py.cli.arguments import APP
+from bunqueue_py.cli import (
+    add,
+    events,
+    health,
+    job_changes,
+    job_details,
+    job_list,
+    pausing,
+    schedules,
+    sequences,
+    status,
+    storage,
+    task_overview,
+)
+from bunqueue_py.cli.application import app_path
 from bunqueue_py.cli.keeping import keep
-from bunqueue_py.cli.location import app_path, find_location
+from bunqueue_py.cli.location import find_location
 from bunqueue_py.cli.output import (
     EXIT_OK,
     EXIT_USAGE,
@@ -21,11 +34,9 @@ from bunqueue_py.cli.output import (
 )
 from bunqueue_py.cli.running import load_service, named_target
 from bunqueue_py.cli.shutdown import exit_code_of
+from bunqueue_py.cli.typed_values import APP
 from bunqueue_py.core.util.logs import get_logger
 from bunqueue_py.errors import BunqueueError, SerializationError, ValidationError
-
-# -- long running ----------------------------------------------------------------------------------
-# The long-running commands, which run until they are stopped.
 
 
 def run_workers(args: Namespace) -> int:
@@ -82,28 +93,25 @@ def serve_dashboard(args: Namespace) -> int:
     return EXIT_OK
 
 
-# -- dispatch --------------------------------------------------------------------------------------
-
-
 EXIT_INTERRUPTED = 130
 
 COMMANDS: dict[str, Callable[[Namespace], int]] = {
-    "status": monitoring.show_status,
-    "tasks": monitoring.show_tasks,
-    "health": monitoring.show_health,
-    "workers": monitoring.show_workers,
+    "status": status.show_status,
+    "tasks": task_overview.show_tasks,
+    "health": health.show_health,
+    "workers": health.show_workers,
     "sequences": sequences.show_sequences,
-    "events": monitoring.follow_events,
-    "jobs": jobs.show_jobs,
-    "job": jobs.show_job,
+    "events": events.follow_events,
+    "jobs": job_list.show_jobs,
+    "job": job_details.show_job,
     "add": add.add_jobs,
-    "retry": jobs.retry_jobs,
-    "remove": jobs.remove_jobs,
-    "cancel": jobs.cancel_jobs,
-    "signal": jobs.send_signal,
-    "promote": jobs.promote_jobs,
-    "pause": jobs.pause_queues,
-    "resume": jobs.resume_queues,
+    "retry": job_changes.retry_jobs,
+    "remove": job_changes.remove_jobs,
+    "cancel": job_changes.cancel_jobs,
+    "signal": job_changes.send_signal,
+    "promote": job_changes.promote_jobs,
+    "pause": pausing.pause_queues,
+    "resume": pausing.resume_queues,
     "schedules": schedules.manage_schedules,
     "backup": storage.back_up,
     "restore": storage.restore_backup,

@@ -5,9 +5,10 @@ from __future__ import annotations
 from argparse import Namespace
 from collections.abc import Iterator, Sequence
 
-from bunqueue_py.cli.jobs import job_fields
-from bunqueue_py.cli.location import find_location, require_queues
+from bunqueue_py.cli.job_details import job_fields
+from bunqueue_py.cli.location import find_location
 from bunqueue_py.cli.output import EXIT_OK, print_json, print_table, say
+from bunqueue_py.cli.typed_inputs import require_queues
 from bunqueue_py.core.api.manager import Manager
 from bunqueue_py.core.model.failure import one_line
 from bunqueue_py.core.model.figures import QueueOverview

@@ -23,15 +23,15 @@ from bunqueue_py.cli.output import (
 from bunqueue_py.core.api.exit_hooks import EXIT_TIMEOUT, find_activity
 from bunqueue_py.core.util import cpython
 from bunqueue_py.core.util.logs import get_logger
-from bunqueue_py.core.util.signals import open_pools_have_tasks
+from bunqueue_py.core.util.open_pools import open_pools_have_tasks
 from bunqueue_py.core.util.threads import flush_output, spawn
-from bunqueue_py.core.workers.closing import by_close_timeout
 from bunqueue_py.core.workers.control import Ending, WorkerControl
-from bunqueue_py.core.workers.hung import StuckWorkerError
+from bunqueue_py.core.workers.hung_handlers import StuckWorkerError
+from bunqueue_py.core.workers.supervisor import by_close_timeout
 from bunqueue_py.core.workers.worker import Worker
 from bunqueue_py.errors import ManagerClosedError, StorageError, WaitTimeoutError
 from bunqueue_py.managers.queue_manager import QueueManager
-from bunqueue_py.processes.upkeep import flush_open_files
+from bunqueue_py.processes.open_files import flush_open_files
 from bunqueue_py.share.engine import SharedEngine
 
 _log = get_logger("bunqueue_py.worker")

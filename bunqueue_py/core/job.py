@@ -12,14 +12,11 @@ from typing_extensions import Self, TypeVar
 
 from bunqueue_py._arguments import ms_to_datetime, optional_datetime, shown, to_ms
 from bunqueue_py.core.clock import Clock
-from bunqueue_py.core.model.checks import (
-    FINISHED,
-    UNFINISHED,
-    UNSUCCESSFUL_STATES,
-    AnyCaseLogLevel,
-    checked_bool,
-)
-from bunqueue_py.core.model.failure import ON_FAILURE_TAG, Failure, cancellation, undecodable_of
+from bunqueue_py.core.model.bulk_order import Unfinished, batches, cancel_all, retry_all
+from bunqueue_py.core.model.cancellation import Cancellation
+from bunqueue_py.core.model.checks import AnyCaseLogLevel, checked_bool
+from bunqueue_py.core.model.failure import Failure, cancellation, undecodable_of
+from bunqueue_py.core.model.failure_calls import ON_FAILURE_TAG
 from bunqueue_py.core.model.flow_node import FlowNode
 from bunqueue_py.core.model.job_record import AttemptRow, forgiven_attempts, plain_timeline
 from bunqueue_py.core.model.links import FAIL, MET, REMOVED_CHILD, SKIPPED, UNMET, WAIT, policy_of
@@ -33,9 +30,10 @@ from bunqueue_py.core.model.rows import (
     ids_of,
     step_state_of,
 )
-from bunqueue_py.core.model.run import NO_RUN, Cancellation, Wait, new_run
-from bunqueue_py.core.model.search import Scope, Unfinished, batches, cancel_all, retry_all
+from bunqueue_py.core.model.run import NO_RUN, Wait, new_run
+from bunqueue_py.core.model.selection import Scope
 from bunqueue_py.core.model.sequences import Turn, with_predecessors
+from bunqueue_py.core.model.states import FINISHED, UNFINISHED, UNSUCCESSFUL_STATES
 from bunqueue_py.core.model.steps import (
     AT_MOST_ONCE,
     Step,

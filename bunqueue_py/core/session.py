@@ -33,7 +33,7 @@ from bunqueue_py.core.storage import (
 from bunqueue_py.core.util import forks
 from bunqueue_py.core.util.locks import LEAF, STORAGE, make_forks_wait, make_lock
 from bunqueue_py.core.util.logs import get_logger
-from bunqueue_py.core.util.objects import consume
+from bunqueue_py.core.util.values import consume
 from bunqueue_py.errors import StorageCorruptError, StorageError, ValidationError
 from bunqueue_py.types import PathInput, Report
 

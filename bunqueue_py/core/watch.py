@@ -12,9 +12,9 @@ from functools import partial
 from threading import Lock
 from typing import TYPE_CHECKING, Any, ClassVar, Generic, Protocol, TypeVar
 
-from bunqueue_py.core.model.checks import FINISHED
 from bunqueue_py.core.model.failure import CANCELLED_REASONS, Failure
 from bunqueue_py.core.model.rows import as_finished
+from bunqueue_py.core.model.states import FINISHED
 from bunqueue_py.errors import (
     JobFailedError,
     JobNotFoundError,

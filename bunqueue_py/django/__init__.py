@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING, Any
 
-from bunqueue_py.core.api.adds import ignoring_atomic
+from bunqueue_py.core.api.joined_transactions import ignoring_atomic
 
 if TYPE_CHECKING:
     from bunqueue_py.django.backend import Backend

@@ -15,7 +15,7 @@ from inspect import Parameter
 from itertools import chain, repeat
 from typing import Any, NamedTuple
 
-from bunqueue_py.core.util.objects import signature_of
+from bunqueue_py.core.util.signatures import signature_of
 
 KEYS = frozenset({"args", "positional", "kwargs", "run_after"})
 

@@ -12,8 +12,8 @@ from typing import Any
 from asgiref.sync import async_to_sync
 
 from bunqueue_py.core.job import Job
-from bunqueue_py.core.model.run import CLOSING
-from bunqueue_py.core.workers.hung import awaited_for_thread
+from bunqueue_py.core.model.cancellation import CLOSING
+from bunqueue_py.core.workers.stacks import awaited_for_thread
 from bunqueue_py.errors import JobInterrupted
 
 

@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING, Any
 from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.transaction import Atomic, get_connection
 
-from bunqueue_py.core.api.adds import HeldJobs, ImplicitBlock, implicit_blocks
+from bunqueue_py.core.api.joined_transactions import HeldJobs, ImplicitBlock, implicit_blocks
 from bunqueue_py.transactions.held_log import HeldLog
 
 if TYPE_CHECKING:

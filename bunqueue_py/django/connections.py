@@ -1,34 +1,26 @@
-"""Sets Django up for workers, and closes its database connections as it does for a request."""
+"""Django's rule for database connections in a request, applied to handlers and listeners.
+
+Before a request, Django clears its query log. Before and after the request, it closes each
+connection that is broken, has the wrong autocommit mode, or is older than `CONN_MAX_AGE`. Closing
+returns a pooled connection to its pool. Unlike Django, this module leaves a connection alone
+inside `atomic`. Callers do not apply the rule on the application's threads, such as that of a
+`Harness`.
+
+Django is looked up in `sys.modules`, so that a program without Django imports nothing of it.
+"""
 
 from __future__ import annotations
 
-import os
 import sys
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from importlib import import_module
-from inspect import iscoroutinefunction
 from math import inf
 from typing import Any
 
 from bunqueue_py.core.clock import elapsed
-from bunqueue_py.core.model.checks import is_function
-from bunqueue_py.core.model.failure import describe
 from bunqueue_py.core.util.cpython import running_loop
-from bunqueue_py.core.util.logs import get_logger
 from bunqueue_py.core.util.threads import library_thread
-
-# -- connections -----------------------------------------------------------------------------------
-# Django's rule for database connections in a request, applied to handlers and listeners.
-#
-# Before a request, Django clears its query log. Before and after the request, it closes each
-# connection that is broken, has the wrong autocommit mode, or is older than `CONN_MAX_AGE`. Closing
-# returns a pooled connection to its pool. Unlike Django, this module leaves a connection alone
-# inside `atomic`. Callers do not apply the rule on the application's threads, such as that of a
-# `Harness`.
-#
-# Django is looked up in `sys.modules`, so that a program without Django imports nothing of it.
-
 
 SETTINGS = "DJANGO_SETTINGS_MODULE"
 BUSY_S = 0.1
@@ -198,36 +190,3 @@ def _close_stale(connections: list[Any], *, by_age: bool) -> None:
                 connection.errors_occurred = False
             else:
                 connection.close()
-
-
-# -- workers ---------------------------------------------------------------------------------------
-# What workers do in a Django project: set Django up, and close its database connections.
-
-
-def set_up_django() -> None:
-    """Calls `django.setup()` if the environment names Django's settings. Raises the errors of the
-    installed apps."""
-    if not os.environ.get(SETTINGS) or is_set_up():
-        return
-    try:
-        _ = import_module("django.conf").settings.INSTALLED_APPS
-    except Exception as error:
-        # Only warn, because the settings may become loadable once the application is imported.
-        get_logger("bunqueue_py.worker").warning(
-            "Django is not set up, because %s=%s cannot be loaded: %s",
-            SETTINGS,
-            os.environ[SETTINGS],
-            describe(error)[0],
-        )
-    else:
-        import_module("django").setup()
-
-
-def closing_connections(handler: Any) -> Any:
-    """Wraps a handler so that stale Django database connections are closed around each job, as
-    Django does for a request. For a mapping, wraps each handler in it."""
-    if isinstance(handler, Mapping):
-        return {name: closing_connections(fn) for name, fn in handler.items()}
-    if is_function(iscoroutinefunction, handler):
-        return like_an_async_request(handler)
-    return like_a_request(handler)

@@ -17,7 +17,8 @@ from django.utils.module_loading import import_string
 
 from bunqueue_py._arguments import from_numpy
 from bunqueue_py.core.job import Job
-from bunqueue_py.core.model.failure import application_traceback, as_text, type_of_error
+from bunqueue_py.core.model.failure import type_of_error
+from bunqueue_py.core.model.tracebacks import application_traceback, as_text
 from bunqueue_py.core.util.display import with_error_type
 from bunqueue_py.django.arguments import args_in, is_call
 from bunqueue_py.django.packages import MAIN, InvalidTask, package_of

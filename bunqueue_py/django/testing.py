@@ -12,7 +12,8 @@ from typing import Any
 
 from django.test.runner import DiscoverRunner, ParallelTestSuite
 
-from bunqueue_py.testing.suite import Mode, Suite, active_suite, is_marked
+from bunqueue_py.testing.scope import Mode
+from bunqueue_py.testing.suite import Suite, active_suite, is_marked
 
 __all__ = ["EagerRaisingRunner", "EagerRunner", "RecordingRunner"]
 

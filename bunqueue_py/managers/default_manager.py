@@ -13,7 +13,7 @@ from bunqueue_py._arguments import shown
 from bunqueue_py.core.config import ConfigFields, ManagerConfig
 from bunqueue_py.core.util import forks
 from bunqueue_py.core.util.locks import unranked_lock
-from bunqueue_py.core.util.process import child_is_ready
+from bunqueue_py.core.util.process_role import child_is_ready
 from bunqueue_py.errors import BunqueueError, StorageError, ValidationError
 from bunqueue_py.managers.declared_storages import (
     Declared,

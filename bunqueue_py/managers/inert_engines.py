@@ -14,14 +14,14 @@ import threading
 from collections.abc import Callable
 from typing import Any
 
+from bunqueue_py.core.engine.error_texts import closed_error
 from bunqueue_py.core.engine.interface import Engine
-from bunqueue_py.core.engine.job_calls import closed_error
 from bunqueue_py.core.memory.shard.shard import CLOSED
-from bunqueue_py.core.util.process import (
+from bunqueue_py.core.util.callers import is_importing
+from bunqueue_py.core.util.process_role import (
     child_is_ready,
     in_child_of_worker,
     is_django_loading_for_keep,
-    is_importing,
     is_inspecting,
 )
 from bunqueue_py.errors import ForkedManagerError

@@ -10,7 +10,7 @@ from typing import Literal, TypeGuard
 import bunqueue_py
 from bunqueue_py.core.config import ManagerConfig
 from bunqueue_py.core.util import forks
-from bunqueue_py.core.util.process import in_child_of_worker
+from bunqueue_py.core.util.process_role import in_child_of_worker
 from bunqueue_py.errors import BunqueueError, ManagerClosedError
 from bunqueue_py.managers.declared_storages import as_in_parent, declare_storage
 from bunqueue_py.managers.storages import is_own_storage

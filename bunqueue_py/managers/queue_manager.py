@@ -25,8 +25,9 @@ from bunqueue_py.core.serializers import Serializer
 from bunqueue_py.core.session import unsupported
 from bunqueue_py.core.storage import Storage
 from bunqueue_py.core.util import forks
+from bunqueue_py.core.util.callers import DJANGO_TEST_MODULE
 from bunqueue_py.core.util.locks import delaying_forks
-from bunqueue_py.core.util.process import DJANGO_TEST_MODULE, in_child_of_worker
+from bunqueue_py.core.util.process_role import in_child_of_worker
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.managers import suites
 from bunqueue_py.managers.addresses import is_postgres_address
@@ -44,8 +45,8 @@ from bunqueue_py.managers.storages import (
 from bunqueue_py.types import PathInput, Report
 
 if TYPE_CHECKING:
+    from bunqueue_py.postgres.django_databases import DjangoDatabase
     from bunqueue_py.postgres.engine import PostgresEngine
-    from bunqueue_py.postgres.storage import DjangoDatabase
     from bunqueue_py.share.sharing import Sharing
 
 
@@ -436,7 +437,7 @@ class QueueManager(Manager):
         if is_own_storage(path):
             raise unsupported("open_readonly()", type(path).__name__)
         with forks.barrier:
-            from bunqueue_py.sqlite.readonly import open_readonly
+            from bunqueue_py.sqlite.readonly_manager import open_readonly
 
         return open_readonly(path, serializer, clock=clock)
 

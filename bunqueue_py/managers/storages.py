@@ -13,7 +13,7 @@ from typing import TypeGuard
 from typing_extensions import TypeIs
 
 import bunqueue_py
-from bunqueue_py.core.util.objects import is_instance_without_import
+from bunqueue_py.core.util.values import is_instance_without_import
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.managers.addresses import check_no_url_object, is_postgres_address, without_address
 from bunqueue_py.managers.file_paths import absolute

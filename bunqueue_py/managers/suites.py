@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple, Protocol
 
 from bunqueue_py.core.clock import SystemClock
 from bunqueue_py.core.config import ManagerConfig
-from bunqueue_py.core.util.process import DJANGO_TEST_MODULE, in_django_test
+from bunqueue_py.core.util.callers import DJANGO_TEST_MODULE, in_django_test
 
 if TYPE_CHECKING:
     from bunqueue_py.managers.queue_manager import QueueManager

@@ -16,15 +16,16 @@ from functools import partial
 from typing import Any
 
 from bunqueue_py.core.engine.interface import Engine, Transaction
-from bunqueue_py.core.engine.operations import FlowParent
+from bunqueue_py.core.engine.operation_values import FlowParent
 from bunqueue_py.core.job import Job
+from bunqueue_py.core.model.cancellation import TIMEOUT
 from bunqueue_py.core.model.checks import is_function
 from bunqueue_py.core.model.failure import members_of
 from bunqueue_py.core.model.flow_node import FlowNode, FlowPlan
-from bunqueue_py.core.model.functions import Tracing
+from bunqueue_py.core.model.import_paths import Tracing
 from bunqueue_py.core.model.options import MAX_TRACE, TRACE, JobSpec
 from bunqueue_py.core.model.rows import current_snapshot
-from bunqueue_py.core.model.run import ON_TIMEOUT, TIMEOUT
+from bunqueue_py.core.model.run import ON_TIMEOUT
 from bunqueue_py.core.model.steps import Suspension
 from bunqueue_py.errors import DelayJob, RateLimited, RunEnded, WaitForChildren
 

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from bunqueue_py.core.config import ManagerConfig
 from bunqueue_py.core.engine.sequence_health import MAX_BLOCKED_HEADS
-from bunqueue_py.core.model.search import MANY_DEAD_LETTERS
+from bunqueue_py.core.model.queue_settings import MANY_DEAD_LETTERS
 
 if TYPE_CHECKING:
     from bunqueue_py.postgres.engine import PostgresEngine

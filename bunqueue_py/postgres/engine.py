@@ -12,7 +12,9 @@ from typing import Protocol
 from bunqueue_py.core.clock import Clock, Ids, SystemIds
 from bunqueue_py.core.config import ManagerConfig
 from bunqueue_py.core.engine.base import EngineBase
+from bunqueue_py.core.engine.circuit_breaker import RetryPolicy
 from bunqueue_py.core.engine.context import build_context
+from bunqueue_py.core.engine.error_texts import closed_error, trimmed_text
 from bunqueue_py.core.engine.health import report_from
 from bunqueue_py.core.engine.interface import (
     AckedAndClaimed,
@@ -23,33 +25,35 @@ from bunqueue_py.core.engine.interface import (
     Transaction,
     WaitHandle,
 )
-from bunqueue_py.core.engine.job_calls import closed_error, trimmed_text
-from bunqueue_py.core.engine.loop import RetryPolicy
-from bunqueue_py.core.engine.operations import AckItems
+from bunqueue_py.core.engine.operation_values import AckItems
 from bunqueue_py.core.engine.prefetch_controls import obeyed_by_own_workers
-from bunqueue_py.core.engine.runs import LoopWaiter, Waiter, WorkerEntry
+from bunqueue_py.core.engine.waiters import LoopWaiter, Waiter
+from bunqueue_py.core.engine.worker_registry import WorkerEntry
 from bunqueue_py.core.job import Job, JobManager
-from bunqueue_py.core.model.events import Inbox
+from bunqueue_py.core.model.cancellation import Cancellation
 from bunqueue_py.core.model.figures import HealthReport
-from bunqueue_py.core.model.run import Cancellation
+from bunqueue_py.core.model.mailbox import Inbox
 from bunqueue_py.core.model.steps import StepDatabase, StepRow
 from bunqueue_py.core.util import forks
 from bunqueue_py.core.util.locks import unranked_lock
 from bunqueue_py.core.util.logs import get_logger
-from bunqueue_py.core.util.threads import ThreadPool
+from bunqueue_py.core.util.thread_pool import ThreadPool
 from bunqueue_py.errors import SchemaVersionError, StorageError, ValidationError
-from bunqueue_py.postgres import health, wait
+from bunqueue_py.postgres import statistics, wait
+from bunqueue_py.postgres.acks import Acks
+from bunqueue_py.postgres.changes import read_steps
 from bunqueue_py.postgres.connection import drop_inherited_connections
 from bunqueue_py.postgres.database import Database, Note
 from bunqueue_py.postgres.health import DatabaseChecks, read_health
 from bunqueue_py.postgres.maintenance import Maintenance, ServerClock
-from bunqueue_py.postgres.operations import PostgresOperations, read_steps
+from bunqueue_py.postgres.operations import PostgresOperations
 from bunqueue_py.postgres.push import MAX_CALL_BYTES, PoolAdder, TransactionAdder
 from bunqueue_py.postgres.query import PageEnds
 from bunqueue_py.postgres.rows import failure_from
-from bunqueue_py.postgres.runs import Acks, Runs
+from bunqueue_py.postgres.runs import Runs
 from bunqueue_py.postgres.schema import IDENTITY, Server, prepare
-from bunqueue_py.postgres.session import EventFeed, Session, Signal, Signals
+from bunqueue_py.postgres.session import EventFeed, Session
+from bunqueue_py.postgres.signals import Signal, Signals
 from bunqueue_py.postgres.storage import PostgresStorage
 from bunqueue_py.postgres.wait import is_empty
 from bunqueue_py.postgres.webhooks import StoredWebhooks
@@ -298,7 +302,7 @@ class PostgresEngine(EngineBase, PostgresOperations):
 
     def verify(self) -> Report:
         self.check_open()
-        return health.verify(self)
+        return statistics.verify(self)
 
     def has_other_processes(self) -> bool:
         self.check_open()

@@ -12,14 +12,15 @@ from itertools import islice
 from typing import TYPE_CHECKING
 
 from bunqueue_py.core.clock import Clock
+from bunqueue_py.core.engine.alarms import DueTime
 from bunqueue_py.core.engine.explain import STARVED_AFTER_MS
-from bunqueue_py.core.engine.loop import DueTime, MaintenanceTask, PassResult
+from bunqueue_py.core.engine.maintenance_loop import MaintenanceTask, PassResult
 from bunqueue_py.core.engine.runs import MAX_EXTENSIONS, MIN_LEFT_MS
 from bunqueue_py.core.engine.schedules import LATE_MS
-from bunqueue_py.core.model.codec import HOUR_MS
 from bunqueue_py.core.model.failure import dependency_timeout_failure
+from bunqueue_py.core.model.minute_counts import HOUR_MS
 from bunqueue_py.errors import CronError, StorageError, ValidationError
-from bunqueue_py.postgres import schedules, schema
+from bunqueue_py.postgres import schedules, serial_numbers
 from bunqueue_py.postgres.backlogs import summarize_backlogs
 from bunqueue_py.postgres.database import call_timeout
 from bunqueue_py.postgres.runs import back_off
@@ -288,7 +289,7 @@ class Maintenance:
         """Advances the sequences that are behind their tables, or reports a fault. After a
         failover, the address may lead to a server with such sequences."""
         try:
-            schema.catch_up(self._db.value, self._engine.place)
+            serial_numbers.catch_up(self._db.value, self._engine.place)
         except StorageError as error:
             if self._db.outage is not None:
                 raise

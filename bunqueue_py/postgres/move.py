@@ -19,23 +19,25 @@ from typing import Any, NamedTuple
 from bunqueue_py._arguments import shown
 from bunqueue_py.core.clock import Clock, SystemClock, SystemIds
 from bunqueue_py.core.config import ManagerConfig
-from bunqueue_py.core.engine.context import KEEP_ALL, NamedRetention
-from bunqueue_py.core.memory.ops.cleanup import stored_retention
+from bunqueue_py.core.engine.retention import KEEP_ALL, NamedRetention
 from bunqueue_py.core.memory.ops.dependencies import apply_effects
-from bunqueue_py.core.memory.ops.marks import totals_of
-from bunqueue_py.core.memory.ops.restore import restore
+from bunqueue_py.core.memory.ops.minute_counts import totals_of
 from bunqueue_py.core.memory.ops.sequences import head_before
+from bunqueue_py.core.memory.persistence.restore import restore
+from bunqueue_py.core.memory.persistence.stored_retention import stored_retention
 from bunqueue_py.core.memory.shard.queue_state import QueueState
-from bunqueue_py.core.memory.shard.ready_queue import JobRecord, seq_of
+from bunqueue_py.core.memory.shard.ready_queue import seq_of
+from bunqueue_py.core.memory.shard.records import JobRecord
 from bunqueue_py.core.memory.shard.unique_keys import policy_applies
 from bunqueue_py.core.memory.state import State, build_state
-from bunqueue_py.core.model.codec import MINUTE_MS, extras_parts, options_text, unpacked
-from bunqueue_py.core.model.handler_options import Limits
+from bunqueue_py.core.model.codec import extras_parts, options_text
 from bunqueue_py.core.model.job_record import FAILED, extras_row, in_memory, links_of
+from bunqueue_py.core.model.limits import Limits
+from bunqueue_py.core.model.minute_counts import MINUTE_MS, unpacked
 from bunqueue_py.core.model.options import Options
+from bunqueue_py.core.model.queue_settings import DlqSettings, StallSettings
 from bunqueue_py.core.model.rows import dedup_row
 from bunqueue_py.core.model.schedule import definition_body
-from bunqueue_py.core.model.search import DlqSettings, StallSettings
 from bunqueue_py.core.model.sequences import is_open, sequence_of
 from bunqueue_py.core.storage import Recovered
 from bunqueue_py.errors import BunqueueError, StorageError, StorageLockedError
@@ -43,8 +45,9 @@ from bunqueue_py.managers.file_paths import absolute
 from bunqueue_py.postgres.connection import Address, Disconnected, ServerError
 from bunqueue_py.postgres.database import BEGIN
 from bunqueue_py.postgres.maintenance import ServerClock
-from bunqueue_py.postgres.schema import SchemaConnection, prepare
+from bunqueue_py.postgres.schema import prepare
 from bunqueue_py.postgres.storage import PostgresStorage
+from bunqueue_py.postgres.upgrade import SchemaConnection
 from bunqueue_py.postgres.webhooks import arguments_to_add
 from bunqueue_py.sqlite.connection import SQLITE_ERRORS, explained
 from bunqueue_py.sqlite.database import open_database, read_meta
@@ -52,11 +55,11 @@ from bunqueue_py.sqlite.migration import run_steps
 from bunqueue_py.sqlite.ownership import Ownership, read_owner
 from bunqueue_py.sqlite.recovery import apply_unsaved_changes
 from bunqueue_py.sqlite.rows import RowDecoder, stored_jobs, stored_metadata
+from bunqueue_py.transactions.outbox_rows import take_row
 from bunqueue_py.transactions.outbox_table import DatabaseLocked, read_rows
-from bunqueue_py.transactions.relay import take_row
 from bunqueue_py.types import JobState, PathInput
-from bunqueue_py.webhooks.memory import WebhookRegistry
-from bunqueue_py.webhooks.model import Hook
+from bunqueue_py.webhooks.deliveries import Hook
+from bunqueue_py.webhooks.registry import WebhookRegistry
 
 BATCH_ROWS = 1_000
 BATCH_BYTES = 4 * 1024 * 1024

@@ -29,15 +29,10 @@ from functools import lru_cache
 from typing import TYPE_CHECKING, Any
 
 from bunqueue_py.core.engine.context import Context
-from bunqueue_py.core.engine.drafts import (
-    draft,
-    draft_batch,
-    draft_flow,
-    link_dependencies,
-    link_flow,
-)
-from bunqueue_py.core.engine.job_calls import bulk_add_error
-from bunqueue_py.core.engine.operations import FlowParent
+from bunqueue_py.core.engine.drafts import draft, draft_batch, link_dependencies
+from bunqueue_py.core.engine.error_texts import bulk_add_error
+from bunqueue_py.core.engine.flow_drafts import draft_flow, link_flow
+from bunqueue_py.core.engine.operation_values import FlowParent
 from bunqueue_py.core.engine.series_pace import keep_pace, may_replace_series
 from bunqueue_py.core.job import Job
 from bunqueue_py.core.model.checks import checked_queue_name
@@ -52,13 +47,15 @@ from bunqueue_py.core.model.job_record import (
     named_queue,
 )
 from bunqueue_py.core.model.links import checked_policy, edge
-from bunqueue_py.core.model.options import BatchTooLargeError, JobSpec, Keep, PerJobOptions
+from bunqueue_py.core.model.options import JobSpec, Keep, PerJobOptions
+from bunqueue_py.core.model.row_spec import BatchTooLargeError
 from bunqueue_py.core.model.rows import dedup_row, row_of
 from bunqueue_py.core.model.timing import plan_from
 from bunqueue_py.errors import BunqueueError, FlowError, StorageError, ValidationError
 from bunqueue_py.postgres.connection import parameter, psycopg
 from bunqueue_py.postgres.database import Note, error_from
-from bunqueue_py.postgres.rows import AddedJob, jobs_from
+from bunqueue_py.postgres.replies import AddedJob
+from bunqueue_py.postgres.rows import jobs_from
 from bunqueue_py.postgres.schema import IDENTITY
 from bunqueue_py.transactions.connections import ConnectionBridge, is_idle_psycopg
 from bunqueue_py.transactions.outbox_table import driver_connection, probe

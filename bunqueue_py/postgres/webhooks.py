@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING, Any
 
 from bunqueue_py.errors import StorageError
 from bunqueue_py.webhooks.calls import SendingWebhooks
-from bunqueue_py.webhooks.model import Claim, Hook, Setback, WebhookSpec, checked_webhook, heirs_of
+from bunqueue_py.webhooks.deliveries import Claim, Hook, Setback, heirs_of
+from bunqueue_py.webhooks.model import WebhookSpec, checked_webhook
 
 if TYPE_CHECKING:
     from bunqueue_py.postgres.engine import PostgresEngine

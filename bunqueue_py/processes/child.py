@@ -1,4 +1,9 @@
-"""The code that runs in a worker process."""
+"""The code that runs in a worker process.
+
+The main thread of the process runs the handler, while another thread reads messages. The process
+ends when its parent has ended. `parent.py` is the parent's side, and `messages.py` has what the
+two send to each other.
+"""
 
 from __future__ import annotations
 
@@ -24,15 +29,15 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple, NoReturn, SupportsFl
 from bunqueue_py import errors
 from bunqueue_py._arguments import ms_to_datetime, shown, to_ms
 from bunqueue_py.core.add_ons import add_ons
-from bunqueue_py.core.api.adds import completed_plan
+from bunqueue_py.core.api.new_jobs import completed_plan
 from bunqueue_py.core.clock import Clock, SystemClock
 from bunqueue_py.core.job import Job
+from bunqueue_py.core.model.cancellation import CANCELLED, LOCK_LOST, TIMEOUT, Cancellation
 from bunqueue_py.core.model.checks import checked_log_line, checked_percent
 from bunqueue_py.core.model.failure import describe
 from bunqueue_py.core.model.flow_node import FlowNode, plan_flow
-from bunqueue_py.core.model.functions import import_object
-from bunqueue_py.core.model.handler_options import RetryRules, checked_hooks
-from bunqueue_py.core.model.run import CANCELLED, LOCK_LOST, TIMEOUT, Cancellation, Wait
+from bunqueue_py.core.model.import_paths import import_object
+from bunqueue_py.core.model.run import Wait
 from bunqueue_py.core.model.steps import (
     IN_BATCH,
     Step,
@@ -43,42 +48,48 @@ from bunqueue_py.core.model.steps import (
     is_stored,
     step_view,
 )
+from bunqueue_py.core.model.worker_options import RetryRules, checked_hooks
 from bunqueue_py.core.serializers import JsonSerializer, Serializer, bounded_dumps, too_large_error
 from bunqueue_py.core.util import cpython, windows
 from bunqueue_py.core.util.json_tags import Mode
 from bunqueue_py.core.util.locks import CONNECTION, MANAGER, make_lock
+from bunqueue_py.core.util.log_throttle import LogThrottle
 from bunqueue_py.core.util.logs import get_logger
-from bunqueue_py.core.util.process import child_is_ready, in_django_test
-from bunqueue_py.core.util.signals import leave_stopping_to_parent, unlock_killed_pools
-from bunqueue_py.core.util.threads import ExitForkedChild, LogThrottle, flush_output, spawn
-from bunqueue_py.core.workers.hung import awaited_for_thread, stack_of_thread
-from bunqueue_py.core.workers.observers import ATTACHED, RunReporter
+from bunqueue_py.core.util.open_pools import unlock_killed_pools
+from bunqueue_py.core.util.process_role import child_is_ready
+from bunqueue_py.core.util.signals import leave_stopping_to_parent
+from bunqueue_py.core.util.threads import ExitForkedChild, flush_output, spawn
+from bunqueue_py.core.workers.hooks import with_hooks
+from bunqueue_py.core.workers.observers import ATTACHED
 from bunqueue_py.core.workers.options import check_no_generator, checked_handler, task_of
 from bunqueue_py.core.workers.outcomes import (
-    PackedRules,
     RunError,
     RunOutcome,
-    as_current_job,
     finishing_steps,
-    is_retryable,
     outcome_of,
     outcomes_of_batch,
-    unpack_rules,
-    with_hooks,
     with_interruptions,
 )
+from bunqueue_py.core.workers.retry_rules import (
+    PackedRules,
+    as_current_job,
+    is_retryable,
+    unpack_rules,
+)
+from bunqueue_py.core.workers.run_reporter import RunReporter
+from bunqueue_py.core.workers.stacks import awaited_for_thread, stack_of_thread
 from bunqueue_py.core.workers.unreadable_jobs import ReadCheck
-from bunqueue_py.django.connections import set_up_django
+from bunqueue_py.django.workers import set_up_django
 from bunqueue_py.errors import (
     BunqueueError,
     ForkedManagerError,
     LockError,
     SerializationError,
-    UnrecoverableError,
     ValidationError,
 )
 from bunqueue_py.managers.declared_storages import files_of_parent
-from bunqueue_py.processes import upkeep
+from bunqueue_py.processes import stderr_handler
+from bunqueue_py.processes.django_tests import Databases, enter_django_test
 from bunqueue_py.processes.messages import (
     NO_BLOB,
     Message,
@@ -93,102 +104,8 @@ from bunqueue_py.processes.messages import (
     unpack_serializer,
     unpack_value,
 )
-from bunqueue_py.processes.upkeep import exit_as_orphan, own_process_group
+from bunqueue_py.processes.process_groups import exit_as_orphan, own_process_group
 from bunqueue_py.types import Duration
-
-# -- django tests ----------------------------------------------------------------------------------
-# Keeps the worker processes of a Django test away from the project's real databases and mail.
-#
-# Django's test runner changes the settings only in its own process, whereas a worker process loads
-# them afresh. So the parent tells each new process where the test databases are.
-
-
-Databases = dict[str, dict[str, Any]]
-"""For each alias in Django's `DATABASES`: the database's name, host, port and credentials."""
-
-_ADDRESS = ("NAME", "USER", "PASSWORD", "HOST", "PORT")
-
-
-def databases_of_test() -> Databases | None:
-    """The databases that this process uses now; `None` outside a Django test."""
-    if not in_django_test():
-        return None
-    configured = import_module("django.db").connections.settings
-    return {alias: {key: each[key] for key in _ADDRESS} for alias, each in configured.items()}
-
-
-def enter_django_test(databases: Databases) -> bool:
-    """Gives this worker process the test's databases and Django's test environment, which sends no
-    mail. Returns False if the settings cannot be loaded yet."""
-    try:
-        _ = import_module("django.conf").settings.DATABASES
-    except Exception:
-        # The application may configure its settings only when it is imported. The caller tries
-        # again after that import.
-        return False
-    if not in_django_test():
-        import_module("django.test.utils").setup_test_environment()
-    connections = import_module("django.db").connections
-    # An import may have connected to a real database already.
-    connections.close_all()
-    obstacles = {}
-    for alias, settings in connections.settings.items():
-        if settings["OPTIONS"].get("pool") and hasattr(connections[alias], "close_pool"):
-            connections[alias].close_pool()
-        obstacles[alias] = _obstacle(settings, databases.get(alias))
-        settings.update(databases.get(alias, {}))
-    _guard(connections, obstacles)
-    return True
-
-
-def _obstacle(settings: dict[str, Any], of_test: dict[str, Any] | None) -> str | None:
-    """Why this process must not use the database with those settings; `None` if it may."""
-    name = str((of_test or settings)["NAME"])
-    if name == ":memory:" or "mode=memory" in name:
-        return (
-            "it is in the memory of the test's process. Give it a file with "
-            '"TEST": {"NAME": "test.sqlite3"} in DATABASES, or run the task on the Harness'
-        )
-    # Django's test runner creates only the test databases that its tests ask for. So a name that
-    # the runner has not changed is the real database, unless it is also the configured test name.
-    if name == str(settings["NAME"]) and name != str(settings["TEST"]["NAME"]):
-        return (
-            "it is not a test database. Use a TransactionTestCase that lists it in `databases`, "
-            "or pytest's django_db(transaction=True)"
-        )
-    return None
-
-
-def _guard(connections: Any, obstacles: dict[str, str | None]) -> None:
-    """Makes Django refuse to connect to each database for which `obstacles` has a reason. Tasks
-    that do not use such a database can still run. Django's hook for queries is not enough, because
-    `copy`, `callproc` and the driver's own cursor bypass it."""
-    create_connection = connections.create_connection
-
-    def guarded(connection: Any) -> Any:
-        obstacle = obstacles.get(connection.alias)
-        if obstacle is not None:
-            connection.connect = partial(_refuse, connection.alias, obstacle)
-        return connection
-
-    # Django creates connection objects for each thread. Guard all future ones, and those that this
-    # thread already has.
-    connections.create_connection = lambda alias: guarded(create_connection(alias))
-    for connection in connections.all(initialized_only=True):
-        guarded(connection)
-
-
-def _refuse(alias: str, obstacle: str) -> NoReturn:
-    raise UnrecoverableError(
-        f"in a test, a worker process cannot use the database {alias!r}: {obstacle}"
-    )
-
-
-# -- child -----------------------------------------------------------------------------------------
-# The main thread of the process runs the handler, while another thread reads messages. The process
-# ends when its parent has ended. `parent.py` is the parent's side, and `messages.py` has what the
-# two send to each other.
-
 
 if sys.platform == "win32":
     from multiprocessing.connection import PipeConnection as Connection
@@ -287,7 +204,7 @@ def _load_and_serve(pipe: Connection, settings: ProcessSettings) -> None:
     except BaseException as error:  # the imported modules may raise anything
         _report_unusable(pipe, "import its handler", error)
         return
-    upkeep.show_as_in_parent()
+    stderr_handler.show_as_in_parent()
     for name, text in failures.items():
         get_logger("bunqueue_py.worker").warning(
             "a worker process runs without the module %r, so its signal receivers and other "

@@ -1,4 +1,4 @@
-"""The parent's side of `executor="process"`: starts the processes, and sends them jobs."""
+"""The parent's side of a worker with `executor="process"`. `child.py` is the other side."""
 
 from __future__ import annotations
 
@@ -10,7 +10,6 @@ import socket
 import sys
 import weakref
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
 from contextvars import Context
 from functools import partial
 from queue import Empty, SimpleQueue
@@ -20,25 +19,34 @@ from typing_extensions import assert_never
 
 from bunqueue_py.core.engine.interface import Engine
 from bunqueue_py.core.job import Job, RunManager
+from bunqueue_py.core.model.cancellation import CANCELLED, CLOSING, TIMEOUT
 from bunqueue_py.core.model.failure import HandlerError, RemoteError, remote_of
-from bunqueue_py.core.model.functions import Handler, path_for_process
+from bunqueue_py.core.model.import_paths import Handler, path_for_process
 from bunqueue_py.core.model.rows import CURRENT_JOB
-from bunqueue_py.core.model.run import CANCELLED, CLOSING, TIMEOUT
 from bunqueue_py.core.model.steps import read_key
 from bunqueue_py.core.util.locks import CONNECTION, make_lock
 from bunqueue_py.core.util.logs import get_logger
-from bunqueue_py.core.util.process import CHILD_NAME
+from bunqueue_py.core.util.process_role import CHILD_NAME
 from bunqueue_py.core.util.threads import spawn
 from bunqueue_py.core.workers.batches import ThreadBatchExecutor
 from bunqueue_py.core.workers.executor import ExecutorSetup, Slot
-from bunqueue_py.core.workers.hung import Stack, stack_lines
 from bunqueue_py.core.workers.observers import ATTACHED
-from bunqueue_py.core.workers.outcomes import Fault, RunError, RunOutcome, pack_rules
+from bunqueue_py.core.workers.outcomes import Fault, RunError, RunOutcome
+from bunqueue_py.core.workers.retry_rules import pack_rules
+from bunqueue_py.core.workers.stacks import Stack, stack_lines
 from bunqueue_py.core.workers.threads import ThreadExecutor
 from bunqueue_py.errors import BunqueueError, LockError
 from bunqueue_py.managers import suites
 from bunqueue_py.managers.declared_storages import declared_files
-from bunqueue_py.processes.child import SETUP_STEP, ProcessSettings, databases_of_test, run_process
+from bunqueue_py.processes.child import SETUP_STEP, ProcessSettings, run_process
+from bunqueue_py.processes.django_tests import databases_of_test
+from bunqueue_py.processes.host_programs import (
+    DAEMONIC,
+    DAEMONIC_CHECK_MS,
+    forbids_children,
+    has_stranded_jobs,
+    start_tracker_if_stderr_is_captured,
+)
 from bunqueue_py.processes.messages import (
     NO_BLOB,
     Message,
@@ -55,69 +63,8 @@ from bunqueue_py.processes.messages import (
     unpack_outcomes,
     unpack_value,
 )
-from bunqueue_py.processes.upkeep import kill_group
+from bunqueue_py.processes.process_groups import kill_group
 from bunqueue_py.types import FailureReason, Recycle
-
-# -- hosts -----------------------------------------------------------------------------------------
-# Deals with host programs in which `multiprocessing` refuses to start a process.
-
-
-DAEMONIC = (
-    'queue {!r} has executor="process", but Python lets no daemonic process start others. Run '
-    "its worker separately with `bunqueue-py run`, or start Hypercorn with `--workers 0`"
-)
-DAEMONIC_CHECK_MS = 2_000
-"""How often a worker in a daemonic process, which cannot run its jobs, checks whether the queue has
-ready jobs that no other worker can run either."""
-
-
-def forbids_children() -> bool:
-    # multiprocessing uses an `assert` to stop a daemonic process from starting children.
-    # `python -O` skips assertions, so children are allowed there.
-    return __debug__ and multiprocessing.current_process().daemon
-
-
-def has_stranded_jobs(engine: Engine, queue: str) -> bool:
-    """Whether the queue has ready jobs that nobody can run, because it has no live worker with a
-    concurrency above 0."""
-    if any(queue in w.queues and w.concurrency and not w.stale for w in engine.worker_infos()):
-        return False
-    counts = engine.counts(queue)
-    return counts.waiting + counts.prioritized > 0
-
-
-class _WithoutFileno:
-    fileno = None
-
-    def __init__(self, stream: object) -> None:
-        self._stream = stream
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._stream, name)
-
-
-def start_tracker_if_stderr_is_captured() -> None:
-    """Starts multiprocessing's resource tracker early if `sys.stderr.fileno()` is negative, as in a
-    Textual application. multiprocessing would try to pass that invalid descriptor to the tracker
-    process and fail, so the stream's `fileno` is hidden while the tracker starts."""
-    stream = sys.stderr
-    with suppress(Exception):  # The application's stream may raise anything.
-        if sys.platform != "win32" and stream.fileno() < 0:
-            from multiprocessing import resource_tracker
-
-            sys.stderr = substitute = _WithoutFileno(stream)
-            try:
-                resource_tracker.ensure_running()
-            finally:
-                # If the application has replaced `sys.stderr` meanwhile, keep its new stream.
-                if sys.stderr is substitute:
-                    sys.stderr = stream
-
-
-# -- parent ----------------------------------------------------------------------------------------
-# The parent's side of a worker with `executor="process"`: starts the processes, sends them jobs,
-# and answers their requests. `child.py` is the other side.
-
 
 _log = get_logger("bunqueue_py.worker")
 

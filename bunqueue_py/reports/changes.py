@@ -6,27 +6,17 @@ from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from itertools import groupby
 
-from bunqueue_py.core.engine.job_calls import retry_error
-from bunqueue_py.core.engine.operations import Operations, Refusal, Refusals
+from bunqueue_py.core.engine.error_texts import retry_error
+from bunqueue_py.core.engine.operation_values import Refusal, Refusals
+from bunqueue_py.core.engine.operations import Operations
 from bunqueue_py.core.job import Job, not_found_error, turns_of
-from bunqueue_py.core.model.checks import UNFINISHED, WAITING_STATES
+from bunqueue_py.core.model.bulk_order import Unfinished, batches, cancel_all, retry_all
 from bunqueue_py.core.model.failure import cancellation
 from bunqueue_py.core.model.rows import linked_ids
-from bunqueue_py.core.model.search import (
-    ALL_JOBS,
-    JobFilter,
-    Load,
-    Order,
-    Scope,
-    Trait,
-    Unfinished,
-    Window,
-    batches,
-    cancel_all,
-    retry_all,
-    skipped_by_retries,
-)
+from bunqueue_py.core.model.search import ALL_JOBS, JobFilter
+from bunqueue_py.core.model.selection import Load, Order, Scope, Trait, Window, skipped_by_retries
 from bunqueue_py.core.model.sequences import Turns, with_predecessors
+from bunqueue_py.core.model.states import UNFINISHED, WAITING_STATES
 from bunqueue_py.core.util.display import counted
 from bunqueue_py.errors import BunqueueError, JobStateError
 from bunqueue_py.types import JobState

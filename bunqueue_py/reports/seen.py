@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import NamedTuple
 
 from bunqueue_py.core.job import Job
-from bunqueue_py.core.model.checks import FINISHED
 from bunqueue_py.core.model.rows import record_without_data
-from bunqueue_py.core.model.search import has_changed_since
+from bunqueue_py.core.model.selection import has_changed_since
+from bunqueue_py.core.model.states import FINISHED
 
 UNFINISHED = "unfinished"
 """All unfinished states count as one, because a job passes through them by itself."""

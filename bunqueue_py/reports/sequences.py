@@ -7,7 +7,8 @@ from collections.abc import Iterable
 from bunqueue_py.core.api.manager import Manager
 from bunqueue_py.core.job import Job
 from bunqueue_py.core.model.figures import QueueOverview
-from bunqueue_py.core.model.search import JobFilter, Load, Order, Scope, Window
+from bunqueue_py.core.model.search import JobFilter
+from bunqueue_py.core.model.selection import Load, Order, Scope, Window
 from bunqueue_py.types import JobState
 
 

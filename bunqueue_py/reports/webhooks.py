@@ -8,15 +8,16 @@ from functools import partial
 
 from bunqueue_py._arguments import datetime_to_ms
 from bunqueue_py.core.api.manager import Manager
-from bunqueue_py.core.memory.state import RESERVED_KIND
+from bunqueue_py.core.memory.registries.reserved import RESERVED_KIND
 from bunqueue_py.core.model.job_record import FAILED
 from bunqueue_py.managers.queue_manager import QueueManager
 from bunqueue_py.sqlite.connection import Connection
 from bunqueue_py.sqlite.reader import list_metadata
-from bunqueue_py.sqlite.readonly import ReadonlyManager
+from bunqueue_py.sqlite.readonly_manager import ReadonlyManager
 from bunqueue_py.sqlite.rows import text_of
 from bunqueue_py.sqlite.unflushed import MALFORMED
-from bunqueue_py.webhooks.model import Hook, Webhook, delivery_queue, webhook_conditions
+from bunqueue_py.webhooks.deliveries import Hook, delivery_queue, webhook_conditions
+from bunqueue_py.webhooks.model import Webhook
 from bunqueue_py.webhooks.stored import hook_from
 from bunqueue_py.webhooks.tails import Line, tail_queue
 

@@ -11,7 +11,8 @@ from sentry_sdk.scope import Scope, ScopeType
 from sentry_sdk.serializer import serialize
 
 from bunqueue_py.core.job import Job
-from bunqueue_py.core.model.failure import is_caller_module, plain_attribute
+from bunqueue_py.core.model.failure import plain_attribute
+from bunqueue_py.core.model.tracebacks import is_caller_module
 
 _REPORTED_BY = "_bunqueue_reported_by"
 #: the parts of an event that a worker process passes to its parent

@@ -10,9 +10,10 @@ from functools import partial
 from math import inf
 from typing import Any, Protocol, TypeVar, cast
 
+from bunqueue_py.core.engine.error_texts import closed_error
 from bunqueue_py.core.engine.interface import FinishAckAndClaim
-from bunqueue_py.core.engine.job_calls import closed_error
-from bunqueue_py.core.engine.operations import FailResult, Operations, Replay
+from bunqueue_py.core.engine.operation_values import FailResult
+from bunqueue_py.core.engine.operations import Operations, Replay
 from bunqueue_py.core.job import Job
 from bunqueue_py.core.util import forks
 from bunqueue_py.core.util.locks import LEAF, make_lock, unranked_lock
@@ -30,7 +31,8 @@ from bunqueue_py.errors import (
 )
 from bunqueue_py.share.channel import PROMPTLY, Connection, OwnerSilent
 from bunqueue_py.share.codec import Codec
-from bunqueue_py.share.handlers import PeerChanges, PeerRuns
+from bunqueue_py.share.peer_handlers import PeerChanges
+from bunqueue_py.share.peer_runs import PeerRuns
 from bunqueue_py.share.protocol import (
     AckedAndClaimed,
     Claim,

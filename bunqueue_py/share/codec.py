@@ -1,4 +1,39 @@
-"""Encodes the arguments and results of operations for another process, as JSON and blobs."""
+"""Encodes the arguments and results of operations for another process, as JSON and blobs.
+
+Nothing in a message is executed. An object of this library is sent as the name of its class and
+its values, a function as its import path. Job data and results are sent as the bytes that the
+application's serializer made, so the owner of the file never decodes them.
+
+An array in the JSON begins with a letter that says what it stands for:
+
+    ["l", ...], ["t", ...]                    list, tuple
+    ["s", ...], ["f", ...]                    set, frozenset
+    ["d", key, value, ...]                    dict, unless it is a JSON object
+    ["c", key, value, ...]                    Counter
+    ["b", blob]                               bytes
+    ["a", blob]                               a value of the application
+    ["a", blob, error]                        why such a value cannot be encoded
+    ["j", blob, state, token, duplicate, row] a job
+    ["T", column, ...]                        a list of tuples of one length
+    ["S", blob]                               a list of strings, one on each line
+    ["R", count, value]                       a list of equal outcomes, or of `None`
+    ["J", [job, ids, tokens], ...]            groups of jobs that differ in id, token and data
+    ["e", class, name]                        a member of an enum
+    ["n", class, ...]                         a named tuple
+    ["o", class, name, value, ...]            another object
+    ["r", number]                             a `JobSpec` or `FlowNode` in the last value
+    ["x", class, args, attributes]            an exception
+    ["p", path]                               a function
+    ["v", tag, ...]                           a date, a time or another value that JSON lacks
+    ["*"], ["+"]                              `ANY`, `APPLIED`
+    ["?", text]                               something that cannot be sent, as its `repr`
+
+`blob` is an index into the blobs of the message. The last value of a message is the list of its
+`JobSpec` and `FlowNode` objects, which may refer to each other, or 0 if the message has none.
+
+Unpacking raises `StorageError` for an unknown kind, class or field. Ignoring a field could change
+the meaning of a request: a filter without one of its terms selects too many jobs.
+"""
 
 from __future__ import annotations
 
@@ -6,244 +41,50 @@ import builtins
 import os
 from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
-from copy import copy
-from dataclasses import fields, is_dataclass
-from datetime import datetime, timedelta
 from enum import Enum
 from functools import cache, lru_cache
 from itertools import chain, groupby, repeat
 from types import ModuleType, NoneType
-from typing import Any, cast, get_args
+from typing import Any, get_args
 
 from bunqueue_py import errors, types
 from bunqueue_py._arguments import shown
 from bunqueue_py._version import VERSION
 from bunqueue_py.core.clock import Clock, SystemLead
-from bunqueue_py.core.engine import loop, operations, runs
-from bunqueue_py.core.engine.operations import DeadLetterStats, LimitsView
-from bunqueue_py.core.engine.runs import RunningHandler
+from bunqueue_py.core.engine import circuit_breaker, operation_values, worker_registry
 from bunqueue_py.core.job import Job, JobManager
-from bunqueue_py.core.model import codec as stored_forms
 from bunqueue_py.core.model import (
     failure,
-    figures,
     flow_node,
-    functions,
+    import_paths,
+    job_logs,
     options,
+    queue_settings,
     schedule,
     search,
+    selection,
     sequences,
     steps,
     timing,
 )
-from bunqueue_py.core.model.codec import (
-    LogLine,
-    cached_options,
-    cached_options_text,
-    only_tags,
-    options_text,
-    read_options,
-    row_from_parts,
-    row_parts,
-)
-from bunqueue_py.core.model.events import RawEvent
+from bunqueue_py.core.model.codec import options_text, read_options, row_from_parts, row_parts
 from bunqueue_py.core.model.failure import HandlerError
 from bunqueue_py.core.model.flow_node import FlowNode
-from bunqueue_py.core.model.functions import ByPath, import_path
-from bunqueue_py.core.model.job_record import PENDING, Encoded, extras_for_tags
+from bunqueue_py.core.model.import_paths import ByPath, import_path
+from bunqueue_py.core.model.job_record import Encoded
+from bunqueue_py.core.model.moved_times import moved_row
 from bunqueue_py.core.model.options import JobSpec, Options, StoredTags
 from bunqueue_py.core.model.results import decode
-from bunqueue_py.core.model.rows import (
-    CREATED,
-    CUSTOM_ID,
-    DATA,
-    DEDUP,
-    EXTRAS,
-    ID,
-    OPTIONS,
-    PRIORITY,
-    QUEUE,
-    RESULT_SIZE,
-    RUN_AT,
-    JobRow,
-    JobSnapshot,
-    moved,
-    moved_row,
-)
-from bunqueue_py.core.model.schedule import ScheduledJob, Scheduler
-from bunqueue_py.core.model.search import CauseCount, JobFilter, Scope
-from bunqueue_py.core.model.steps import REDO, StepRow, steps_to_redo
+from bunqueue_py.core.model.rows import DATA, ID, QUEUE, RESULT_SIZE, JobRow, JobSnapshot
+from bunqueue_py.core.model.steps import REDO, steps_to_redo
 from bunqueue_py.core.model.timing import Timing, timing_from
 from bunqueue_py.core.util.json_tags import _BUILDERS, _LEAVES, encode_time_subclass
 from bunqueue_py.errors import SerializationError, StorageError
 from bunqueue_py.share import protocol
-from bunqueue_py.share.protocol import Claim, EventEmitted, Packed, WorkerReport
+from bunqueue_py.share.protocol import Claim
+from bunqueue_py.share.sent_times import FIGURES, to_send, with_moved_head, with_moved_times
 from bunqueue_py.types import ANY, JobState, Outcome
-from bunqueue_py.webhooks import model as webhooks
-
-# -- sent times ------------------------------------------------------------------------------------
-# Converts the times in a message. Each process has its own timeline, so a message has the system's
-# time. The two differ only in a process that was running when the system's clock was set.
-
-
-TIMES: dict[type, tuple[str, ...]] = {
-    CauseCount: ("oldest_ms", "newest_ms"),
-    DeadLetterStats: ("oldest_ms", "newest_ms"),
-    JobFilter: ("older_ms", "newer_ms"),
-    LimitsView: ("ends_ms", "cool_until_ms", "opens_ms"),
-    LogLine: ("at_ms",),
-    RunningHandler: ("started_ms",),
-    ScheduledJob: ("added_at",),
-    Scheduler: ("last_run_at", "next_run_at", "last_planned_at"),
-    Scope: ("until_ms", "seen_ms"),
-    StepRow: ("at_ms",),
-    WorkerReport: ("opens_ms",),
-    figures.HungRun: ("started_ms",),
-    figures.ManagerStats: ("at",),
-    figures.MinuteCount: ("at",),
-    figures.OverdueHandler: ("started_at",),
-    figures.QueueOverview: ("paused_since",),
-    figures.StorageStatus: ("failing_since",),
-    figures.TaskHealth: ("last_run",),
-    figures.TaskOverview: ("since",),
-    figures.WorkerInfo: ("started_at", "last_seen"),
-    webhooks.Webhook: ("last_success_at", "last_error_at", "failing_since"),
-}
-"""The fields that have a time on the timeline, in milliseconds or as a `datetime`."""
-
-FIGURES: set[type] = {
-    figures.Distribution,
-    figures.HealthFinding,
-    figures.HealthReport,
-    figures.Histogram,
-    figures.HungRun,
-    figures.Latency,
-    figures.ListenerBuffer,
-    figures.ListenerStats,
-    figures.ManagerStats,
-    figures.MinuteCount,
-    figures.OverdueHandler,
-    figures.QueueOverview,
-    figures.QueueStats,
-    figures.StorageStats,
-    figures.StorageStatus,
-    figures.TaskHealth,
-    figures.TaskOverview,
-    figures.Throughput,
-    figures.Totals,
-    figures.WorkerInfo,
-}
-"""The figures that may be sent. They contain each other, so their parts may have times too."""
-
-
-def to_send(values: Sequence[Any], by_ms: int) -> list[Any]:
-    """Returns a copy of the values of a message, with all times `by_ms` later. The application's
-    values are wrapped or encoded by now, and so stay as they are."""
-    moved_values = [_moved_deeply(value, by_ms) for value in values]
-    if values and type(values[0]) is str:
-        # A notice begins with its name. The options of a request are its fourth value.
-        start = 1 if values[0] == EventEmitted.__name__ else 3
-        moved_values[start:] = with_moved_head(moved_values[start:], by_ms)
-    return moved_values
-
-
-def with_moved_head(values: list[Any], by_ms: int) -> list[Any]:
-    """Moves the times that no class marks: that of an event, and the option `until_ms`. `values`
-    is a notice without its name, or a request from its options on."""
-    match values:
-        case [{"until_ms": int(until_ms)} as options, *args]:
-            return [options | {"until_ms": moved(until_ms, by_ms)}, *args]
-        case [listener, (str(), str(), _, int(), int(), _) as event] if type(listener) is int:
-            return [listener, _moved_event(cast(RawEvent, event), by_ms)]
-    return values
-
-
-def with_moved_times(value: Any, by_ms: int) -> Any:
-    """Returns the job or object with its own times `by_ms` later, but not those of its parts."""
-    kind = type(value)
-    if isinstance(value, JobSnapshot):
-        job = object.__new__(kind)
-        for name in JobSnapshot.__slots__:
-            setattr(job, name, getattr(value, name))
-        job._row = moved_row(value._row, by_ms)
-        return job
-    names = TIMES.get(kind, ())
-    if kind is Scheduler and value.cron is not None:
-        names = ("last_run_at",)  # The times of a cron expression follow the system's clock.
-    return _replaced(value, {name: _moved_time(getattr(value, name), by_ms) for name in names})
-
-
-def _moved_deeply(value: Any, by_ms: int) -> Any:
-    kind = type(value)
-    if kind in (list, tuple):
-        return kind([_moved_deeply(item, by_ms) for item in value])
-    if kind is dict:
-        return {key: _moved_deeply(item, by_ms) for key, item in value.items()}
-    names = getattr(kind, "_fields", ())
-    if kind in FIGURES and is_dataclass(kind):
-        names = [field.name for field in fields(kind)]
-    parts = {name: _moved_deeply(getattr(value, name), by_ms) for name in names}
-    return with_moved_times(_replaced(value, parts), by_ms)
-
-
-def _replaced(value: Any, changes: dict[str, Any]) -> Any:
-    if not changes:
-        return value
-    if isinstance(value, tuple):
-        return value._replace(**changes)  # type: ignore[attr-defined]
-    changed = copy(value)
-    for name, part in changes.items():
-        object.__setattr__(changed, name, part)
-    return changed
-
-
-def _moved_time(time: int | datetime | None, by_ms: int) -> int | datetime | None:
-    if isinstance(time, datetime):
-        return time + timedelta(milliseconds=by_ms)
-    return moved(time, by_ms)
-
-
-def _moved_event(event: RawEvent, by_ms: int) -> RawEvent:
-    details = event[5]
-    if details is not None and "retry_at_ms" in details:
-        details = details | {"retry_at_ms": moved(details["retry_at_ms"], by_ms)}
-    return (*event[:3], moved(event[3], by_ms), event[4], details)
-
-
-# -- codec -----------------------------------------------------------------------------------------
-# Nothing in a message is executed. An object of this library is sent as the name of its class and
-# its values, a function as its import path. Job data and results are sent as the bytes that the
-# application's serializer made, so the owner of the file never decodes them.
-#
-# An array in the JSON begins with a letter that says what it stands for:
-#
-#     ["l", ...], ["t", ...]                    list, tuple
-#     ["s", ...], ["f", ...]                    set, frozenset
-#     ["d", key, value, ...]                    dict, unless it is a JSON object
-#     ["c", key, value, ...]                    Counter
-#     ["b", blob]                               bytes
-#     ["a", blob]                               a value of the application
-#     ["a", blob, error]                        why such a value cannot be encoded
-#     ["j", blob, state, token, duplicate, row] a job
-#     ["T", column, ...]                        a list of tuples of one length
-#     ["S", blob]                               a list of strings, one on each line
-#     ["R", count, value]                       a list of equal outcomes, or of `None`
-#     ["J", [job, ids, tokens], ...]            groups of jobs that differ in id, token and data
-#     ["e", class, name]                        a member of an enum
-#     ["n", class, ...]                         a named tuple
-#     ["o", class, name, value, ...]            another object
-#     ["r", number]                             a `JobSpec` or `FlowNode` in the last value
-#     ["x", class, args, attributes]            an exception
-#     ["p", path]                               a function
-#     ["v", tag, ...]                           a date, a time or another value that JSON lacks
-#     ["*"], ["+"]                              `ANY`, `APPLIED`
-#     ["?", text]                               something that cannot be sent, as its `repr`
-#
-# `blob` is an index into the blobs of the message. The last value of a message is the list of its
-# `JobSpec` and `FlowNode` objects, which may refer to each other, or 0 if the message has none.
-#
-# Unpacking raises `StorageError` for an unknown kind, class or field. Ignoring a field could change
-# the meaning of a request: a filter without one of its terms selects too many jobs.
+from bunqueue_py.webhooks import model
 
 
 def _classes_in(module: ModuleType) -> list[type]:
@@ -260,16 +101,16 @@ _SENT: tuple[type, ...] = (
     failure.RemoteError,
     flow_node.FlowNode,
     flow_node.FlowPlan,
-    functions.ByPath,
-    loop.TaskStats,
-    operations.DeadLetterStats,
-    operations.FailResult,
-    operations.FlowParent,
-    operations.GroupView,
-    operations.LimitsView,
-    operations.MetricsSnapshot,
-    operations.Page,
-    operations.Refusal,
+    import_paths.ByPath,
+    circuit_breaker.TaskStats,
+    operation_values.DeadLetterStats,
+    operation_values.FailResult,
+    operation_values.FlowParent,
+    operation_values.GroupView,
+    operation_values.LimitsView,
+    operation_values.MetricsSnapshot,
+    operation_values.Page,
+    operation_values.Refusal,
     options.JobSpec,
     options.Keep,
     options.Options,
@@ -285,34 +126,34 @@ _SENT: tuple[type, ...] = (
     protocol.RunRevoked,
     protocol.WatchEnded,
     protocol.WorkerReport,
-    runs.RunningHandler,
+    worker_registry.RunningHandler,
     schedule.Definition,
     schedule.Progress,
     schedule.ScheduledJob,
     schedule.ScheduleFlags,
     schedule.Scheduler,
     search.CauseCount,
-    search.DlqSettings,
+    queue_settings.DlqSettings,
     search.JobFilter,
-    search.Linked,
-    search.Load,
-    search.Order,
-    search.Scope,
-    search.StallSettings,
-    search.Taken,
-    search.Window,
+    selection.Linked,
+    selection.Load,
+    selection.Order,
+    selection.Scope,
+    queue_settings.StallSettings,
+    selection.Taken,
+    selection.Window,
     sequences.Turn,
     steps.Step,
     steps.StepDatabase,
     steps.StepRow,
     steps.StepState,
-    stored_forms.LogLine,
+    job_logs.LogLine,
     timing.Backoff,
     timing.Plan,
     timing.Timing,
-    webhooks.Webhook,
-    webhooks.WebhookSpec,
-    webhooks.WebhookTest,
+    model.Webhook,
+    model.WebhookSpec,
+    model.WebhookTest,
 )
 _CLASSES = {cls.__name__: cls for cls in _SENT}
 """The library's classes whose objects may be sent. A message names a class without its module, so
@@ -321,8 +162,8 @@ _NAMED_TUPLES = frozenset(cls for cls in _CLASSES.values() if issubclass(cls, tu
 _LENGTHS = {cls: len(cls._fields) for cls in _NAMED_TUPLES if hasattr(cls, "_fields")}
 _JOB_LENGTH = len(get_args(JobRow)) - 2
 """The row of a job is sent without its data and its result."""
-_PLAIN = frozenset({str, int, float, bool, type(None)})
-_TEXT = frozenset({str})
+PLAIN = frozenset({str, int, float, bool, type(None)})
+TEXT = frozenset({str})
 _LINES_AT_ONCE = 10_000
 _MAX_REPEATED = 1_000_000
 """How many items the `R` arrays of one message may stand for, which bounds the memory that a short
@@ -330,7 +171,7 @@ message can take."""
 _TABLE_ROWS = 4
 """Lists of at least this length are checked for a compact encoding."""
 _STATES = {str(state): state for state in JobState}
-_CONSTANTS: dict[str, Any] = {"*": ANY, "+": operations.APPLIED}
+_CONSTANTS: dict[str, Any] = {"*": ANY, "+": operation_values.APPLIED}
 _TAGS_OF_CONSTANTS = {id(value): tag for tag, value in _CONSTANTS.items()}
 _SEQUENCES: dict[type, str] = {list: "l", tuple: "t", set: "s", frozenset: "f"}
 _MAPPINGS: dict[type, str] = {dict: "d", Counter: "c"}
@@ -459,7 +300,7 @@ class Codec:
         """Appends the values to `packed`, and returns it. The most frequent kinds come first."""
         for value in values:
             kind = value.__class__
-            if kind in _PLAIN:
+            if kind in PLAIN:
                 packed.append(value)
             elif kind is list and len(value) >= _TABLE_ROWS:
                 packed.append(self._pack_long_list(value, parts))
@@ -478,7 +319,7 @@ class Codec:
         return packed
 
     def _pack(self, value: Any, parts: _Parts) -> Any:
-        return value if value.__class__ in _PLAIN else self._pack_into([], (value,), parts)[0]
+        return value if value.__class__ in PLAIN else self._pack_into([], (value,), parts)[0]
 
     def _pack_other(self, value: Any, kind: type, parts: _Parts) -> Any:
         if kind is AppValue:
@@ -742,7 +583,7 @@ _MISSING: Any = object()
 
 def _is_plain_dict(value: dict[Any, Any]) -> bool:
     """Whether JSON can hold the dict as an object."""
-    return _TEXT.issuperset(map(type, value)) and _PLAIN.issuperset(map(type, value.values()))
+    return TEXT.issuperset(map(type, value)) and PLAIN.issuperset(map(type, value.values()))
 
 
 def _packed_job(job: JobSnapshot, parts: _Parts) -> list[Any]:
@@ -787,7 +628,7 @@ def _as_lines(items: Sequence[Any]) -> bytes | None:
     blocks = []
     for start in range(0, len(items), _LINES_AT_ONCE):
         block = items[start : start + _LINES_AT_ONCE]
-        if set(map(type, block)) != _TEXT:
+        if set(map(type, block)) != TEXT:
             return None
         lines = "\n".join(block)
         if not lines.isascii() or lines.count("\n") != len(block) - 1:
@@ -825,114 +666,3 @@ def _fields_of(cls: type) -> tuple[str, ...]:
     for base in reversed(cls.__mro__):
         names += getattr(base, "__slots__", ())
     return tuple(names)
-
-
-# -- add request -----------------------------------------------------------------------------------
-# The request that adds one job, and its reply.
-#
-# Web processes send little else, and packing a `Request` and a `Job` would take more time than the
-# add itself. So both sides pack this request by hand, and the reply usually has only what the
-# sender cannot know.
-#
-# Options with plain values are sent as a JSON object, and so are their tags. The reply leaves out
-# tags that came in that form.
-
-
-ADD = "add_one"
-"""The name of the request."""
-
-_OPTIONS = 5
-"""The index of the options among the values of the request."""
-_LISTS = (list, tuple)
-
-# Reading a member from an enum's class is slow.
-_WAITING = JobState.WAITING
-_PRIORITIZED = JobState.PRIORITIZED
-
-
-def pack_add(
-    codec: Codec, job_id: str, queue: str, name: str, data: bytes, options: dict[str, Any]
-) -> Packed:
-    """Packs the request that adds one job. Like every request, it begins with its name and mode.
-    The job's data is the last blob."""
-    values = [ADD, "change", job_id, queue, name]
-    if not options:
-        return values, [data]
-    if (plain := _as_json_object(options)) is not None:
-        return [*values, plain, 0], [data]
-    packed_options, blobs = codec.pack((options,))
-    return values + packed_options, [*blobs, data]
-
-
-def _as_json_object(options: dict[str, Any]) -> dict[str, Any] | None:
-    """A copy of the options, or `None` if JSON would change them."""
-    plain = options.copy()
-    tags = plain.pop("tags", ())
-    if tags.__class__ not in _LISTS or not _TEXT.issuperset(map(type, tags)):
-        return None
-    if not _PLAIN.issuperset(map(type, plain.values())):
-        return None
-    if tags:
-        plain["tags"] = [*tags]
-    return plain
-
-
-def unpack_options(codec: Codec, values: list[Any], blobs: list[bytes]) -> dict[str, Any]:
-    """The options of a request that `pack_add` has made."""
-    if len(values) == _OPTIONS:
-        return {}
-    options: dict[str, Any] = values[_OPTIONS]
-    if options.__class__ is dict:
-        return options.copy()  # The add empties its options, and `pack_added` needs the tags.
-    return codec.unpack(values[_OPTIONS:], blobs)[0]  # type: ignore[no-any-return]
-
-
-def _plain_tags(values: list[Any]) -> list[str] | None:
-    """The tags of a request, if they were sent in a JSON object."""
-    options = values[_OPTIONS] if len(values) > _OPTIONS else None
-    return options.get("tags") if options.__class__ is dict else None
-
-
-def pack_added(codec: Codec, request_values: list[Any], job: Job) -> Packed:
-    """Packs the owner's reply to an add. The reply is a short summary if `job_from_summary` can
-    build the job from that summary and the request. Otherwise it has the whole job."""
-    row = job._row
-    extras = row[EXTRAS]
-    is_known = extras is None or (_plain_tags(request_values) and only_tags(extras))
-    has_own_values = not is_known or row[CUSTOM_ID] is not None or row[DEDUP] is not None
-    if has_own_values or job.duplicate or row[RUN_AT] != row[CREATED] or row[OPTIONS].repeat:
-        return codec.pack((True, job))
-    created_ms = row[CREATED] + codec.lead_ms()
-    summary = f"{row[PRIORITY]} {created_ms} {cached_options_text(row[OPTIONS])}"
-    return [True, summary, 0], []
-
-
-def job_from_summary(manager: JobManager, codec: Codec, request: Packed, summary: str) -> Job:
-    """Builds the new job from the request and the short form of the reply."""
-    values, blobs = request
-    job_id, queue, name = values[2:5]
-    priority_text, created_text, options_text = summary.split(" ", 2)
-    priority = int(priority_text)
-    created_ms = int(created_text) - codec.lead_ms()
-    tags = _plain_tags(values)
-    row: JobRow = (
-        job_id,
-        queue,
-        0,  # SEQ
-        PENDING,
-        priority,
-        created_ms,  # RUN_AT
-        created_ms,  # ENTERED
-        created_ms,
-        None,  # STARTED
-        0,  # ATTEMPTS_MADE
-        name,
-        cached_options(options_text, codec.max_timeline),
-        None,  # CUSTOM_ID
-        None,  # DEDUP
-        extras_for_tags(tuple(tags)).common if tags else None,
-        blobs[-1],
-        None,  # RESULT
-        -1,  # RESULT_SIZE
-    )
-    return Job.of(manager, row, _PRIORITIZED if priority > 0 else _WAITING)

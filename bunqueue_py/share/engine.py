@@ -1,8 +1,9 @@
-"""`SharedEngine`: reaches the jobs of a file through its owner, which may be this process."""
+"""`SharedEngine`: reaches the jobs of a file through its owner. If this process takes the file
+over, the engine stays, and reaches the owner within the process."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from functools import cache, partial
@@ -14,14 +15,10 @@ from typing_extensions import assert_never
 
 from bunqueue_py.core.clock import Clock, SystemIds
 from bunqueue_py.core.config import ManagerConfig
+from bunqueue_py.core.engine.alarms import Alarm
 from bunqueue_py.core.engine.base import EngineThreads
-from bunqueue_py.core.engine.context import (
-    Context,
-    NamedRetention,
-    Retention,
-    build_context,
-    not_bytes_error,
-)
+from bunqueue_py.core.engine.context import Context, build_context, not_bytes_error
+from bunqueue_py.core.engine.error_texts import closed_error
 from bunqueue_py.core.engine.interface import (
     AckedAndClaimed,
     ClaimSpec,
@@ -33,28 +30,25 @@ from bunqueue_py.core.engine.interface import (
     Transaction,
     WaitHandle,
 )
-from bunqueue_py.core.engine.job_calls import closed_error
-from bunqueue_py.core.engine.loop import Alarm
-from bunqueue_py.core.engine.operations import AckItems, FlowParent, MetricsSnapshot, Operations
+from bunqueue_py.core.engine.operation_values import AckItems, FlowParent, MetricsSnapshot
+from bunqueue_py.core.engine.operations import Operations
 from bunqueue_py.core.engine.prefetch_controls import obeyed_by_own_workers
-from bunqueue_py.core.engine.runs import WorkerStatus, retry_wait_ms
+from bunqueue_py.core.engine.retention import NamedRetention, Retention
+from bunqueue_py.core.engine.runs import retry_wait_ms
+from bunqueue_py.core.engine.worker_registry import WorkerStatus
 from bunqueue_py.core.job import Job, JobManager
-from bunqueue_py.core.model.checks import (
-    QueueObject,
-    checked_name,
-    list_one_past_limit,
-    name_of_queue,
-)
-from bunqueue_py.core.model.events import Inbox
+from bunqueue_py.core.model.cancellation import Cancellation
+from bunqueue_py.core.model.checks import checked_name, list_one_past_limit
 from bunqueue_py.core.model.figures import HealthReport, ManagerStats, StorageStatus
 from bunqueue_py.core.model.flow_node import FlowPlan
 from bunqueue_py.core.model.job_record import Encoded, forgiven_attempts
-from bunqueue_py.core.model.options import MAX_BATCH, RESERVED_ID, JobSpec, RowSpec
-from bunqueue_py.core.model.run import Cancellation
+from bunqueue_py.core.model.mailbox import Inbox
+from bunqueue_py.core.model.options import MAX_BATCH, RESERVED_ID, JobSpec
+from bunqueue_py.core.model.row_spec import RowSpec
 from bunqueue_py.core.serializers import bounded_dumps, too_large_error
 from bunqueue_py.core.util import forks
 from bunqueue_py.core.util.cpython import running_loop
-from bunqueue_py.core.util.threads import ThreadPool
+from bunqueue_py.core.util.thread_pool import ThreadPool
 from bunqueue_py.errors import (
     ForkedManagerError,
     SerializationError,
@@ -64,14 +58,18 @@ from bunqueue_py.errors import (
 )
 from bunqueue_py.managers.file_paths import absolute
 from bunqueue_py.managers.local_engine import LocalEngine
+from bunqueue_py.share.add_request import job_from_summary, pack_add
 from bunqueue_py.share.calls import Link, OwnerCalls, PendingCall
-from bunqueue_py.share.claims import Claims, Handle, Listeners, Waits
-from bunqueue_py.share.codec import AppValue, Codec, job_from_summary, pack_add
-from bunqueue_py.share.handlers import PeerChanges, PeerRuns
+from bunqueue_py.share.cancellations import Cancellations
+from bunqueue_py.share.claims import Claims, Handle
+from bunqueue_py.share.codec import AppValue, Codec
+from bunqueue_py.share.forwarded_operations import ForwardedOperations
+from bunqueue_py.share.listeners import Listeners
+from bunqueue_py.share.peer_handlers import PeerChanges
+from bunqueue_py.share.peer_runs import PeerRuns
 from bunqueue_py.share.protocol import (
     NOTICES,
     EventEmitted,
-    ForwardedOperations,
     Notice,
     Request,
     RunCancelled,
@@ -80,56 +78,11 @@ from bunqueue_py.share.protocol import (
     WatchEnded,
     this_process,
 )
-from bunqueue_py.share.workers import Cancellations, Workers
+from bunqueue_py.share.waits import Waits
+from bunqueue_py.share.webhooks import RemoteWebhooks
+from bunqueue_py.share.workers import Workers
 from bunqueue_py.transactions.outbox import OutboxTransaction
 from bunqueue_py.types import ANY, GroupChoice, JobState, Outcome, PathInput, Report
-from bunqueue_py.webhooks.calls import Webhooks
-from bunqueue_py.webhooks.model import Webhook, WebhookTest
-
-# -- webhooks --------------------------------------------------------------------------------------
-# `RemoteWebhooks`: the webhooks of a shared file, which its owner stores and sends.
-
-
-class RemoteWebhooks(Webhooks):
-    """`manager.webhooks` in a connected process: each call is a message to the owner."""
-
-    def __init__(self, calls: OwnerCalls) -> None:
-        self._calls = calls
-
-    def add(
-        self,
-        url: str,
-        events: str | Iterable[str],
-        queue: QueueObject | str | None = None,
-        secret: str | None = None,
-        headers: Mapping[str, str] | None = None,
-    ) -> str:
-        name = None if queue is None else name_of_queue(queue)
-        return self._calls.resent(Request(Webhooks.add, url, events, name, secret, headers))
-
-    def list(self) -> list[Webhook]:
-        return self._calls.repeatable(Request(Webhooks.list))
-
-    def remove(self, hook_id: str | Webhook) -> bool:
-        return self._calls.once(Request(Webhooks.remove, hook_id))
-
-    def enable(self, hook_id: str | Webhook) -> bool:
-        return self._calls.once(Request(Webhooks.enable, hook_id))
-
-    def disable(self, hook_id: str | Webhook) -> bool:
-        return self._calls.once(Request(Webhooks.disable, hook_id))
-
-    def retry(self, hook_id: str | Webhook) -> int:
-        return self._calls.once(Request(Webhooks.retry, hook_id))
-
-    def test(self, hook_id: str | Webhook) -> WebhookTest:
-        return self._calls.repeatable(Request(Webhooks.test, hook_id))
-
-
-# -- engine ----------------------------------------------------------------------------------------
-# `SharedEngine`: reaches the jobs of a file through its owner. If this process takes the file over,
-# the engine stays, and reaches the owner within the process.
-
 
 MAX_DATA_BYTES = 1 << 30
 """The size limit for data and results while there is no owner. Otherwise the owner's applies."""

@@ -18,9 +18,10 @@ from bunqueue_py.errors import StorageLockedError
 from bunqueue_py.managers.local_engine import LocalEngine
 from bunqueue_py.share.calls import Link
 from bunqueue_py.share.channel import PROMPTLY, Connection, OwnerSilent, TooLongToBuffer, connect
-from bunqueue_py.share.handlers import Takeover
+from bunqueue_py.share.peer import Peer
 from bunqueue_py.share.protocol import Greeting, GreetingReply, Handshake, Packed
-from bunqueue_py.share.server import LAST_NOTICES_S, Peer
+from bunqueue_py.share.server import LAST_NOTICES_S
+from bunqueue_py.share.takeover import Takeover
 from bunqueue_py.share.transport import BacklogFull, Disconnected, NotSent
 from bunqueue_py.sqlite.ownership import read_owner
 

@@ -1,4 +1,9 @@
-"""The transport on Windows: a named pipe, for processes that can read the owner's key."""
+"""The transport on Windows: a named pipe, for processes that can read the owner's key.
+
+It calls `_winapi`, as `multiprocessing` and `asyncio` do. The pipes of
+`multiprocessing.connection` have no timeout for sending or accepting, and they accept clients
+from other machines.
+"""
 
 from __future__ import annotations
 
@@ -17,10 +22,6 @@ from bunqueue_py._arguments import shown
 from bunqueue_py.core.clock import new_secret
 from bunqueue_py.errors import StorageError
 from bunqueue_py.share.transport import BacklogFull, Disconnected, Exchange, NoAddress
-
-# -- pipe address ----------------------------------------------------------------------------------
-# The name and the key of an owner's named pipe, in a private folder beside the database.
-
 
 assert sys.platform == "win32" or not TYPE_CHECKING  # mypy checks the rest for Windows only
 
@@ -123,12 +124,6 @@ def _make_private_folder(folder: str) -> None:
             raise ctypes.WinError(ctypes.get_last_error())
     finally:
         kernel.LocalFree(descriptor)
-
-
-# -- pipes -----------------------------------------------------------------------------------------
-# It calls `_winapi`, as `multiprocessing` and `asyncio` do. The pipes of
-# `multiprocessing.connection` have no timeout for sending or accepting, and they accept clients
-# from other machines.
 
 
 assert sys.platform == "win32" or not TYPE_CHECKING  # mypy checks the rest for Windows only

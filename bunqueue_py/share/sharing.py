@@ -21,20 +21,21 @@ from bunqueue_py.core.util import forks
 from bunqueue_py.core.util.display import time_span
 from bunqueue_py.core.util.locks import allowing_forks, delaying_forks
 from bunqueue_py.core.util.logs import get_logger
-from bunqueue_py.core.util.process import is_starting_service
+from bunqueue_py.core.util.process_role import is_starting_service
 from bunqueue_py.errors import StorageError, StorageLockedError, ValidationError
 from bunqueue_py.managers.local_engine import LocalEngine
 from bunqueue_py.share.channel import OwnerSilent
 from bunqueue_py.share.engine import SharedEngine
-from bunqueue_py.share.handlers import RECONNECT_S, Takeover
-from bunqueue_py.share.keeper.to_keeper import KeeperChoice
+from bunqueue_py.share.keeper.choice import KeeperChoice
 from bunqueue_py.share.links import MemoryLink, OtherVersion, SocketLink
+from bunqueue_py.share.peer import Peer, settings_of
 from bunqueue_py.share.protocol import PROTOCOL, Greeting, Handshake, this_process
-from bunqueue_py.share.server import Peer, Server, settings_of
+from bunqueue_py.share.server import Server
+from bunqueue_py.share.takeover import RECONNECT_S, Takeover
 from bunqueue_py.share.transport import BacklogFull, Disconnected, NoAddress
 from bunqueue_py.sqlite import ownership, presence
-from bunqueue_py.sqlite.connection import inherited_error
 from bunqueue_py.sqlite.database import VERSION as SCHEMA
+from bunqueue_py.sqlite.fork_safety import inherited_error
 from bunqueue_py.sqlite.migration import wait_before_opening_ms
 from bunqueue_py.sqlite.ownership import OwnedByOtherPath, is_locked, read_owner
 from bunqueue_py.sqlite.storage import SqliteStorage

@@ -29,7 +29,6 @@ from bunqueue_py.sqlite.connection import (
     SQLITE_ERRORS,
     Connection,
     Header,
-    check_log_is_visible,
     check_sqlite,
     code_of,
     connect_immutable,
@@ -37,18 +36,16 @@ from bunqueue_py.sqlite.connection import (
     connect_writable,
     enable_wal,
     explained,
-    find_damage,
     has_log,
     open_connection,
     read_header,
     read_transaction,
-    remove_database,
-    replace_file,
     sqlite3,
-    sync_file,
-    sync_folder,
 )
+from bunqueue_py.sqlite.fork_safety import check_log_is_visible
+from bunqueue_py.sqlite.integrity import find_damage
 from bunqueue_py.sqlite.ownership import open_like
+from bunqueue_py.sqlite.paths import remove_database, replace_file, sync_file, sync_folder
 from bunqueue_py.sqlite.rows import IN_TAIL
 
 _log = get_logger("bunqueue_py.storage")

@@ -19,12 +19,13 @@ from itertools import chain
 from typing import Any, TypeVar
 
 from bunqueue_py._arguments import shown
-from bunqueue_py.core.model.checks import FINISHED
 from bunqueue_py.core.model.codec import LIMIT
 from bunqueue_py.core.model.job_record import ACTIVE, BLOCKED, CANCELLED, COMPLETED, FAILED, PENDING
 from bunqueue_py.core.model.options import Options
 from bunqueue_py.core.model.rows import JobRow
-from bunqueue_py.core.model.search import JobFilter, Order, Scope, Window
+from bunqueue_py.core.model.search import JobFilter
+from bunqueue_py.core.model.selection import Order, Scope, Window
+from bunqueue_py.core.model.states import FINISHED
 from bunqueue_py.core.storage import (
     DATA_KIND,
     JOB_KIND,
@@ -45,17 +46,12 @@ from bunqueue_py.sqlite.connection import (
     Connection,
     connect_readonly,
     explained,
-    inherit,
     read_header,
     read_transaction,
 )
-from bunqueue_py.sqlite.recovery import (
-    Leftover,
-    leftover_in,
-    overlay,
-    read_abandoned,
-    stored_position,
-)
+from bunqueue_py.sqlite.fork_safety import inherit
+from bunqueue_py.sqlite.journal_overlay import overlay
+from bunqueue_py.sqlite.recovery import Leftover, leftover_in, read_abandoned, stored_position
 from bunqueue_py.sqlite.rows import (
     IN_TAIL,
     JOB_QUERY,

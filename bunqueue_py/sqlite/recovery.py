@@ -1,171 +1,27 @@
-"""Finds the changes that a dead process has left in the journal, and applies or shows them."""
+"""Finds and applies the changes that a dead process has left in the journal.
+
+The last record may be incomplete after a kill, and its call has then not returned. So a missing
+record proves a loss only if a valid record with a higher number follows; see "journal salvage".
+"""
 
 from __future__ import annotations
 
 import json
 import os
 import stat
-from collections import ChainMap
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
-from typing import Any, BinaryIO, NamedTuple
+from typing import BinaryIO, NamedTuple
 
 from bunqueue_py._arguments import shown
-from bunqueue_py.core.model.job_record import BLOCKED, ENDED
-from bunqueue_py.core.model.links import (
-    EDGES_A_ROW,
-    EDGES_KIND,
-    MET,
-    TOMBSTONE_KIND,
-    UNMET,
-    edges_name,
-    read_chunk,
-    status_of,
-)
 from bunqueue_py.core.util.logs import get_logger
 from bunqueue_py.sqlite import database, journal, unflushed
-from bunqueue_py.sqlite.connection import Connection, remove_file
-from bunqueue_py.sqlite.journal import (
-    BINARY_ROWS,
-    CLOSED,
-    HEAD_BYTES,
-    POSITION,
-    SUFFIX,
-    Record,
-    entries_in,
-    records_in,
-    try_to_lock,
-)
-from bunqueue_py.sqlite.rows import ABSENT, COLUMNS, KEEP, bindable, text_of
+from bunqueue_py.sqlite.connection import Connection
+from bunqueue_py.sqlite.journal import BINARY_ROWS, CLOSED, POSITION, SUFFIX, try_to_lock
+from bunqueue_py.sqlite.journal_records import HEAD_BYTES, Record, entries_in, records_in
+from bunqueue_py.sqlite.journal_salvage import salvage
+from bunqueue_py.sqlite.paths import remove_file
 from bunqueue_py.sqlite.unflushed import Entry
-
-# -- journal salvage -------------------------------------------------------------------------------
-# Decides which records behind a damaged one can still be applied.
-#
-# A record has whole rows, so it rarely needs the records before it. It is applied completely or not
-# at all. It is left out if one of its unfinished jobs would lack its data or its parent, or could
-# start although a dependency is unknown or has not finished.
-
-
-_Key = tuple[Any, ...]
-"""The kind of an entry, and the primary key of its row."""
-
-_STATE, _META, _DATA = (1 + COLUMNS.index(name) for name in ("state", "meta", "data"))
-_QUERIES = {
-    "job": "SELECT state FROM jobs WHERE id = ?",
-    "payload": "SELECT 1 FROM payloads WHERE id = ?",
-    "rest": "SELECT body FROM rest WHERE kind = ? AND key = ?",
-}
-
-
-class Salvaged(NamedTuple):
-    """The `entries` of those `records` that are safe, and the jobs in the other records."""
-
-    entries: list[Entry]
-    records: int
-    skipped_jobs: list[str]
-
-
-def salvage(
-    connection: Connection, earlier: Iterable[Entry], records: Iterable[Sequence[Entry]]
-) -> Salvaged:
-    """Chooses from the `records` behind a gap. `earlier` are the changes before the gap, which the
-    database lacks too. Changes nothing."""
-    applied = _rows_of(earlier)
-    entries: list[Entry] = []
-    count = 0
-    skipped: dict[str, None] = {}
-    for record in records:
-        changed = _rows_of(record)
-        rows = _Rows(connection, ChainMap(changed, applied))
-        jobs = [entry for entry in record if entry[0] == "job"]
-        if all(rows.is_sound(job) for job in jobs if len(job) > _DATA):
-            applied |= changed
-            entries += record
-            count += 1
-        else:
-            skipped |= dict.fromkeys(str(job[1]) for job in jobs)
-    return Salvaged(entries, count, list(skipped))
-
-
-def _rows_of(entries: Iterable[Entry]) -> dict[_Key, Any]:
-    """Returns what `_QUERIES` would find after these changes, or `None` for a deleted row."""
-    rows: dict[_Key, Any] = {}
-    for entry in entries:
-        match entry:
-            case ["rest", kind, key, *body]:
-                rows["rest", kind, _hashable(key)] = body[0] if body else None
-            case [kind, job_id]:
-                rows[kind, _hashable(job_id)] = None
-            case [kind, job_id, *_]:
-                rows[kind, _hashable(job_id)] = entry[_STATE] if kind == "job" else 1
-    return rows
-
-
-def _hashable(key: Any) -> Any:
-    return bytes(key) if isinstance(key, bytearray) else key
-
-
-class _Rows:
-    """The database as it would be with some changes."""
-
-    def __init__(self, connection: Connection, changes: ChainMap[_Key, Any]) -> None:
-        self._connection = connection
-        self._changes = changes
-
-    def is_sound(self, job: Entry) -> bool:
-        """Whether everything that the job needs is there."""
-        job_id, state, meta = text_of(job[1]), job[_STATE], text_of(job[_META])
-        if job[_DATA] == ABSENT and self._find("payload", job_id) is None:
-            return False
-        if job[_DATA] == KEEP:
-            before = _Rows(self._connection, self._changes.parents)
-            if before._find("job", job_id) is None:
-                return False
-        if state in ENDED or '"links":' not in meta:
-            return True
-        links = next((part.get("links") for part in json.loads(meta)[8:]), None)
-        if links is None:
-            return True
-        parent_id, _, edges = links
-        if parent_id is not None and self._find("job", parent_id) is None:
-            return False
-        if isinstance(edges, int):
-            count, edges = edges, list(self._edges_in_rows(job_id, edges))
-            if len(edges) < count:
-                return False
-        return all(self._is_met(other, code, waits=state == BLOCKED) for other, code in edges)
-
-    def _edges_in_rows(self, job_id: str, count: int) -> Iterator[tuple[str, int]]:
-        for number in range(-(-count // EDGES_A_ROW)):
-            body = self._find("rest", EDGES_KIND, edges_name(job_id, number))
-            if body is not None:
-                yield from read_chunk(json.loads(text_of(body)))
-
-    def _is_met(self, other: str, code: int, *, waits: bool) -> bool:
-        """Whether the dependency `other` is in a state that agrees with the edge. `waits`: the job
-        that has this edge still waits for its dependencies."""
-        status = status_of(code)
-        if status not in (UNMET, MET):
-            return True
-        state = self._find("job", other)
-        if state is None:
-            return status == MET or self._find("rest", TOMBSTONE_KIND, other) is not None
-        return state in ENDED or (waits and status == UNMET)
-
-    def _find(self, kind: str, *key: str) -> Any:
-        values = [_hashable(bindable(part)) for part in key]
-        row_key = (kind, *values)
-        if row_key in self._changes:
-            return self._changes[row_key]
-        row = self._connection.execute(_QUERIES[kind], values).fetchone()
-        return None if row is None else row[0]
-
-
-# -- journal recovery ------------------------------------------------------------------------------
-# The last record may be incomplete after a kill, and its call has then not returned. So a missing
-# record proves a loss only if a valid record with a higher number follows; see "journal salvage".
-
 
 _log = get_logger("bunqueue_py.storage")
 
@@ -385,60 +241,3 @@ def apply_leftover(connection: Connection, leftover: Leftover, database_path: st
     unflushed.apply_entries(connection, leftover.entries, database_path + SUFFIX, database_path)
     if leftover.loss is not None:
         _log.error("%s", leftover.loss)
-
-
-# -- journal overlay -------------------------------------------------------------------------------
-# Lets a read-only connection see the changes in the journal of a dead process.
-#
-# SQLite looks for a name among a connection's temporary objects first. So temporary views with the
-# names of the tables show the changed rows to all queries, while the file stays as it is.
-
-
-_TABLES = (
-    ("job", "jobs", COLUMNS[:1], COLUMNS),
-    ("payload", "payloads", ("id",), ("id", "data")),
-    ("result", "results", ("id",), ("id", "data")),
-    ("rest", "rest", ("kind", "key"), ("kind", "key", "body")),
-)
-"""For each kind of entry: its table, the table's primary key, and its columns."""
-
-
-def use_memory(connection: Connection) -> None:
-    """Keeps temporary tables out of the temporary folder, which may be read-only or full. In a
-    transaction, SQLite allows this change only before anything has used temporary storage."""
-    connection.execute("PRAGMA temp_store = MEMORY")
-
-
-def overlay(connection: Connection, entries: Sequence[Entry], database_path: str) -> None:
-    """Makes later queries of this connection see the database with these changes."""
-    if not entries:
-        return
-    execute = connection.execute
-    use_memory(connection)
-    path = database_path + journal.SUFFIX
-    for kind, table, key_columns, columns in _TABLES:
-        key, names = ", ".join(key_columns), ", ".join(columns)
-        typed_key = ", ".join(f"{name} TEXT" for name in key_columns)
-        execute(f"CREATE TEMP TABLE keys_of_{table} ({typed_key}, PRIMARY KEY ({key}))")
-        with unflushed.reporting_damage(path, database_path):
-            marks = ", ".join("?" * len(key_columns))
-            connection.executemany(
-                f"INSERT OR IGNORE INTO keys_of_{table} VALUES ({marks})",
-                [entry[1 : 1 + len(key_columns)] for entry in entries if entry[0] == kind],
-            )
-        # The columns need the types of the stored ones, or SQLite cannot use indexes in the view.
-        execute(f"CREATE TEMP TABLE {table} AS SELECT {names} FROM main.{table} LIMIT 0")
-        execute(f"CREATE UNIQUE INDEX temp.key_of_{table} ON {table} ({key})")
-    # A change may keep the result that the job's stored row has.
-    names = ", ".join(COLUMNS)
-    execute(f"INSERT INTO temp.jobs SELECT {names} FROM main.jobs WHERE id IN keys_of_jobs")
-    unflushed.apply_entries(connection, entries, path, database_path)
-    for _, table, key_columns, columns in _TABLES:
-        names = ", ".join(columns)
-        is_same = " AND ".join(f"changed.{name} = stored.{name}" for name in key_columns)
-        execute(f"ALTER TABLE temp.{table} RENAME TO changed_{table}")
-        execute(
-            f"CREATE TEMP VIEW {table} AS SELECT {names} FROM main.{table} stored "
-            f"WHERE NOT EXISTS (SELECT 1 FROM keys_of_{table} changed WHERE {is_same}) "
-            f"UNION ALL SELECT {names} FROM changed_{table}"
-        )

@@ -51,7 +51,7 @@ from bunqueue_py.core.model.rows import INLINE_BYTES, OPTIONS, DedupRow, JobRow,
 from bunqueue_py.core.storage import UndecodableRowError as UndecodableRowError
 from bunqueue_py.core.util import cpython
 from bunqueue_py.core.util.logs import get_logger
-from bunqueue_py.core.util.objects import consume
+from bunqueue_py.core.util.values import consume
 from bunqueue_py.errors import StorageError
 from bunqueue_py.sqlite.connection import SQLITE_ERRORS, Connection, explained, sqlite3
 

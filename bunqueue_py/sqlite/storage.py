@@ -31,14 +31,7 @@ from bunqueue_py.errors import StorageError, StorageLockedError
 from bunqueue_py.managers.file_paths import absolute
 from bunqueue_py.sqlite import maintenance, presence
 from bunqueue_py.sqlite.commits import Committer
-from bunqueue_py.sqlite.connection import (
-    SQLITE_ERRORS,
-    connect_writable,
-    explained,
-    inherit,
-    sqlite3,
-    usable_path,
-)
+from bunqueue_py.sqlite.connection import SQLITE_ERRORS, connect_writable, explained, sqlite3
 from bunqueue_py.sqlite.database import (
     VERSION,
     check_serializer,
@@ -49,9 +42,11 @@ from bunqueue_py.sqlite.database import (
     read_meta,
     write_meta,
 )
+from bunqueue_py.sqlite.fork_safety import inherit
 from bunqueue_py.sqlite.journal import POSITION, Journal
 from bunqueue_py.sqlite.migration import backup_path, is_outdated, migrate
 from bunqueue_py.sqlite.ownership import Ownership
+from bunqueue_py.sqlite.paths import usable_path
 from bunqueue_py.sqlite.reader import OwnerReader
 from bunqueue_py.sqlite.recovery import UnsavedChanges, apply_unsaved_changes
 from bunqueue_py.sqlite.rows import RowDecoder, stored_jobs, stored_metadata, to_json

@@ -20,8 +20,9 @@ from bunqueue_py._arguments import shown
 from bunqueue_py.core.util.logs import get_logger
 from bunqueue_py.errors import StorageCorruptError, StorageError
 from bunqueue_py.sqlite import database
-from bunqueue_py.sqlite.connection import Connection, replace_file, sqlite3
+from bunqueue_py.sqlite.connection import Connection, sqlite3
 from bunqueue_py.sqlite.ownership import give_access_like
+from bunqueue_py.sqlite.paths import replace_file
 from bunqueue_py.sqlite.rows import Statements, variable_limit
 
 _log = get_logger("bunqueue_py.storage")

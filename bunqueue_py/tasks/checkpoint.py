@@ -19,7 +19,8 @@ from zlib import crc32
 
 from bunqueue_py.core.util import forks
 from bunqueue_py.errors import SchemaVersionError, StorageCorruptError, StorageError
-from bunqueue_py.sqlite.connection import check_not_inherited, existing_folder, inherit
+from bunqueue_py.sqlite.fork_safety import check_not_inherited, inherit
+from bunqueue_py.sqlite.paths import existing_folder
 
 _APPLICATION_ID = 0x62714331
 _VERSION = 1

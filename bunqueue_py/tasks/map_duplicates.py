@@ -10,7 +10,7 @@ from collections import OrderedDict
 from dataclasses import dataclass
 
 from bunqueue_py.core.job import Job
-from bunqueue_py.core.model.options import RowSpec
+from bunqueue_py.core.model.row_spec import RowSpec
 from bunqueue_py.core.model.rows import without_data
 
 

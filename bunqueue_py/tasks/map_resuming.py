@@ -1,13 +1,16 @@
-"""The calls of `Task.map(checkpoint=...)`, which a later run can resume."""
+"""The calls of `Task.map(checkpoint=...)`, which a later run can resume.
+
+Each result moves from the engine to the checkpoint when its job ends, in any order. So the window
+holds only unfinished jobs, and a slow job stalls no others. A result that was not moved in time
+stays in the engine, where the next map finds the job by its custom id and *adopts* it.
+"""
 
 from __future__ import annotations
 
 import os
 from collections import deque
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable
 from contextlib import closing, suppress
-from datetime import timedelta
-from functools import cache, partial
 from hashlib import sha256
 from shutil import rmtree
 from tempfile import mkdtemp
@@ -15,22 +18,17 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from weakref import WeakKeyDictionary, finalize
 from zlib import crc32
 
-from bunqueue_py.core.api.waits import WARN_AFTER_MS
-from bunqueue_py.core.engine.runs import was_lost
+from bunqueue_py.core.api.missing_worker import WARN_AFTER_MS
 from bunqueue_py.core.job import Job
-from bunqueue_py.core.model.checks import PENDING_STATES, UNSUCCESSFUL_STATES, WAITING_STATES
-from bunqueue_py.core.model.options import MAP_CHECKPOINT, RowSpec
-from bunqueue_py.core.model.search import Scope, batches
+from bunqueue_py.core.model.bulk_order import batches
+from bunqueue_py.core.model.options import MAP_CHECKPOINT
+from bunqueue_py.core.model.row_spec import RowSpec
+from bunqueue_py.core.model.selection import Scope
+from bunqueue_py.core.model.states import UNSUCCESSFUL_STATES
 from bunqueue_py.core.util.display import counted
 from bunqueue_py.core.util.locks import unranked_lock
 from bunqueue_py.core.util.logs import get_logger
-from bunqueue_py.core.workers.map_rows import (
-    note_use,
-    open_checkpoints,
-    serves,
-    this_process,
-    was_retried,
-)
+from bunqueue_py.core.workers.map_rows import note_use, open_checkpoints, was_retried
 from bunqueue_py.errors import (
     BunqueueError,
     JobFailedError,
@@ -44,100 +42,18 @@ from bunqueue_py.errors import (
     WaitTimeoutError,
 )
 from bunqueue_py.managers.suites import is_harness
+from bunqueue_py.tasks.accepted_code import AcceptedCode
 from bunqueue_py.tasks.checkpoint import Checkpoint
 from bunqueue_py.tasks.deadly_rows import DeadlyRows
-from bunqueue_py.tasks.map_digests import AcceptedCode, Digests
-from bunqueue_py.tasks.mapping import MapJobs, Resuming, has_worker, row_error
+from bunqueue_py.tasks.map_arguments import Resuming
+from bunqueue_py.tasks.map_digests import Digests
+from bunqueue_py.tasks.map_jobs import MapJobs, has_worker, row_error
+from bunqueue_py.tasks.map_leftovers import Leftovers, custom_id_of, is_parked
 from bunqueue_py.types import JobState
 
 if TYPE_CHECKING:
     from bunqueue_py.managers.queue_manager import QueueManager
     from bunqueue_py.tasks.task import Task
-
-
-# -- leftovers -------------------------------------------------------------------------------------
-# The jobs that earlier maps with a checkpoint have left in the queue, as after a kill.
-
-
-_LOOK_AT = 10_000
-"""How many of the task's newest jobs a map searches when it opens. It finds an older job of its own
-checkpoint when it reads that job's row."""
-_PARKED_BY_0_20 = timedelta(milliseconds=86_400_017)
-"""The delay by which 0.20 marked a parked row."""
-
-
-def custom_id_of(job_prefix: str, key: bytes) -> str:
-    return f"map-{job_prefix}-{key.hex()}"
-
-
-def is_parked(job: Job) -> bool:
-    """Whether a worker has left the row to a resumed map."""
-    if job.state is not JobState.DELAYED or job._extras is None:
-        return False
-    is_marked = job._extras.parked_until_ms == job._run_at_ms
-    return is_marked or job.run_at - job.entered_at == _PARKED_BY_0_20
-
-
-class Leftovers:
-    """The jobs of one task."""
-
-    def __init__(self, manager: QueueManager, queue: str, name: str) -> None:
-        self._manager = manager
-        self._queue = queue
-        self._name = name
-
-    def _find(self, states: Sequence[JobState]) -> list[Job]:
-        found = self._manager.find_jobs(
-            self._queue, states, name=self._name, limit=_LOOK_AT, look_at=_LOOK_AT
-        )
-        return list(found.jobs)
-
-    def completed(self, job_prefix: str) -> Iterator[tuple[bytes, Job]]:
-        """Yields the completed jobs of a checkpoint, each with the key of its call."""
-        start = custom_id_of(job_prefix, b"")
-        for job in self._find([JobState.COMPLETED]):
-            if (job.custom_id or "").startswith(start):
-                yield bytes.fromhex((job.custom_id or "").removeprefix(start)), job
-
-    def remove_unused(self) -> None:
-        """Removes the waiting rows of any checkpoint whose process has no worker. A resumed map
-        adds them again, and those of a deleted checkpoint would otherwise stay forever. A row with
-        steps stays, and so does a lost one, or its crashes would never add up."""
-        # A row of this process belongs to an open map, since a map removes its own when it closes.
-        pending = self._find(PENDING_STATES)
-        others = [job for job in pending if job._options.map_process != this_process()]
-        jobs = [job for job in self._orphans(others) if not _has_history(job)]
-        self._manager.backend.remove_unstarted([job.id for job in jobs])
-
-    def take_over(self, jobs: Sequence[Job], *, has_workers: bool) -> list[str]:
-        """Lets the unfinished rows of an open map run. If the map's process has workers, these
-        accept the rows. Otherwise no worker would, so this removes the rows whose process has gone,
-        and returns their ids."""
-        engine = self._manager.backend
-        if has_workers:
-            if parked := [job.id for job in jobs if is_parked(job)]:
-                engine.promote_jobs(parked, Scope(self._queue, [JobState.DELAYED]))
-            return []
-        ids = [job.id for job in self._orphans(jobs) if job.state in PENDING_STATES]
-        refused = engine.remove_jobs(ids, Scope(self._queue, WAITING_STATES)) if ids else {}
-        return [job_id for job_id in ids if job_id not in refused]
-
-    def _orphans(self, jobs: Iterable[Job]) -> Iterator[Job]:
-        is_served = cache(partial(serves, self._manager, queue=self._queue))
-        for job in jobs:
-            options = job._options
-            if options.map_checkpoint and not is_served(options.map_process or ""):
-                yield job
-
-
-def _has_history(job: Job) -> bool:
-    return was_lost(job._extras) or bool(job.failed_attempts)
-
-
-# -- resumable calls -------------------------------------------------------------------------------
-# Each result moves from the engine to the checkpoint when its job ends, in any order. So the window
-# holds only unfinished jobs, and a slow job stalls no others. A result that was not moved in time
-# stays in the engine, where the next map finds the job by its custom id and *adopts* it.
 
 
 _log = get_logger("bunqueue_py")

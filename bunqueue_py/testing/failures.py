@@ -1,30 +1,22 @@
-"""The errors of a test's handlers and listeners: those that it plans, and those that it must
-see."""
+"""`Failures`: decides which errors of handlers and listeners are raised in the test."""
 
 from __future__ import annotations
 
 from collections.abc import Iterator
 from contextlib import suppress
-from dataclasses import dataclass
 from enum import Enum
 from traceback import extract_tb
-from typing import TYPE_CHECKING, Any, Protocol, runtime_checkable
+from typing import TYPE_CHECKING, Any
 
 from bunqueue_py.core.job import Job
-from bunqueue_py.core.model.checks import checked_name, name_of_queue
 from bunqueue_py.core.model.failure import describe
 from bunqueue_py.core.model.links import FAIL, WAIT, LinksRow, policy_of
-from bunqueue_py.core.util.objects import is_instance_without_import
-from bunqueue_py.errors import JobFailedError, JobNotFoundError, StepFailedError, ValidationError
+from bunqueue_py.errors import JobFailedError, JobNotFoundError, StepFailedError
 from bunqueue_py.testing.event_loops import BlockedLoopError
 from bunqueue_py.types import FailureReason, JobState
 
 if TYPE_CHECKING:
     from bunqueue_py.testing.simulation import Simulation
-
-
-# -- failures --------------------------------------------------------------------------------------
-# `Failures`: decides which errors of handlers and listeners are raised in the test.
 
 
 _ENDING_MODULES = ("_pytest.outcomes", "bdb")
@@ -222,58 +214,3 @@ def _ends_test(error: BaseException) -> bool:
         return any(at.name == "trace_dispatch" for at in extract_tb(error.__traceback__))
     is_of_tools = any(base.__module__ in _ENDING_MODULES for base in kind.__mro__)
     return is_of_tools or issubclass(kind, (KeyboardInterrupt, BlockedLoopError))
-
-
-# -- injected errors -------------------------------------------------------------------------------
-# The errors that `Harness.fail_next` has planned for later runs.
-
-
-@runtime_checkable
-class DjangoTask(Protocol):
-    @property
-    def queue_name(self) -> str: ...
-    @property
-    def module_path(self) -> str: ...
-
-
-def queue_and_name(target: Any, name: str | None) -> tuple[str, str | None]:
-    """Returns the queue's name and the job name for a task, or for a queue and optional `name`."""
-    is_task = is_instance_without_import(target, "bunqueue_py.tasks.task.Task")
-    if not (is_task or isinstance(target, DjangoTask)):
-        return name_of_queue(target), None if name is None else checked_name(name, "name")
-    if name is not None:
-        raise ValidationError("a task has its own name: pass name= only with a queue")
-    if is_task:
-        return target.queue, target.name
-    return target.queue_name, target.module_path
-
-
-@dataclass(eq=False)
-class InjectedError:
-    queue: str
-    name: str | None
-    error: BaseException | type[BaseException]
-    times: int
-
-
-class InjectedErrors:
-    def __init__(self) -> None:
-        self.pending: list[InjectedError] = []
-        self.last_raised: BaseException | None = None
-
-    def raise_for(self, job: Job) -> None:
-        """Raises the oldest error that applies to the job, if there is one."""
-        for injected in self.pending:
-            if injected.queue == job.queue and injected.name in (None, job.name):
-                injected.times -= 1
-                if not injected.times:
-                    self.pending.remove(injected)
-                error = injected.error
-                self.last_raised = error() if isinstance(error, type) else error
-                raise self.last_raised
-
-    def take_unusable(self, used_queues: set[str]) -> list[str]:
-        """Forgets the pending errors, and returns those of their queues that never existed."""
-        queues = {injected.queue for injected in self.pending}
-        self.pending.clear()
-        return sorted(queues - used_queues)

@@ -1,22 +1,16 @@
-"""The reports of a harness, its history of events and jobs, and its calls as coroutines."""
+"""What has happened to the jobs of a harness. A test may simulate a year, so older entries are
+packed, which takes a fraction of the memory."""
 
 from __future__ import annotations
 
 import marshal
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from datetime import datetime
-from functools import partial
-from typing import Any, Protocol
+from typing import Any
 
 from bunqueue_py.core.job import Job
 from bunqueue_py.core.model.events import JobEvent, RawEvent, shown_field
 from bunqueue_py.core.model.rows import EXTRAS, ID, NAME, OPTIONS, QUEUE
-from bunqueue_py.testing.event_loops import OffLoop
-
-# -- history ---------------------------------------------------------------------------------------
-# The reports of a harness, and its history of events and jobs. A test may simulate a year, so older
-# entries are packed, which takes a fraction of the memory.
 
 
 @dataclass(frozen=True)
@@ -277,56 +271,3 @@ class JobHistory:
             fields[QUEUE], fields[NAME], fields[OPTIONS], fields[EXTRAS] = shared
             jobs[fields[ID]] = Job.of(manager, tuple(fields), state, token, duplicate)
         return jobs
-
-
-# -- aio -------------------------------------------------------------------------------------------
-# `harness.aio`: the calls that run jobs, as coroutines.
-
-
-class RunsJobs(Protocol):
-    """The calls of a `Harness` that run jobs."""
-
-    def run_until_idle(self, raise_errors: bool | None, max_jobs: int, /) -> RunReport: ...
-    def advance(
-        self, *, to: datetime | None, raise_errors: bool | None, **parts: float
-    ) -> None: ...
-    def drain(self, raise_errors: bool | None, /) -> RunReport: ...
-
-
-class AsyncHarness:
-    """`harness.aio`: the calls that run jobs, for async tests. The caller's event loop keeps
-    running meanwhile, and plain handlers run on another thread.
-
-    >>> import asyncio
-    >>> from bunqueue_py.testing import Harness
-    >>> async def main():
-    ...     with Harness() as h:
-    ...         h.worker("sums", lambda job: sum(job.data))
-    ...         job = await h.queue("sums").aio.add("add", [1, 2, 3], delay=60)
-    ...         await h.aio.advance(minutes=1)
-    ...         return await job
-    >>> asyncio.run(main())
-    6
-    """
-
-    def __init__(self, harness: RunsJobs, off_loop: OffLoop) -> None:
-        self._harness = harness
-        self._off_loop = off_loop
-
-    async def run_until_idle(
-        self, raise_errors: bool | None = None, max_jobs: int = 10_000
-    ) -> RunReport:
-        """See `Harness.run_until_idle`."""
-        return await self._off_loop(partial(self._harness.run_until_idle, raise_errors, max_jobs))
-
-    async def advance(
-        self, *, to: datetime | None = None, raise_errors: bool | None = None, **parts: float
-    ) -> None:
-        """See `Harness.advance`."""
-        await self._off_loop(
-            partial(self._harness.advance, to=to, raise_errors=raise_errors, **parts)
-        )
-
-    async def drain(self, raise_errors: bool | None = None) -> RunReport:
-        """See `Harness.drain`."""
-        return await self._off_loop(partial(self._harness.drain, raise_errors))

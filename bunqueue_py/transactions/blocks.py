@@ -6,7 +6,7 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from bunqueue_py.core.api.adds import AsyncAdds
+from bunqueue_py.core.api.joined_transactions import AsyncAdds
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.transactions.connections import ConnectionBridge, is_async_connection
 from bunqueue_py.transactions.outbox_table import beginning_before_savepoints

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from bunqueue_py.core.api.adds import FlowReader, add_unless_repeated
+from bunqueue_py.core.api.repeated_flows import FlowReader, add_unless_repeated
 from bunqueue_py.core.engine.drafts import places_of
 from bunqueue_py.core.engine.interface import Transaction
 from bunqueue_py.core.job import Job, UncommittedJob
@@ -21,7 +21,7 @@ from bunqueue_py.core.model.job_record import Encoded
 from bunqueue_py.core.model.options import MAX_BATCH, RESERVED_ID, JobSpec, copied_options
 from bunqueue_py.core.model.rows import DATA, UNREAD, JobRow
 from bunqueue_py.errors import BulkAddError, JobStateError
-from bunqueue_py.transactions.outbox import (
+from bunqueue_py.transactions.uncommitted_jobs import (
     drafted_batch,
     drafted_flow,
     drafted_job,

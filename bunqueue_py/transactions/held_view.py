@@ -7,8 +7,8 @@ from contextlib import suppress
 from typing import TYPE_CHECKING
 
 from bunqueue_py.core.job import Job, UncommittedJob, id_of_job
-from bunqueue_py.core.model.checks import FINISHED
-from bunqueue_py.core.model.options import REPLACE
+from bunqueue_py.core.model.deduplication import REPLACE
+from bunqueue_py.core.model.states import FINISHED
 from bunqueue_py.errors import JobStateError
 from bunqueue_py.transactions.held_adds import HeldJob
 from bunqueue_py.transactions.held_log import HeldLog

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from bunqueue_py.core.api.adds import find_repeated
+from bunqueue_py.core.api.repeated_flows import find_repeated
 from bunqueue_py.core.job import Job
 from bunqueue_py.core.memory.ops.locking import hold
-from bunqueue_py.core.memory.ops.look_up import archived_snapshot, load_job, read_archived_job
-from bunqueue_py.core.memory.shard.ready_queue import JobRecord
+from bunqueue_py.core.memory.persistence.archive import archived_snapshot, read_archived_job
+from bunqueue_py.core.memory.persistence.look_up import load_job
+from bunqueue_py.core.memory.shard.records import JobRecord
 from bunqueue_py.core.memory.state import State
 from bunqueue_py.core.model.flow_node import FlowNode, FlowPlan, plan_flow
 from bunqueue_py.core.model.job_record import links_of

@@ -9,16 +9,18 @@ from typing import NamedTuple
 from bunqueue_py._arguments import datetime_to_ms
 from bunqueue_py.core.api.manager import Manager
 from bunqueue_py.core.job import Job
-from bunqueue_py.core.model.codec import HOUR_MS
 from bunqueue_py.core.model.failure import one_line
 from bunqueue_py.core.model.figures import HealthReport, QueueOverview
-from bunqueue_py.core.model.search import JobFilter, Load, Order, Scope, Window
+from bunqueue_py.core.model.minute_counts import HOUR_MS
+from bunqueue_py.core.model.search import JobFilter
+from bunqueue_py.core.model.selection import Load, Order, Scope, Window
 from bunqueue_py.core.util.display import counted, time_span
-from bunqueue_py.reports.jobs import HungJob, find_later, hung_jobs, other_problems
+from bunqueue_py.reports.delayed_jobs import find_later
+from bunqueue_py.reports.hung_jobs import HungJob, hung_jobs, other_problems
 from bunqueue_py.reports.sequences import holding_letters
 from bunqueue_py.reports.webhooks import stored_webhook_problems
 from bunqueue_py.sqlite.ownership import read_owner
-from bunqueue_py.sqlite.readonly import ReadonlyManager
+from bunqueue_py.sqlite.readonly_manager import ReadonlyManager
 from bunqueue_py.tasks.registry import PERIODIC_PREFIX
 from bunqueue_py.types import JobState
 from bunqueue_py.web.hiding import Hider

@@ -12,7 +12,7 @@ from operator import add
 from typing import Any
 from urllib.parse import urlencode
 
-from bunqueue_py.core.model.checks import FINISHED, STATES_BY_WORD
+from bunqueue_py.core.model.states import FINISHED, STATES_BY_WORD
 from bunqueue_py.core.util.display import (
     counted,
     exact_time,

@@ -11,7 +11,7 @@ from bunqueue_py.reports.webhooks import list_webhooks
 from bunqueue_py.webhooks.model import Webhook, host_of
 
 if TYPE_CHECKING:
-    from bunqueue_py.web.pages import PageRequest
+    from bunqueue_py.web.page_request import PageRequest
 
 
 def webhooks_page(request: PageRequest) -> dict[str, Any]:

@@ -8,16 +8,13 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
+from bunqueue_py.core.engine.alarms import Alarm
 from bunqueue_py.core.engine.context import Context
-from bunqueue_py.core.engine.loop import Alarm
 from bunqueue_py.core.model.checks import QueueObject, name_of_queue
 from bunqueue_py.core.util.locks import check_no_lock_held, unranked_lock
 from bunqueue_py.errors import ValidationError
+from bunqueue_py.webhooks.deliveries import Claim, Hook, Setback, StoredEvent
 from bunqueue_py.webhooks.model import (
-    Claim,
-    Hook,
-    Setback,
-    StoredEvent,
     Webhook,
     WebhookSpec,
     WebhookTest,
@@ -170,7 +167,7 @@ class SendingWebhooks(Webhooks):
         return self._retry(self._existing(hook_id))
 
     def test(self, hook_id: str | Webhook) -> WebhookTest:
-        from bunqueue_py.webhooks.sender import TIMEOUT, body_of, post
+        from bunqueue_py.webhooks.requests import TIMEOUT, body_of, post
 
         context = self._context
         spec = self._existing(hook_id).spec

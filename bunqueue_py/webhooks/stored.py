@@ -9,14 +9,15 @@ from typing import Any
 
 from bunqueue_py.core.model.checks import checked_int
 from bunqueue_py.core.model.codec import LIMIT
-from bunqueue_py.webhooks import model
-from bunqueue_py.webhooks.model import Hook, checked_webhook
+from bunqueue_py.webhooks import deliveries
+from bunqueue_py.webhooks.deliveries import Hook
+from bunqueue_py.webhooks.model import checked_webhook
 
 _COUNTS = ("delivered", "failed", "lost", "in_a_row", "failed_events")
 _PAST_TIMES = ("failing_since_ms", "first_failed_event_ms", "success_ms", "error_ms", "lost_ms")
 _WAITS = {
-    "paused_until_ms": model.MAX_PAUSE_MS,
-    "asked_until_ms": model.MAX_RETRY_AFTER_MS,
+    "paused_until_ms": deliveries.MAX_PAUSE_MS,
+    "asked_until_ms": deliveries.MAX_RETRY_AFTER_MS,
 }
 """The ends of a webhook's waits, each with the longest such wait."""
 

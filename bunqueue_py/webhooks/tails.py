@@ -14,18 +14,18 @@ from collections.abc import Sequence
 from enum import Enum
 from typing import NamedTuple
 
-from bunqueue_py.core.memory.shard import tail as queue_tails
+from bunqueue_py.core.memory.persistence import tail
 from bunqueue_py.core.memory.shard.queue_state import QueueState
-from bunqueue_py.core.memory.shard.ready_queue import JobRecord
+from bunqueue_py.core.memory.shard.records import JobRecord
 from bunqueue_py.core.memory.state import State
 from bunqueue_py.core.model.failure import Failure
 from bunqueue_py.core.model.job_record import FAILED, PENDING
+from bunqueue_py.core.model.moved_times import moved_row
 from bunqueue_py.core.model.rows import (
     CREATED,
     RESULT_SIZE,
     SEQ,
     JobRow,
-    moved_row,
     record_from,
     row_of,
     size_in_mark,
@@ -34,7 +34,7 @@ from bunqueue_py.core.model.rows import (
 from bunqueue_py.core.storage import StoredTail
 from bunqueue_py.errors import StorageError, WaitTimeoutError
 from bunqueue_py.types import FailureReason
-from bunqueue_py.webhooks import model
+from bunqueue_py.webhooks import deliveries as deliveries_module
 
 _COMMIT_WAIT_MS = 5_000
 _GIVEN_UP = Failure(FailureReason.MAX_ATTEMPTS_EXCEEDED, "the delivery has failed for three days")
@@ -122,7 +122,7 @@ class DeliveryTail:
         """Reads the first rows. The caller holds no lock. Raises `StorageError`."""
         extent = self.extent
         rows = self._scan(extent)
-        if len(rows) < min(queue_tails.PAGE, extent.deliveries):
+        if len(rows) < min(tail.PAGE, extent.deliveries):
             try:
                 self._state.writer.flush(_COMMIT_WAIT_MS)  # The last rows are not committed yet.
             except WaitTimeoutError as error:
@@ -134,7 +134,7 @@ class DeliveryTail:
         pager = self._state.reader.pager
         assert pager is not None
         bounds = extent.after, extent.last_seq + 1
-        return pager.scan_tail(self.name, *bounds, queue_tails.PAGE, False)
+        return pager.scan_tail(self.name, *bounds, tail.PAGE, False)
 
     def load(self, page: Page, now: int) -> tuple[Sequence[JobRecord], int]:
         """Moves the page's deliveries to memory, unless another thread was faster. Returns their
@@ -143,7 +143,7 @@ class DeliveryTail:
         if after != page.extent.after:
             return (), 0
         rows = page.rows
-        after = rows[-1][SEQ] if len(rows) == queue_tails.PAGE else page.extent.last_seq
+        after = rows[-1][SEQ] if len(rows) == tail.PAGE else page.extent.last_seq
         deliveries -= len(rows)
         size -= sum(size_in_mark(row[RESULT_SIZE]) for row in rows)
         missing = 0
@@ -167,7 +167,7 @@ class DeliveryTail:
         elif self.line is Line.RETRIES:
             record.attempts_made = max(1, record.attempts_made)
             # The date may have been set back since.
-            record.run_at_ms = min(record.run_at_ms, now + model.MAX_PAUSE_MS)
+            record.run_at_ms = min(record.run_at_ms, now + deliveries_module.MAX_PAUSE_MS)
         return record
 
     def settle(self) -> None:

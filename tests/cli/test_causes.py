@@ -10,7 +10,7 @@ from unittest.mock import patch
 import pytest
 
 from bunqueue_py import JobSpec, ManagerConfig, PickleSerializer, QueueManager, Worker
-from bunqueue_py.sqlite import readonly
+from bunqueue_py.sqlite import readonly_engine
 from bunqueue_py.testing import Harness
 from tests.support.commands import run_command
 from tests.support.waiting import until
@@ -61,7 +61,9 @@ def test_pickled_schedules_do_not_each_read_all_the_others(run, path):
     with QueueManager(path, config=config) as manager:
         for n in range(20):
             manager.schedulers.upsert("q", f"feed-{n}", job=JobSpec("load", n), every=3600)
-    with patch.object(readonly, "list_metadata", wraps=readonly.list_metadata) as scans:
+    with patch.object(
+        readonly_engine, "list_metadata", wraps=readonly_engine.list_metadata
+    ) as scans:
         assert run("schedules")[1].count("(cannot be shown)") == 20
     assert scans.call_count < 10
 

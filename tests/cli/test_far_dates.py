@@ -5,7 +5,7 @@ from datetime import datetime, timezone
 import pytest
 
 from bunqueue_py import QueueManager
-from bunqueue_py.cli import jobs
+from bunqueue_py.cli import job_details
 from bunqueue_py.cli.output import local_time
 from tests.support.commands import run_command
 
@@ -24,7 +24,7 @@ def far_date(request):
 def test_job_shows_the_time_in_utc(path, capsys, monkeypatch, far_date):
     with QueueManager(path) as manager:
         job = manager.push("mail")
-    monkeypatch.setattr(jobs, "times_of", lambda job: {"due": far_date})
+    monkeypatch.setattr(job_details, "times_of", lambda job: {"due": far_date})
     code, out, _ = run_command(capsys, monkeypatch, "--at", path, "job", job.id)
     assert code == 0
     assert "2047-01-02 03:04:05.000 +0000" in out

@@ -8,8 +8,7 @@ from functools import partial
 import pytest
 
 from bunqueue_py import Queue, QueueManager, Worker
-from bunqueue_py.cli import jobs as job_commands
-from bunqueue_py.cli import output
+from bunqueue_py.cli import job_changes, output
 from tests.support.commands import run_command
 from tests.support.waiting import TIMEOUT, until
 
@@ -52,7 +51,7 @@ def test_health_and_job_say_that_the_function_still_runs(run, job):
 def test_retry_asks_only_on_a_terminal(
     run, job, monkeypatch, is_terminal, answer, flags, is_retried
 ):
-    for module in (job_commands, output):
+    for module in (job_changes, output):
         monkeypatch.setattr(module, "is_terminal", lambda stream: is_terminal)
     code, _, err = run("retry", job.id, *flags, stdin=answer)
     assert "may run beside the old call" in err
@@ -60,7 +59,7 @@ def test_retry_asks_only_on_a_terminal(
 
 
 def test_retry_does_not_ask_a_script_that_captures_the_question(run, job, monkeypatch):
-    for module in (job_commands, output):
+    for module in (job_changes, output):
         monkeypatch.setattr(module, "is_terminal", lambda stream: stream is sys.stdin)
     code, _, err = run("retry", job.id, stdin=b"")
     assert (code, "may run beside the old call" in err) == (0, True)

@@ -7,7 +7,7 @@ from functools import partial
 import pytest
 
 from bunqueue_py import Backoff, Queue, QueueManager
-from bunqueue_py.cli import jobs as job_list
+from bunqueue_py.cli import job_list
 from tests.support.commands import clock_in_the_past, run_command
 from tests.support.failing import dead_letter
 

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from bunqueue_py import QueueManager, RateLimit, Tasks, Worker
-from bunqueue_py.cli.running import Banner
+from bunqueue_py.cli.banner import Banner
 from tests.share.keepers import service, write_app
 from tests.support import ROOT
 from tests.support.commands import COMMAND
@@ -24,9 +24,9 @@ pytestmark = [pytest.mark.slow, pytest.mark.posix]
 RUN = [*COMMAND, "run", "shop:tasks"]
 APP = """
 import asyncio
-from bunqueue_py.cli import running as liveness
+from bunqueue_py.cli import alive_file
 
-liveness.INTERVAL_S = liveness.LOOP_S = 0.2
+alive_file.INTERVAL_S = alive_file.LOOP_S = 0.2
 tasks = Tasks("jobs.db", attempts=1)
 
 def wait_for(name):

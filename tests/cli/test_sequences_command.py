@@ -7,7 +7,7 @@ import pytest
 
 from bunqueue_py import Queue, QueueManager
 from bunqueue_py.core.memory.engine import MemoryEngine
-from bunqueue_py.core.model import search
+from bunqueue_py.core.model import bulk_order
 from tests.support.commands import run_command
 from tests.support.sequences import add_numbers, complete_all, kill_head
 
@@ -52,7 +52,7 @@ def test_a_bulk_command_takes_the_last_job_first(run, path, jobs, monkeypatch, c
         other = manager.push("q", "other", sequence="other")
     changed, name = [], f"{command[0]}_jobs"
     change = getattr(MemoryEngine, name)
-    monkeypatch.setattr(search, "BATCH", 1)
+    monkeypatch.setattr(bulk_order, "BATCH", 1)
 
     def recording(engine, *arguments, **options):
         real = change.__get__(engine)

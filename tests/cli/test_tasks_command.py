@@ -7,7 +7,7 @@ from functools import partial
 import pytest
 
 from bunqueue_py import Queue, QueueManager
-from bunqueue_py.core.engine import health
+from bunqueue_py.core.engine import task_overview
 from tests.support.commands import clock_in_the_past, run_command
 
 
@@ -58,8 +58,8 @@ def test_json_has_the_fields_of_each_row(tasks):
 
 
 def test_partial_counts_and_summed_names_are_marked(tasks, monkeypatch):
-    monkeypatch.setattr(health, "MAX_JOBS", 2)
-    monkeypatch.setattr(health, "MAX_NAMES", 1)
+    monkeypatch.setattr(task_overview, "MAX_JOBS", 2)
+    monkeypatch.setattr(task_overview, "MAX_NAMES", 1)
     _, out, err = tasks()
     assert "(other names)" in out
     assert "default: the counts are partial" in err

@@ -25,9 +25,9 @@ from bunqueue_py import (
     Queue,
     QueueManager,
 )
-from bunqueue_py.core.memory.ops import persist
-from bunqueue_py.core.memory.shard import finished
-from bunqueue_py.core.memory.shard.dirty import Dirty
+from bunqueue_py.core.memory.persistence import opening_and_closing
+from bunqueue_py.core.memory.persistence.dirty import Dirty
+from bunqueue_py.core.memory.shard import counters
 from bunqueue_py.sqlite.commits import Committer
 from tests.crashes.books import ACTIVE, COMPLETED, FAILED, PENDING, Ledger, Op, line_of, payload
 from tests.support.processes import SIGKILL
@@ -122,7 +122,7 @@ def inject(journal: Journal, killer: Killer) -> None:
         journal.write("committed")
 
     Committer.commit = commit_and_report  # type: ignore[method-assign]
-    collect = persist.collect
+    collect = opening_and_closing.collect
 
     def collected(state: Any, begin: Any) -> None:
         def begun() -> Any:
@@ -131,7 +131,7 @@ def inject(journal: Journal, killer: Killer) -> None:
 
         collect(state, begun)
 
-    persist.collect = collected
+    opening_and_closing.collect = collected
 
 
 def _around(killer: Killer, point: str, call: Any) -> Any:
@@ -426,7 +426,7 @@ def main(plan: dict[str, Any]) -> None:
     journal = Journal(plan["journal"])
     inject(journal, Killer(journal, plan, plan["seed"]))
     # The short interval lets the manager store its counts several times in a round.
-    finished.TICK_MS = 20
+    counters.TICK_MS = 20
     config = ManagerConfig(shards=4, allow_private_webhooks=True)
     manager = QueueManager(plan["path"], config=config)
     actors = [

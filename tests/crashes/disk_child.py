@@ -15,7 +15,7 @@ from contextlib import suppress
 from itertools import count
 
 from bunqueue_py import ManagerConfig, QueueManager, StorageError, WaitTimeoutError, Worker
-from bunqueue_py.core import writer
+from bunqueue_py.core import commit_coordinator
 from bunqueue_py.sqlite import journal
 
 path, seed, shares = sys.argv[1], int(sys.argv[2]), sys.argv[3] == "share"
@@ -67,7 +67,7 @@ def in_child(manager, dice):
 def main():
     logging.disable()
     threading.excepthook = lambda raised: note("problem", repr(raised.exc_value))
-    writer.MAX_DISK_RETRY = writer.FIRST_DISK_RETRY = 0.02
+    commit_coordinator.MAX_DISK_RETRY = commit_coordinator.FIRST_DISK_RETRY = 0.02
     assert journal.HALF < 3 * 400_000, "the adds must be able to fill the journal"
     dice = random.Random(seed)
     manager = QueueManager(path, share=shares, config=ManagerConfig(keep_completed=None))

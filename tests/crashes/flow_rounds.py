@@ -8,7 +8,7 @@ from pathlib import Path
 
 from bunqueue_py import QueueManager
 from bunqueue_py.core.memory.ops.dependencies import dependency_status
-from bunqueue_py.core.memory.state import DEAD, DONE, GONE, LIVE
+from bunqueue_py.core.memory.registries.dependencies import DEAD, DONE, GONE, LIVE
 from bunqueue_py.core.model.job_record import BLOCKED, COMPLETED, FAILED, JobRecord, links_of
 from bunqueue_py.core.model.links import (
     FAIL,

@@ -8,7 +8,7 @@ from zlib import crc32
 
 from bunqueue_py import QueueManager, Tasks, current_job
 from bunqueue_py.core.engine import drafts
-from bunqueue_py.core.memory import state
+from bunqueue_py.core.memory.registries import payloads
 from tests.crashes.in_doubt import noting_doubt
 
 STORAGE, LEDGER = "FAILURE_ROUNDS_STORAGE", "FAILURE_ROUNDS_LEDGER"
@@ -74,7 +74,7 @@ def add_jobs_for_ever(task, manager):
 
 
 def main(role):
-    state.RECENT_BYTES = 0
+    payloads.RECENT_BYTES = 0
     # A keeper would not have the setting above, so this process owns the file itself.
     os.environ["BUNQUEUE_KEEPER"] = "0"
     manager = QueueManager(os.environ[STORAGE], share=True)

@@ -13,12 +13,12 @@ pytestmark = pytest.mark.slow
 PROGRAM = """
 import itertools, sys
 from bunqueue_py import QueueManager
-from bunqueue_py.core import writer as coordinator, writer
+from bunqueue_py.core import commit_coordinator, writer
 from bunqueue_py.sqlite import commits
 
 # Make the rare work frequent, so that kills fall into it.
 commits.RARE_CHECKPOINT_BYTES = commits.FREE_BOUND_BYTES = 100_000
-coordinator.IDLE_AFTER = writer._SHRINK_EVERY = 0
+commit_coordinator.IDLE_AFTER = writer._SHRINK_EVERY = 0
 with QueueManager(sys.argv[1], background=False) as manager:
     for number in itertools.count():
         manager.push_batch("large", [("scan", "x" * 100_000)] * 3)

@@ -6,8 +6,7 @@ import pytest
 
 from bunqueue_py import PostgresStorage
 from bunqueue_py.postgres import schema as schema_module
-from bunqueue_py.postgres import schema as scripts
-from bunqueue_py.postgres import schema as upgrade
+from bunqueue_py.postgres import sql_files, upgrade
 
 
 @pytest.fixture
@@ -19,14 +18,14 @@ def storage(address, schema):
 def later_release(monkeypatch):
     """Managers that open inside the block have one more revision, and other functions."""
 
-    level = scripts.Level(scripts.CURRENT.version, scripts.CURRENT.revision + 1)
+    level = sql_files.Level(sql_files.CURRENT.version, sql_files.CURRENT.revision + 1)
 
     @contextmanager
     def release(revision, functions=""):
-        all_migrations = scripts.migrations() | {level: revision}
-        all_functions = [*scripts.functions(), functions]
+        all_migrations = sql_files.migrations() | {level: revision}
+        all_functions = [*sql_files.functions(), functions]
         with monkeypatch.context() as patch:
-            for module in (scripts, upgrade):
+            for module in (sql_files, upgrade):
                 patch.setattr(module, "migrations", lambda: all_migrations)
                 patch.setattr(module, "functions", lambda: all_functions)
             for module in (schema_module, upgrade):

@@ -20,7 +20,7 @@ from bunqueue_py import (
     Worker,
 )
 from bunqueue_py.core.engine.interface import ClaimSpec, SendAcksApart
-from bunqueue_py.core.workers.async_parts import AsyncAcks
+from bunqueue_py.core.workers.async_acks import AsyncAcks
 from tests.postgres.proxy import Proxy
 from tests.support.postgres_server import Server, held_up_by, needs_programs
 from tests.support.waiting import TIMEOUT, until
@@ -80,7 +80,7 @@ def test_the_claim_follows_priorities_delays_limits_and_pauses(manager, clock):
 
 
 def test_acks_that_are_too_large_for_one_call_must_be_sent_apart(manager, monkeypatch):
-    monkeypatch.setattr("bunqueue_py.postgres.runs.MAX_CALL_BYTES", 1)
+    monkeypatch.setattr("bunqueue_py.postgres.acks.MAX_CALL_BYTES", 1)
     manager.push_batch("q", [TIMED] * 3)
     runs = manager.pull_batch("q", 2)
     items = [(job.id, job.token, b"42") for job in runs]

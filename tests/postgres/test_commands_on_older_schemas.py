@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 import psycopg
 import pytest
 
-from bunqueue_py.postgres.schema import CURRENT
+from bunqueue_py.postgres.sql_files import CURRENT
 from tests.postgres import tools
 from tests.released.releases import find_stored, read_compressed
 from tests.support.dashboard import OWN
@@ -89,7 +89,7 @@ def test_reading_commands_work_and_only_an_action_upgrades(run, old, tmp_path_fa
 def test_events_ends_at_ctrl_c_and_has_upgraded_nothing(run, old, monkeypatch):
     before = definition(old)
     interrupt = Mock(side_effect=KeyboardInterrupt)
-    monkeypatch.setattr("bunqueue_py.cli.monitoring.wait_for_event", interrupt)
+    monkeypatch.setattr("bunqueue_py.cli.events.wait_for_event", interrupt)
     assert (run("events")[0], interrupt.call_count) == (0, 1)
     assert definition(old) == before
 

@@ -75,7 +75,7 @@ def test_a_job_is_announced_if_no_thread_can_start(manager, await_notify, monkey
     def refuse(name, work):
         raise RuntimeError("can't create new thread at interpreter shutdown")
 
-    monkeypatch.setattr("bunqueue_py.postgres.session.spawn", refuse)
+    monkeypatch.setattr("bunqueue_py.postgres.signals.spawn", refuse)
     manager.push("q")
     await_notify()
 
@@ -201,8 +201,8 @@ def count(statements, function):
 
 @pytest.fixture
 def quick_polls(monkeypatch):
-    monkeypatch.setattr("bunqueue_py.postgres.session.POLL_MS", 20)
-    monkeypatch.setattr("bunqueue_py.postgres.session.NO_LISTEN_POLL_MS", 20)
+    monkeypatch.setattr("bunqueue_py.postgres.signals.POLL_MS", 20)
+    monkeypatch.setattr("bunqueue_py.postgres.signals.NO_LISTEN_POLL_MS", 20)
     monkeypatch.setattr("bunqueue_py.postgres.maintenance.PULSE_MS", 20)
 
 

@@ -5,7 +5,7 @@ from contextlib import contextmanager
 import pytest
 
 from bunqueue_py import Ack, JobSpec, ManagerConfig, PostgresStorage, Queue, QueueManager, Worker
-from bunqueue_py.reports.jobs import find_later
+from bunqueue_py.reports.delayed_jobs import find_later
 from bunqueue_py.testing import VirtualClock
 from tests.support.waiting import until
 

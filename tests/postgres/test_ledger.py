@@ -18,7 +18,7 @@ from pathlib import Path
 import pytest
 
 from bunqueue_py import PostgresStorage, QueueManager
-from bunqueue_py.postgres.schema import CURRENT
+from bunqueue_py.postgres.sql_files import CURRENT
 from tests.postgres import tools
 from tests.postgres.tools import grant_as_in_the_manual, stored_level
 from tests.support import ROOT

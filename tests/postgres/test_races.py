@@ -19,7 +19,7 @@ from bunqueue_py import (
     QueueManager,
     Repeat,
 )
-from bunqueue_py.postgres import runs, schedules, wait
+from bunqueue_py.postgres import acks, schedules, wait
 from tests.support.checks import check
 from tests.support.postgres_server import held_up_by
 from tests.support.waiting import TIMEOUT, until
@@ -240,7 +240,7 @@ def test_concurrent_changes_of_a_scheduler_both_take_effect(manager, monkeypatch
 def test_a_repeating_job_that_is_removed_during_its_ack_does_not_repeat(manager, monkeypatch):
     job = manager.push("q", repeat=Repeat(every=60))
     run = manager.pull("q")
-    before_next_call(monkeypatch, runs, "get_job", lambda: (job.cancel(), job.remove()))
+    before_next_call(monkeypatch, acks, "get_job", lambda: (job.cancel(), job.remove()))
     assert not manager.ack(run).applied
     assert manager.get_jobs("q") == []
 

@@ -7,15 +7,14 @@ import psycopg
 import pytest
 
 from bunqueue_py import PostgresStorage, QueueManager, StorageError
-from bunqueue_py.postgres import schema as scripts
-from bunqueue_py.postgres import schema as upgrade
+from bunqueue_py.postgres import sql_files, upgrade
 from tests.postgres.tools import stored_level
 from tests.support.waiting import TIMEOUT, until
 
 pytestmark = [pytest.mark.slow, pytest.mark.posix]
 
-NOW = scripts.CURRENT
-NEXT = scripts.Level(NOW.version, NOW.revision + 1)
+NOW = sql_files.CURRENT
+NEXT = sql_files.Level(NOW.version, NOW.revision + 1)
 TABLE = """
 create table if not exists audit (number bigint generated always as identity primary key);
 create sequence if not exists tickets;

@@ -3,7 +3,7 @@
 import re
 from hashlib import sha256
 
-from bunqueue_py.postgres.schema import CURRENT, functions, migrations
+from bunqueue_py.postgres.sql_files import CURRENT, functions, migrations
 
 DIGESTS = {
     (3, 0): "4457d24b6aee1b12",

@@ -21,7 +21,7 @@ from bunqueue_py import (
     Repeat,
     Worker,
 )
-from bunqueue_py.core.api import waits
+from bunqueue_py.core.api import due_schedulers
 from tests.support.checks import check
 from tests.support.waiting import TIMEOUT, Gate, until
 from tests.support.webhook_server import HookServer
@@ -307,7 +307,7 @@ def test_a_queue_is_idle_only_while_no_machine_takes_its_jobs(machine, clock):
 
 
 def test_a_manager_without_duties_does_not_wait_for_a_due_scheduler(address, schema, monkeypatch):
-    monkeypatch.setattr(waits, "next_pause_ms", lambda *_: pytest.fail("the call waits"))
+    monkeypatch.setattr(due_schedulers, "next_pause_ms", lambda *_: pytest.fail("the call waits"))
     with QueueManager(PostgresStorage(address, schema=schema, duties=False)) as manager:
         queue = Queue("q", manager)
         queue.schedulers.upsert("sync", every=3600, immediately=True)

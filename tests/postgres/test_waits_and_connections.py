@@ -37,8 +37,8 @@ def server():
 
 @pytest.fixture(params=["direct", pytest.param("pgbouncer", marks=needs_pgbouncer)])
 def url(request, server, monkeypatch):
-    monkeypatch.setattr("bunqueue_py.postgres.session.POLL_MS", 20)
-    monkeypatch.setattr("bunqueue_py.postgres.session.NO_LISTEN_POLL_MS", 20)
+    monkeypatch.setattr("bunqueue_py.postgres.signals.POLL_MS", 20)
+    monkeypatch.setattr("bunqueue_py.postgres.signals.NO_LISTEN_POLL_MS", 20)
     server.sql("drop schema if exists bunqueue cascade")
     if request.param == "direct":
         yield server.address

@@ -7,7 +7,7 @@ from concurrent.futures import BrokenExecutor
 import pytest
 
 from bunqueue_py import JobFailedError, Queue, QueueManager, Worker
-from bunqueue_py.core.workers import outcomes
+from bunqueue_py.core.workers import stop_errors
 from tests.support.waiting import TIMEOUT
 
 
@@ -19,7 +19,7 @@ def queue():
 
 @pytest.mark.parametrize("is_async", [False, True])
 def test_a_job_whose_pool_breaks_just_before_the_stop_is_requeued(queue, is_async, monkeypatch):
-    monkeypatch.setattr(outcomes, "SIGNAL_DELAY_S", 600)
+    monkeypatch.setattr(stop_errors, "SIGNAL_DELAY_S", 600)
     is_broken = threading.Event()
 
     def handle(job):

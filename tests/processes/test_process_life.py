@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from bunqueue_py import JobFailedError, PostgresStorage, Queue, QueueManager, Recycle, Worker
-from bunqueue_py.processes import parent as processes
+from bunqueue_py.processes import parent as parent_module
 from tests.support import ROOT
 from tests.support.processes import SIGKILL, runs
 from tests.support.waiting import TIMEOUT, until
@@ -147,8 +147,8 @@ def check_slow_import(tmp_path, monkeypatch, caplog):
     the health reports of both managers."""
     (tmp_path / "slow_import.py").write_text(SLOW_IMPORT)
     monkeypatch.syspath_prepend(tmp_path)
-    monkeypatch.setattr(processes, "START_WARNING_MS", 100)
-    monkeypatch.setattr(processes, "SLOW_START_MS", 100)
+    monkeypatch.setattr(parent_module, "START_WARNING_MS", 100)
+    monkeypatch.setattr(parent_module, "SLOW_START_MS", 100)
 
     def check(manager: QueueManager, other: QueueManager) -> None:
         queue = Queue("q", manager)
@@ -176,15 +176,15 @@ def test_a_slow_import_is_reported_and_not_killed(path, check_slow_import, share
 
 
 def test_the_warning_shows_the_blocking_import_before_health_fails(tmp_path, monkeypatch, caplog):
-    def receive_and_shorten_the_wait(pipe, receive=processes.receive):
+    def receive_and_shorten_the_wait(pipe, receive=parent_module.receive):
         message = receive(pipe)
         if message.kind == "stack" and "slow_import.py" in str(message.values):
-            monkeypatch.setattr(processes, "START_WARNING_MS", 0)
+            monkeypatch.setattr(parent_module, "START_WARNING_MS", 0)
         return message
 
     (tmp_path / "slow_import.py").write_text(SLOW_IMPORT)
     monkeypatch.syspath_prepend(tmp_path)
-    monkeypatch.setattr(processes, "receive", receive_and_shorten_the_wait)
+    monkeypatch.setattr(parent_module, "receive", receive_and_shorten_the_wait)
     with QueueManager() as manager:
         queue = Queue("q", manager)
         with Worker(queue, "slow_import:handler", executor="process"):

@@ -29,7 +29,7 @@ from bunqueue_py import (
     ValidationError,
     Worker,
 )
-from bunqueue_py.processes import parent as processes
+from bunqueue_py.processes import parent
 from tests.support import ROOT
 from tests.support import process_handlers as handlers
 from tests.support.internals import memory_engine
@@ -446,7 +446,7 @@ def ignore_cancellation(jobs):
 @pytest.mark.slow
 @pytest.mark.parametrize("batch", [None, BatchOptions(2, max_wait=0)], ids=["single", "batch"])
 def test_a_process_that_ignores_a_cancellation_is_killed(queue, monkeypatch, batch) -> None:
-    monkeypatch.setattr(processes, "CANCEL_GRACE_MS", 10)
+    monkeypatch.setattr(parent, "CANCEL_GRACE_MS", 10)
     job = queue.add("stubborn")
     with Worker(queue, ignore_cancellation, executor="process", concurrency=1, batch=batch):
         until(lambda: job.refresh().progress, "the handler runs")
@@ -486,7 +486,7 @@ def test_a_handler_in_a_process_can_read_the_time(queue) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("batch", [None, BatchOptions(2, max_wait=0)], ids=["single", "batch"])
 def test_unfinished_has_the_job_of_a_process_that_the_close_has_killed(queue, monkeypatch, batch):
-    def kill_and_pause(child, reason, kill=processes.ChildProcess.kill):
+    def kill_and_pause(child, reason, kill=parent.ChildProcess.kill):
         kill(child, reason)
         # Let the thread that waits for the process notice the death before the close continues.
         worker._executor.slots[0].thread.join(TIMEOUT)
@@ -494,7 +494,7 @@ def test_unfinished_has_the_job_of_a_process_that_the_close_has_killed(queue, mo
     job = queue.add("stubborn")
     with Worker(queue, ignore_cancellation, executor="process", batch=batch) as worker:
         until(lambda: job.refresh().progress, "the handler runs")
-        monkeypatch.setattr(processes.ChildProcess, "kill", kill_and_pause)
+        monkeypatch.setattr(parent.ChildProcess, "kill", kill_and_pause)
         worker.close(force=True)
     assert worker.unfinished == [job.id]
     assert (job.refresh().state, job.attempts_made) == ("waiting", 0)
@@ -504,7 +504,7 @@ def test_unfinished_has_the_job_of_a_process_that_the_close_has_killed(queue, mo
 def test_unfinished_has_a_job_once_although_two_releases_report_success(queue, monkeypatch):
     """Both `abandon` and the slot's thread release the job. After a takeover of a shared file, both
     releases can report success. The patches simulate that, whichever thread is first."""
-    executor = processes.ProcessExecutor
+    executor = parent.ProcessExecutor
     job = queue.add("stubborn")
     with Worker(queue, ignore_cancellation, executor="process") as worker:
         until(lambda: job.refresh().progress, "the handler runs")

@@ -20,7 +20,7 @@ from bunqueue_py import (
     StorageLockedError,
 )
 from bunqueue_py.core.clock import SystemClock
-from bunqueue_py.postgres.schema import CURRENT
+from bunqueue_py.postgres.sql_files import CURRENT
 from bunqueue_py.postgres.storage import read_only_copy
 from bunqueue_py.share import sharing
 from bunqueue_py.sqlite import ownership

@@ -14,8 +14,8 @@ from contextlib import suppress
 
 from bunqueue_py import BunqueueError, JobSpec, ManagerConfig, Queue, QueueManager
 from bunqueue_py.core.memory.maintenance import Cleanup
-from bunqueue_py.core.memory.ops import marks
-from bunqueue_py.share.keeper import service
+from bunqueue_py.core.memory.ops import minute_counts
+from bunqueue_py.share.keeper import garbage_collection
 from tests.support.internals import memory_engine
 
 
@@ -47,11 +47,11 @@ def delete_empty_queues(owner):
 
 def soak(rounds):
     logging.disable()
-    service.MAX_UNFROZEN = 0
-    service.SPARE_JOBS = 500
+    garbage_collection.MAX_UNFROZEN = 0
+    garbage_collection.SPARE_JOBS = 500
     # The counters of deleted queues would otherwise take thousands of rounds to reach their limit.
-    marks.MAX_DELETED_COUNTERS = 10
-    tested = service.Collector()
+    minute_counts.MAX_DELETED_COUNTERS = 10
+    tested = garbage_collection.Collector()
     config = ManagerConfig(completed_metrics_days=0)
     blocks = []
     with QueueManager("jobs.db", share=True, config=config) as owner:

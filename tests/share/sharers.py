@@ -9,8 +9,8 @@ from typing import Any
 
 from bunqueue_py import ManagerConfig, QueueManager
 from bunqueue_py.share.engine import SharedEngine
-from bunqueue_py.share.handlers import Takeover
 from bunqueue_py.share.links import MemoryLink
+from bunqueue_py.share.takeover import Takeover
 from bunqueue_py.share.transport import Disconnected
 from bunqueue_py.testing import VirtualClock
 from tests.support.internals import memory_engine

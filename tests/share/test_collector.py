@@ -11,15 +11,16 @@ import pytest
 
 from bunqueue_py import JobSpec, Queue, QueueManager
 from bunqueue_py.core.model.job_record import JobRecord
-from bunqueue_py.share.keeper import service as collector
-from bunqueue_py.share.keeper import to_keeper
+from bunqueue_py.share.keeper import garbage_collection, to_keeper
 from tests.share.keepers import APP, service, write_app
 from tests.support.commands import COMMAND
 from tests.support.waiting import until
 
 pytestmark = [
     pytest.mark.slow,
-    pytest.mark.skipif(not collector._allocated_blocks(), reason="this Python freezes nothing"),
+    pytest.mark.skipif(
+        not garbage_collection._allocated_blocks(), reason="this Python freezes nothing"
+    ),
 ]
 
 ROOT = str(Path(__file__).parents[2])
@@ -61,8 +62,8 @@ def add(queue, count):
 
 
 def test_collections_examine_only_recent_jobs(manager, queue, examined, monkeypatch):
-    monkeypatch.setattr(collector, "MAX_UNFROZEN", 1000)
-    tested = collector.Collector()
+    monkeypatch.setattr(garbage_collection, "MAX_UNFROZEN", 1000)
+    tested = garbage_collection.Collector()
     add(queue, 5000)
     examined.clear()
     for _ in range(20):
@@ -73,9 +74,9 @@ def test_collections_examine_only_recent_jobs(manager, queue, examined, monkeypa
 
 
 def test_a_shrinking_backlog_causes_no_full_collection(manager, queue, examined, monkeypatch):
-    monkeypatch.setattr(collector, "MAX_UNFROZEN", 0)
-    monkeypatch.setattr(collector, "SPARE_JOBS", 100)
-    tested = collector.Collector()
+    monkeypatch.setattr(garbage_collection, "MAX_UNFROZEN", 0)
+    monkeypatch.setattr(garbage_collection, "SPARE_JOBS", 100)
+    tested = garbage_collection.Collector()
     add(queue, 5000)
     ids = [job.id for job in queue.iter_jobs()]
     tested.tick(manager.backend)

@@ -7,7 +7,7 @@ from contextlib import contextmanager, suppress
 import pytest
 
 from bunqueue_py import BatchOptions, DelayJob, Queue, QueueManager, Worker
-from bunqueue_py.share.server import Peer
+from bunqueue_py.share.peer import Peer
 from tests.support.waiting import TIMEOUT
 
 pytestmark = pytest.mark.threads

@@ -8,7 +8,7 @@ import pytest
 
 from bunqueue_py import ManagerConfig, Queue, QueueEvents, QueueManager, Worker
 from bunqueue_py.core.memory.engine import MemoryEngine
-from bunqueue_py.share.handlers import PeerChanges
+from bunqueue_py.share.peer_handlers import PeerChanges
 from bunqueue_py.testing import Harness, VirtualClock
 from tests.share import restart_trial
 from tests.share.programs import address_file, program

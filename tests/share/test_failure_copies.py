@@ -98,8 +98,8 @@ def test_the_copies_are_limited_and_summarized(path, caplog):
 
 
 def test_an_idle_worker_logs_the_summary_when_the_period_ends(path, caplog, monkeypatch):
-    monkeypatch.setattr("bunqueue_py.core.engine.context.PERIOD_MS", 50)
-    monkeypatch.setattr("bunqueue_py.core.engine.context.LINES_OF_TASK", 0)
+    monkeypatch.setattr("bunqueue_py.core.engine.failure_log.PERIOD_MS", 50)
+    monkeypatch.setattr("bunqueue_py.core.engine.failure_log.LINES_OF_TASK", 0)
     with program(path, OWNER), QueueManager(path, share="join") as manager:
         queue = Queue("q", manager)
         with Worker(queue, handle):

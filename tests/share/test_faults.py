@@ -465,7 +465,7 @@ def _replace_by_folder(place: Path) -> bool:
 def test_a_process_that_loses_events_still_gets_the_result_that_it_awaits(
     owner: QueueManager, path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("bunqueue_py.core.model.events.BUFFER_SIZE", 10)
+    monkeypatch.setattr("bunqueue_py.core.model.mailbox.BUFFER_SIZE", 10)
     code = """
     import asyncio
     async def main():

@@ -11,7 +11,8 @@ import pytest
 from bunqueue_py import ManagerClosedError, QueueEvents, QueueManager, Worker
 from bunqueue_py.core.api import closing as closing_module
 from bunqueue_py.core.api import last_events
-from bunqueue_py.share import claims, links
+from bunqueue_py.share import links
+from bunqueue_py.share import waits as waits_module
 from tests.share.programs import OWNER, impatient, program
 from tests.support.waiting import TIMEOUT, until
 
@@ -59,7 +60,7 @@ def test_unsubscribing_waits_only_once_for_a_frozen_owner(owner, path, monkeypat
         return call(link, message, waits=waits)
 
     monkeypatch.setattr(links, "WARN_AFTER_S", 0.1)
-    monkeypatch.setattr(claims, "NOTICES_S", 0.1)
+    monkeypatch.setattr(waits_module, "NOTICES_S", 0.1)
     with QueueManager(path, share="join") as manager:
         unsubscribe = manager.events.subscribe(id)
         monkeypatch.setattr(links.SocketLink, "call", note_caller)
@@ -80,7 +81,7 @@ def test_unsubscribing_waits_as_long_as_events_keep_arriving(owner, path, monkey
 
         # For the wait, each event takes half a second.
         clock = SimpleNamespace(monotonic=lambda: listeners._events_received / 2)
-        monkeypatch.setattr(claims, "elapsed", clock)
+        monkeypatch.setattr(waits_module, "elapsed", clock)
         monkeypatch.setattr(listeners, "event_emitted", receive_slowly)
         unsubscribe = manager.events.subscribe(events.append, "mail", "pushed")
         manager.push_batch("mail", [("send", number) for number in range(25)])
@@ -91,8 +92,8 @@ def test_unsubscribing_waits_as_long_as_events_keep_arriving(owner, path, monkey
 def test_closing_the_listeners_keeps_its_timeout_while_events_are_late(owner, path, monkeypatch):
     has_closed = threading.Event()
     in_time = []
-    monkeypatch.setattr(claims, "NOTICES_S", 2 * TIMEOUT)
-    monkeypatch.setattr(claims, "MAX_NOTICES_S", 2 * TIMEOUT)
+    monkeypatch.setattr(waits_module, "NOTICES_S", 2 * TIMEOUT)
+    monkeypatch.setattr(waits_module, "MAX_NOTICES_S", 2 * TIMEOUT)
     with QueueManager(path, share="join") as manager:
         manager.backend._listeners.event_emitted = lambda _: in_time.append(
             has_closed.wait(TIMEOUT)
@@ -136,7 +137,7 @@ def test_a_close_succeeds_if_the_owner_freezes_while_the_listeners_finish(owner,
             stack.enter_context(impatient(manager))
             frozen.append(owner)
 
-        monkeypatch.setattr(claims, "NOTICES_S", TIMEOUT)
+        monkeypatch.setattr(waits_module, "NOTICES_S", TIMEOUT)
         monkeypatch.setattr(closing_module, "wait_for_listeners", freeze_the_owner)
         assert manager.close(TIMEOUT)
     assert frozen == [owner]
@@ -146,12 +147,12 @@ def test_a_close_succeeds_if_the_owner_freezes_while_the_listeners_finish(owner,
 def test_a_forked_child_unsubscribes_without_waiting_for_its_parents_events(owner, path):
     code = """
     from unittest.mock import patch
-    from bunqueue_py.share import claims as waits
+    from bunqueue_py.share import waits as waits_module
 
     with QueueManager(path, share="join") as manager:
         unsubscribe = manager.events.subscribe(id)
         if os.fork() == 0:
-            with patch.object(waits, "wait_for_event") as wait:
+            with patch.object(waits_module, "wait_for_event") as wait:
                 unsubscribe()
             say("waits:", wait.call_count)
             os._exit(0)
@@ -189,8 +190,8 @@ def test_an_iterator_closes_on_an_event_loop_before_its_last_events_arrive(
         seen = await asyncio.wait_for(read(reader), TIMEOUT)
         assert seen == (ids[: len(seen)] if then == "loses the owner" else ids)
 
-    monkeypatch.setattr(claims, "NOTICES_S", 2 * TIMEOUT)
-    monkeypatch.setattr(claims, "MAX_NOTICES_S", 2 * TIMEOUT)
+    monkeypatch.setattr(waits_module, "NOTICES_S", 2 * TIMEOUT)
+    monkeypatch.setattr(waits_module, "MAX_NOTICES_S", 2 * TIMEOUT)
     with QueueManager(path, share=True) as manager:
         receive = manager.backend._listeners.event_emitted
         manager.backend._listeners.event_emitted = receive_after_the_close
@@ -211,7 +212,7 @@ def test_an_iterator_gets_its_last_events_if_the_system_refuses_a_thread(owner, 
             events.close()
         return [event.type async for event in reader]
 
-    monkeypatch.setattr(claims, "NOTICES_S", TIMEOUT)
+    monkeypatch.setattr(waits_module, "NOTICES_S", TIMEOUT)
     with QueueManager(path, share="join") as manager:
         assert "pushed" in asyncio.run(asyncio.wait_for(main(), TIMEOUT))
 

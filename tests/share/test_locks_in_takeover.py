@@ -5,7 +5,7 @@ from contextlib import suppress
 import pytest
 
 from bunqueue_py import LockError, Queue
-from bunqueue_py.share.handlers import Takeover
+from bunqueue_py.share.takeover import Takeover
 from tests.support.checks import check
 from tests.support.fake_workers import FakeStatus, join
 

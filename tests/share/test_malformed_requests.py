@@ -23,7 +23,8 @@ from bunqueue_py import (
 )
 from bunqueue_py.core.engine.interface import ClaimSpec
 from bunqueue_py.share import channel
-from bunqueue_py.share.codec import ADD, Codec
+from bunqueue_py.share.add_request import ADD
+from bunqueue_py.share.codec import Codec
 from bunqueue_py.share.links import MemoryLink
 from bunqueue_py.share.transport import Disconnected
 from bunqueue_py.testing import VirtualClock

@@ -5,7 +5,7 @@ from enum import Enum
 import pytest
 
 from bunqueue_py import QueueManager, StorageError
-from bunqueue_py.share import protocol, server
+from bunqueue_py.share import peer, protocol
 from bunqueue_py.share.protocol import Request
 from bunqueue_py.webhooks.calls import Webhooks
 from tests.support.type_errors import run_mypy
@@ -13,8 +13,8 @@ from tests.support.type_errors import run_mypy
 PROGRAM = """
 from bunqueue_py.core.engine.operations import Operations
 from bunqueue_py.share.calls import OwnerCalls
-from bunqueue_py.share.handlers import PeerWorkers
-from bunqueue_py.share.handlers import PeerRuns
+from bunqueue_py.share.peer_handlers import PeerWorkers
+from bunqueue_py.share.peer_runs import PeerRuns
 from bunqueue_py.share.protocol import Claim, Notice, Request, RunRevoked, message
 
 
@@ -57,7 +57,7 @@ def test_mypy_checks_the_sender_the_receiver_and_the_use_of_the_reply(tmp_path):
 
 def test_no_two_requests_have_the_same_name():
     names = [handler.__name__ for handler in protocol.MESSAGES]
-    names += [*server.OPERATIONS, *server.ENGINE_CALLS, *Webhooks.__abstractmethods__]
+    names += [*peer.OPERATIONS, *peer.ENGINE_CALLS, *Webhooks.__abstractmethods__]
     assert sorted(names) == sorted(set(names))
 
 

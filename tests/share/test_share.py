@@ -37,7 +37,7 @@ from bunqueue_py import (
     Worker,
     steps,
 )
-from bunqueue_py.share import channel, handlers, links, sharing, sockets
+from bunqueue_py.share import channel, links, sharing, sockets, takeover
 from tests.share.programs import Program, impatient, program
 from tests.support.waiting import TIMEOUT, Gate, until
 
@@ -60,7 +60,7 @@ say("open"); input()
 def patience(monkeypatch: pytest.MonkeyPatch) -> None:
     """On a busy machine, a process may need more than a second to reconnect to a new owner,
     and its listeners would miss events."""
-    monkeypatch.setattr(handlers, "RECONNECT_S", 10)
+    monkeypatch.setattr(takeover, "RECONNECT_S", 10)
 
 
 @pytest.fixture
@@ -615,7 +615,7 @@ def test_lock_timeout_waits_for_an_owner_that_does_not_share(path: Path, timeout
 def test_a_call_survives_an_owner_of_another_version(
     path: Path, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr(handlers, "RECONNECT_S", 0)
+    monkeypatch.setattr(takeover, "RECONNECT_S", 0)
     with (
         ThreadPoolExecutor() as pool,
         QueueManager(path, share=True) as first,

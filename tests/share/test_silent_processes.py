@@ -6,7 +6,7 @@ import pytest
 from bunqueue_py import JobSpec, ManagerConfig
 from bunqueue_py.core.engine.interface import ClaimSpec
 from bunqueue_py.core.memory.ops import pull
-from bunqueue_py.core.model.run import Holder
+from bunqueue_py.core.model.cancellation import Holder
 from tests.support.checks import check
 from tests.support.fake_workers import FakeStatus, join
 from tests.support.internals import claim_with_prefetch

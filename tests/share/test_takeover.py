@@ -26,16 +26,17 @@ from bunqueue_py import (
     Tasks,
 )
 from bunqueue_py.core.engine.interface import ClaimSpec
+from bunqueue_py.core.engine.lost_jobs import ISOLATE_AFTER
 from bunqueue_py.core.engine.operations import REPLAY, Operations, Replay
-from bunqueue_py.core.engine.runs import ISOLATE_AFTER
-from bunqueue_py.core.model.run import Holder, without_waiting
-from bunqueue_py.core.model.search import DlqSettings, StallSettings
+from bunqueue_py.core.model.cancellation import Holder
+from bunqueue_py.core.model.patience import without_waiting
+from bunqueue_py.core.model.queue_settings import DlqSettings, StallSettings
 from bunqueue_py.core.writer import Writer
 from bunqueue_py.share.channel import OwnerSilent
 from bunqueue_py.share.engine import SharedEngine
-from bunqueue_py.share.handlers import Takeover
 from bunqueue_py.share.links import MemoryLink
 from bunqueue_py.share.protocol import Request
+from bunqueue_py.share.takeover import Takeover
 from bunqueue_py.share.transport import Disconnected, NotSent
 from tests.share.sharers import NextOwner, Sharers
 from tests.support.fake_workers import FakeStatus, join

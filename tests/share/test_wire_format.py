@@ -20,7 +20,7 @@ from bunqueue_py.core.memory.engine import MemoryEngine
 from bunqueue_py.core.model import rows
 from bunqueue_py.core.model.options import StoredTags
 from bunqueue_py.core.model.search import JobFilter
-from bunqueue_py.share import codec, protocol, server
+from bunqueue_py.share import add_request, codec, peer, protocol
 from bunqueue_py.webhooks.calls import Webhooks
 from tests.support.failing import dead_letter
 from tests.support.signatures import parameters_of
@@ -40,7 +40,7 @@ def fields_of(cls):
 
 def requests():
     found = {handler.__name__: handler for handler in protocol.MESSAGES}
-    found |= {name: getattr(MemoryEngine, name) for name in server.ENGINE_CALLS}
+    found |= {name: getattr(MemoryEngine, name) for name in peer.ENGINE_CALLS}
     for cls in (Operations, OutboxOperations, Webhooks):
         found |= {name: getattr(cls, name) for name in cls.__abstractmethods__}
     return found | {name: getattr(JobCalls, name) for name in vars(JobCalls).keys() & REPLAY}
@@ -48,12 +48,12 @@ def requests():
 
 def wire_format():
     columns = {n: name for name, n in vars(rows).items() if name.isupper() and type(n) is int}
-    add, _ = codec.pack_add(codec.Codec(), "id", "queue", "name", b"", {"option": 1})
+    add, _ = add_request.pack_add(codec.Codec(), "id", "queue", "name", b"", {"option": 1})
     found = {
         "protocol": protocol.PROTOCOL,
         "notices": sorted(protocol.NOTICES),
         "row of a job": [columns[n] for n in range(len(get_args(rows.JobRow)))],
-        f"request {codec.ADD}": add,
+        f"request {add_request.ADD}": add,
     }
     for name, handler in requests().items():
         found[f"request {name}"] = parameters_of(handler, skip=1)
@@ -127,7 +127,7 @@ def test_a_tuple_without_named_fields_may_have_any_length(count):
 
 
 def test_a_coroutine_gets_the_refusal_of_an_outcome_instead_of_waiting(tmp_path, monkeypatch):
-    send_notice = server.Peer._send_notice
+    send_notice = peer.Peer._send_notice
 
     def send_unknown_value(self, notice):
         if isinstance(notice, protocol.WatchEnded):
@@ -137,7 +137,7 @@ def test_a_coroutine_gets_the_refusal_of_an_outcome_instead_of_waiting(tmp_path,
     async def wait(job):
         await job
 
-    monkeypatch.setattr(server.Peer, "_send_notice", send_unknown_value)
+    monkeypatch.setattr(peer.Peer, "_send_notice", send_unknown_value)
     path = tmp_path / "jobs.db"
     with QueueManager(path, share=True) as owner, QueueManager(path, share="join") as connected:
         job = connected.push("q")

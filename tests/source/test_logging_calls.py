@@ -19,8 +19,8 @@ def files_with(pattern: str | re.Pattern[str]) -> set[str]:
 
 
 def test_modules_get_their_loggers_from_get_logger() -> None:
-    # `upkeep` configures the commands' log handler, and logs nothing.
-    assert files_with(r"\bgetLogger\b") == {"core/util/logs.py", "processes/upkeep.py"}
+    # `stderr_handler` configures the commands' log handler, and logs nothing.
+    assert files_with(r"\bgetLogger\b") == {"core/util/logs.py", "processes/stderr_handler.py"}
 
 
 def test_only_the_guard_logs_to_a_plain_logger() -> None:

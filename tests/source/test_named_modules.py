@@ -11,10 +11,10 @@ import pytest
 
 import bunqueue_py
 from bunqueue_py import _lazy
+from bunqueue_py.core.former_names import FormerNamesUnpickler
 from bunqueue_py.core.model.events import _copied
 from bunqueue_py.core.model.flow_node import Hooks
-from bunqueue_py.core.model.options import RowSpec
-from bunqueue_py.core.serializers import FormerNamesUnpickler
+from bunqueue_py.core.model.row_spec import RowSpec
 from bunqueue_py.core.util.locks import may_hold_engine_lock
 from tests.support import ROOT
 
@@ -85,7 +85,7 @@ def test_every_class_of_the_engines_that_makes_a_lock_declares_that():
     ("name", "may_hold"),
     [
         ("bunqueue_py.core.memory.engine.MemoryEngine", True),
-        ("bunqueue_py.core.engine.runs.WorkerRegistry", True),
+        ("bunqueue_py.core.engine.worker_registry.WorkerRegistry", True),
         ("bunqueue_py.transactions.relay.Relay", True),
         ("bunqueue_py.webhooks.memory.MemoryWebhooks", True),
         ("bunqueue_py.PostgresStorage", True),

@@ -10,7 +10,7 @@ import pytest
 
 from bunqueue_py import ManagerConfig, Worker
 from bunqueue_py.core.config import ConfigFields
-from bunqueue_py.core.workers.options import WorkerKeywords
+from bunqueue_py.core.workers.signatures import WorkerKeywords
 from tests.support import ROOT
 from tests.support.type_errors import run_mypy
 

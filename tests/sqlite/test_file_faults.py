@@ -32,7 +32,7 @@ from bunqueue_py import (
     ValidationError,
     Worker,
 )
-from bunqueue_py.core.memory.ops import expiry
+from bunqueue_py.core.memory.ops import stalls as stalls_ops
 from bunqueue_py.testing import VirtualClock
 from bunqueue_py.testing.pytest_plugin import no_thread_left
 from tests.support.checks import check
@@ -212,7 +212,7 @@ def test_after_a_kill_during_a_sweep_the_next_process_runs_every_job(
     path = None
     judged = 0
 
-    judge = expiry.fail_lost_run
+    judge = stalls_ops.fail_lost_run
 
     def judge_and_copy(*args: Any) -> Any:
         nonlocal path, judged

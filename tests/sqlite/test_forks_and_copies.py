@@ -105,7 +105,7 @@ def test_a_child_inherits_no_connection_and_its_parent_remains_the_owner(tmp_pat
 
 def test_a_fork_loses_nothing_where_closing_the_connections_deletes_the_log(tmp_path):
     program = """
-        from bunqueue_py.sqlite.ownership import FileLock
+        from bunqueue_py.sqlite.file_locks import FileLock
         FileLock.take = lambda self, shared=False: True  # Only Linux has these locks.
         with QueueManager("jobs.db") as manager:
             manager.push("q", durable=True)

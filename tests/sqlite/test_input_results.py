@@ -6,8 +6,9 @@ from contextlib import closing
 import pytest
 
 from bunqueue_py import FlowNode, FlowProducer, KeepJobs, ManagerConfig, ResultExpiredError
-from bunqueue_py.core.memory.ops import admit, cleanup, look_up
-from bunqueue_py.core.memory.results import TombstoneStore
+from bunqueue_py.core.memory.ops import push, trimming
+from bunqueue_py.core.memory.persistence import archive
+from bunqueue_py.core.memory.registries.tombstones import TombstoneStore
 from bunqueue_py.testing import Harness
 from tests.support.checks import peak_bytes
 
@@ -176,12 +177,12 @@ def test_a_dependent_that_races_with_a_deletion_never_gets_none(tmp_path, monkey
             h.queue("last").add("last", depends_on=[first.id])
 
         if overtaken == "the add":
-            after(admit, "completed_on_file", h.queue("inputs").obliterate)
+            after(push, "completed_on_file", h.queue("inputs").obliterate)
             add_last()
         else:
             # The deletion skips the result of `first`, which has no dependent yet, and then pins
             # the result of `second`. Add the dependent of `first` at that point.
-            after(cleanup, "pin_result", add_last)
+            after(trimming, "pin_result", add_last)
             h.queue("inputs").obliterate()
         with pytest.raises(ResultExpiredError):
             h.manager.pull("last").children_values()
@@ -202,9 +203,9 @@ def test_an_input_that_is_deleted_during_the_read_gives_its_result(
         def delete_then_read(*args):
             monkeypatch.undo()
             delete(h, first)
-            return look_up.read_kept_result(*args)
+            return archive.read_kept_result(*args)
 
-        monkeypatch.setattr(look_up, "read_kept_result", delete_then_read)
+        monkeypatch.setattr(archive, "read_kept_result", delete_then_read)
         if call == "children_values":
             assert last.children_values() == {first.id: LONG}
         else:

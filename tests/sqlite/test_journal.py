@@ -27,12 +27,12 @@ from bunqueue_py import (
     StorageError,
     Worker,
 )
-from bunqueue_py.core import writer
+from bunqueue_py.core import commit_coordinator, writer
 from bunqueue_py.core.memory.ops.locking import journal_changes
-from bunqueue_py.core.memory.ops.marks import mark
+from bunqueue_py.core.memory.persistence.marks import mark
 from bunqueue_py.core.model.job_record import ACTIVE, COMPLETED, PENDING
 from bunqueue_py.sqlite import journal, recovery, unflushed
-from bunqueue_py.sqlite.journal import packed, records_in
+from bunqueue_py.sqlite.journal_records import packed, records_in
 from tests.support.faulty_disk import Disk, on_disk
 from tests.support.forks import WITHOUT_HOOKS, run
 from tests.support.internals import memory_engine
@@ -255,9 +255,12 @@ def test_ctrl_c_at_any_line_loses_no_later_call(
         "sqlite/journal",
         "core/writer",
         "core/memory/ops/locking",
-        "core/memory/shard/dirty",
+        "core/commit_coordinator",
+        "core/memory/persistence/dirty",
+        "core/memory/persistence/journaling",
+        "core/memory/persistence/opening_and_closing",
     )
-    swept = tuple(str(Path(PACKAGE, name)) for name in (*files, "core/memory/ops/persist"))
+    swept = tuple(str(Path(PACKAGE, name)) for name in files)
     with never_committing(path) as manager:
         for line in count(1):
             victim = manager.push("q", durable=call == "durable ack")
@@ -343,8 +346,8 @@ def test_a_durable_ack_is_not_stored_without_the_position(
 ) -> None:
     # Delay the writer's retry until `flush`. The retry opens a new connection, which lacks the
     # temporary trigger, and could store the ack before the test sees the error.
-    monkeypatch.setattr(writer, "FIRST_DISK_RETRY", 3600)
-    monkeypatch.setattr(writer, "MAX_DISK_RETRY", 3600)
+    monkeypatch.setattr(commit_coordinator, "FIRST_DISK_RETRY", 3600)
+    monkeypatch.setattr(commit_coordinator, "MAX_DISK_RETRY", 3600)
     with never_committing(path) as manager:
         job = manager.push("q", durable=True)
         pulled = manager.pull("q")

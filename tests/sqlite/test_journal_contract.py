@@ -19,9 +19,10 @@ from bunqueue_py import (
     QueueManager,
 )
 from bunqueue_py.core.engine.operations import REPLAY, Operations, OutboxOperations, Queries
-from bunqueue_py.core.model.checks import READY
 from bunqueue_py.core.model.failure import DISCARDED
-from bunqueue_py.core.model.search import ALL_JOBS, Scope
+from bunqueue_py.core.model.search import ALL_JOBS
+from bunqueue_py.core.model.selection import Scope
+from bunqueue_py.core.model.states import READY
 from bunqueue_py.webhooks.calls import Webhooks
 from tests.support.journal import never_committing, rows_after_kill
 from tests.support.waiting import until
@@ -69,7 +70,7 @@ class World:
     def add_dead_delivery(self) -> None:
         """Also disables the webhook, so that no sender changes the delivery after its retry."""
         gone = patch.dict(ANSWERS, {"/ok": b"HTTP/1.1 410 Gone\r\n\r\n"})
-        with gone, patch("bunqueue_py.webhooks.model.GIVE_UP_MS", -1):
+        with gone, patch("bunqueue_py.webhooks.deliveries.GIVE_UP_MS", -1):
             self.m.push("unused")
             self.m.ack(self.m.pull("unused"))
             until(lambda: self.m.webhooks.list()[0].dead, "the delivery is dead")

@@ -8,7 +8,7 @@ import pytest
 
 from bunqueue_py import FlowNode, FlowProducer, QueueManager, SqliteStorage
 from bunqueue_py.sqlite import journal, recovery
-from bunqueue_py.sqlite.journal import HEAD_BYTES
+from bunqueue_py.sqlite.journal_records import HEAD_BYTES
 from tests.support.checks import check
 from tests.support.journal import copy_as_killed, journal_of, never_committing
 from tests.support.sqlite_files import managed

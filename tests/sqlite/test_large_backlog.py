@@ -31,7 +31,7 @@ def test_a_file_above_the_limit_opens_with_a_warning(path, caplog):
     "step",
     [
         "sqlite.storage.stored_metadata",
-        "core.memory.ops.restore.record_from",
+        "core.memory.persistence.restore.record_from",
     ],
 )
 @pytest.mark.parametrize("error", [MemoryError, SystemError("error return without exception set")])

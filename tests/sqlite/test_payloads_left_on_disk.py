@@ -22,11 +22,11 @@ from bunqueue_py import (
     StorageCorruptError,
     StorageError,
 )
-from bunqueue_py.core.memory import state as payloads
 from bunqueue_py.core.memory.ops import failure_calls
-from bunqueue_py.core.memory.ops import payloads as payload_ops
-from bunqueue_py.core.model.failure import ON_FAILURE_TAG
-from bunqueue_py.core.model.run import without_waiting
+from bunqueue_py.core.memory.persistence import payloads as payloads_module
+from bunqueue_py.core.memory.registries import payloads
+from bunqueue_py.core.model.failure_calls import ON_FAILURE_TAG
+from bunqueue_py.core.model.patience import without_waiting
 from bunqueue_py.sqlite.reader import OwnerReader
 from bunqueue_py.testing import Harness
 from tests.support.faulty_disk import on_disk
@@ -293,17 +293,17 @@ def test_the_log_says_why_a_failure_call_has_no_data(h, queue, monkeypatch, capl
 
 
 def test_an_update_survives_when_the_former_payload_leaves_memory(path, monkeypatch):
-    drop = payload_ops._drop
+    drop = payloads_module._drop
     seen = []
 
     def update_first(state, committed):
-        monkeypatch.setattr(payload_ops, "_drop", drop)
+        monkeypatch.setattr(payloads_module, "_drop", drop)
         (job_id,) = committed
         manager.get_job(job_id).update_data(B)
         drop(state, committed)
         seen.append(manager.get_job(job_id).data)  # The file still has the former payload.
 
-    monkeypatch.setattr(payload_ops, "_drop", update_first)
+    monkeypatch.setattr(payloads_module, "_drop", update_first)
     # A large `max_lag` turns throttling off. The update runs inside a commit, so it would wait
     # forever if it had to wait for that commit.
     with QueueManager(SqliteStorage(path, max_lag=3600)) as manager:

@@ -200,7 +200,7 @@ def test_iter_jobs_yields_the_same_jobs_as_the_manager(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     later()
-    monkeypatch.setattr("bunqueue_py.sqlite.readonly._PAGE", 3)
+    monkeypatch.setattr("bunqueue_py.sqlite.readonly_engine._PAGE", 3)
     for states in EVERY_STATE:
         found = list(view.iter_jobs("mail", states))
         expected = sorted(manager.get_jobs("mail", states), key=lambda job: job.id)
@@ -224,7 +224,7 @@ def steps_of_iter_jobs(path, monkeypatch, *, finished, waiting):
         return connection
 
     with monkeypatch.context() as patch, open_readonly(path) as view:
-        patch.setattr("bunqueue_py.sqlite.readonly._PAGE", 3)
+        patch.setattr("bunqueue_py.sqlite.readonly_engine._PAGE", 3)
         patch.setattr(sqlite3, "connect", counting)
         for state, expected in (("completed", jobs[::2]), ("failed", jobs[1::2])):
             assert [j.id for j in view.iter_jobs("mail", state)] == [j.id for j in expected]
@@ -855,7 +855,7 @@ def test_a_missing_result_reads_as_expired(path: Path) -> None:
 
 
 def test_a_damaged_id_does_not_end_iter_jobs(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("bunqueue_py.sqlite.readonly._PAGE", 2)
+    monkeypatch.setattr("bunqueue_py.sqlite.readonly_engine._PAGE", 2)
     view, ids = damaged(path, "UPDATE jobs SET id = CAST(id || x'ff' AS TEXT) WHERE id = ?")
     assert [job.id for job in view.iter_jobs("emails")] == [ids[0], ids[2]]
     change(path, "UPDATE jobs SET id = CAST(id || x'ff' AS TEXT)")

@@ -34,7 +34,7 @@ from bunqueue_py import (
     StorageFullError,
     StorageLockedError,
 )
-from bunqueue_py.core.model.run import Holder
+from bunqueue_py.core.model.cancellation import Holder
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import SystemClock, check
 from tests.support.faulty_disk import Disk
@@ -619,7 +619,7 @@ def test_a_failed_recovery_changes_nothing_and_frees_the_file(
         def fails(*arguments: object) -> None:
             raise MemoryError
 
-        patched.setattr("bunqueue_py.core.memory.ops.restore._remember_starts", fails)
+        patched.setattr("bunqueue_py.core.memory.persistence.restore._remember_starts", fails)
         with pytest.raises(StorageError, match="not enough memory"):
             bench.open()
     again = bench.open()

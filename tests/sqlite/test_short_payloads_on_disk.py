@@ -9,10 +9,10 @@ import pytest
 
 from bunqueue_py import JobSpec, ManagerConfig, Queue, QueueManager, SqliteStorage
 from bunqueue_py.core.clock import SystemClock, SystemIds
-from bunqueue_py.core.memory import state as payloads
-from bunqueue_py.core.memory.ops.restore import restore
+from bunqueue_py.core.memory.persistence.restore import restore
+from bunqueue_py.core.memory.registries import payloads
 from bunqueue_py.core.memory.state import build_state
-from bunqueue_py.core.model.failure import ON_FAILURE_TAG, queue_of_failure_calls
+from bunqueue_py.core.model.failure_calls import ON_FAILURE_TAG, queue_of_failure_calls
 from bunqueue_py.core.model.job_record import OnDisk
 from bunqueue_py.core.model.rows import loaded_data_size
 from bunqueue_py.core.storage import Recovered

@@ -3,8 +3,8 @@
 import pytest
 
 from bunqueue_py import StorageError
-from bunqueue_py.core import writer
-from bunqueue_py.core.writer import GROUP_WAIT, TIDY, WRITE, CommitCoordinator
+from bunqueue_py.core import commit_coordinator
+from bunqueue_py.core.commit_coordinator import GROUP_WAIT, TIDY, WRITE, CommitCoordinator
 from tests.support.sqlite_files import HurriedClock
 
 
@@ -148,7 +148,7 @@ def test_a_forced_commit_is_not_satisfied_by_an_earlier_commit(
     assert coordinator.failed(StorageError("no"), 5.2) == [forced]
     assert coordinator.next_action(5.2) == (
         WRITE,
-        pytest.approx(2 * writer.FIRST_DISK_RETRY),
+        pytest.approx(2 * commit_coordinator.FIRST_DISK_RETRY),
     )
 
 
@@ -158,7 +158,7 @@ def test_the_first_retry_after_a_success_comes_soon(coordinator: CommitCoordinat
         coordinator.failed(StorageError("no"), 5.0)
     assert coordinator.next_action(5.0) == (
         WRITE,
-        pytest.approx(16 * writer.FIRST_DISK_RETRY),
+        pytest.approx(16 * commit_coordinator.FIRST_DISK_RETRY),
     )
     coordinator.begin_commit()
     coordinator.succeeded(6, 1, 5.0, 5.1)
@@ -166,14 +166,14 @@ def test_the_first_retry_after_a_success_comes_soon(coordinator: CommitCoordinat
     coordinator.failed(StorageError("no"), 6.0)
     assert coordinator.next_action(6.0) == (
         WRITE,
-        pytest.approx(writer.FIRST_DISK_RETRY),
+        pytest.approx(commit_coordinator.FIRST_DISK_RETRY),
     )
 
 
 def test_the_unwritten_row_limit_follows_the_speed_of_the_disk(
     coordinator: CommitCoordinator,
 ) -> None:
-    assert coordinator.row_limit == 2 * writer.COMMIT_ROWS
+    assert coordinator.row_limit == 2 * commit_coordinator.COMMIT_ROWS
     for _ in range(50):
         # Half of the rows are being written while the other half collect. The disk writes 100,000
         # rows/s.
@@ -182,12 +182,12 @@ def test_the_unwritten_row_limit_follows_the_speed_of_the_disk(
     assert coordinator.row_limit == pytest.approx(5000, rel=0.01)
     for _ in range(50):
         coordinator.succeeded(1, 100, 5.0, 5.1)
-    assert coordinator.row_limit == writer.MIN_ROW_LIMIT
+    assert coordinator.row_limit == commit_coordinator.MIN_ROW_LIMIT
     coordinator.succeeded(1, 1000, 5.0, 5.01)
     room = coordinator.row_limit
     # A commit of one row says nothing about the disk's throughput.
     coordinator.succeeded(1, 1, 5.0, 6.0)
-    assert coordinator.row_limit == room > writer.MIN_ROW_LIMIT
+    assert coordinator.row_limit == room > commit_coordinator.MIN_ROW_LIMIT
 
 
 def test_an_oversized_cut_does_not_lower_the_unwritten_row_limit_to_zero(

@@ -23,21 +23,20 @@ from bunqueue_py import (
     ValidationError,
 )
 from bunqueue_py.managers.file_paths import MAX_PATH_BYTES, absolute
-from bunqueue_py.sqlite import connection as fork_safety
-from bunqueue_py.sqlite import connection as module
-from bunqueue_py.sqlite import database
+from bunqueue_py.sqlite import connection as connection_module
+from bunqueue_py.sqlite import database, fork_safety
 from bunqueue_py.sqlite.connection import (
     connect_immutable,
     connect_writable,
     enable_wal,
     explained,
-    inherit,
     open_connection,
     read_header,
     read_transaction,
-    usable_path,
 )
 from bunqueue_py.sqlite.database import check_serializer, checkpoint, open_database
+from bunqueue_py.sqlite.fork_safety import inherit
+from bunqueue_py.sqlite.paths import usable_path
 from tests.support.sqlite_files import (
     add_job,
     as_root,
@@ -860,7 +859,7 @@ def test_extended_error_codes_change_the_message_only_where_that_helps() -> None
 def test_an_io_error_on_a_full_disk_is_reported_as_disk_full(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr(module, "_is_disk_full", lambda path: True)
+    monkeypatch.setattr(connection_module, "_is_disk_full", lambda path: True)
     error = explained(Told("disk I/O error", 4874), "/data/jobs.db")
     assert type(error) is StorageFullError
 
@@ -906,8 +905,10 @@ def test_opening_a_file_locked_by_another_program_raises(
     path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     make_file(path)
-    real = module.open_connection
-    monkeypatch.setattr(module, "open_connection", lambda path, query: real(path, query, 0.001))
+    real = connection_module.open_connection
+    monkeypatch.setattr(
+        connection_module, "open_connection", lambda path, query: real(path, query, 0.001)
+    )
     with closing(sqlite3.connect(path, isolation_level=None)) as other:
         other.execute("BEGIN IMMEDIATE")
         with pytest.raises(StorageError, match="another program holds it locked"):

@@ -16,7 +16,7 @@ import pytest
 
 from bunqueue_py import BunqueueError, QueueManager, StorageError, StorageLockedError
 from bunqueue_py.core.clock import SystemClock
-from bunqueue_py.sqlite import ownership as module
+from bunqueue_py.sqlite import ownership
 from bunqueue_py.sqlite.ownership import Ownership
 from bunqueue_py.testing import VirtualClock
 from tests.support.sqlite_files import CountingClock, Neighbour, as_root, mounted, neighbour
@@ -80,7 +80,7 @@ def test_a_lock_holder_on_another_host_is_named_with_its_host(
     path: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     with monkeypatch.context() as patch:
-        patch.setattr(module, "_host", lambda: "web-2")
+        patch.setattr(ownership, "_host", lambda: "web-2")
         owned = take(path)
     with pytest.raises(StorageLockedError, match=f"process {os.getpid()} on web-2"):
         take(path)
@@ -131,7 +131,7 @@ def test_a_lock_file_that_is_being_read_names_no_owner_after_its_release(path: s
     owned = take(path)
     with open(path + ".lock"):  # Windows cannot delete the lock file while it is open here.
         owned.release()
-    assert module.read_owner(path + ".lock").pid is None
+    assert ownership.read_owner(path + ".lock").pid is None
 
 
 # -- waiting -----------------------------------------------------------------------------------
@@ -230,7 +230,7 @@ def test_a_link_planted_in_place_of_the_lock_file_is_not_followed(
 def test_locking_is_retried_if_the_lock_file_was_deleted_meanwhile(
     path: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    real = module._lock
+    real = ownership._lock
     removed: list[str] = []
 
     def lock(descriptor: int, lock_path: str) -> bool:
@@ -240,7 +240,7 @@ def test_locking_is_retried_if_the_lock_file_was_deleted_meanwhile(
             removed.append(lock_path)
         return real(descriptor, lock_path)
 
-    monkeypatch.setattr(module, "_lock", lock)
+    monkeypatch.setattr(ownership, "_lock", lock)
     owned = take(path)
     assert removed
     with pytest.raises(StorageLockedError):
@@ -471,9 +471,9 @@ def locks() -> Locks:
 @pytest.fixture
 def windows(locks: Locks, monkeypatch: pytest.MonkeyPatch) -> Any:
     """A second copy of the module, imported as if on Windows."""
-    assert module.__file__ is not None
+    assert ownership.__file__ is not None
     spec = importlib.util.spec_from_file_location(
-        "bunqueue_py.sqlite.ownership_on_windows", module.__file__
+        "bunqueue_py.sqlite.ownership_on_windows", ownership.__file__
     )
     assert spec is not None
     assert spec.loader is not None

@@ -12,8 +12,9 @@ import pytest
 
 from bunqueue_py import Backoff, FailureReason, StorageError, ValidationError
 from bunqueue_py.core.model.codec import read_options
+from bunqueue_py.core.model.deduplication import EXTEND, DedupPolicy
 from bunqueue_py.core.model.failure import Failure
-from bunqueue_py.core.model.functions import ByPath, checked_importable, import_path
+from bunqueue_py.core.model.import_paths import ByPath, checked_importable, import_path
 from bunqueue_py.core.model.job_record import (
     ACTIVE,
     COMPLETED,
@@ -24,7 +25,7 @@ from bunqueue_py.core.model.job_record import (
     new_delivery,
 )
 from bunqueue_py.core.model.links import MET, Links
-from bunqueue_py.core.model.options import EXTEND, DedupPolicy, Keep, Options
+from bunqueue_py.core.model.options import Keep, Options
 from bunqueue_py.core.model.rows import (
     DATA,
     EXTRAS,

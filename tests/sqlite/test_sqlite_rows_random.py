@@ -10,6 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from bunqueue_py import Backoff, FailureReason
+from bunqueue_py.core.model.deduplication import EXTEND, REPLACE, SKIP, AnyDedupPolicy, DedupPolicy
 from bunqueue_py.core.model.failure import Failure
 from bunqueue_py.core.model.job_record import (
     COMPLETED,
@@ -20,15 +21,7 @@ from bunqueue_py.core.model.job_record import (
     JobExtras,
     JobRecord,
 )
-from bunqueue_py.core.model.options import (
-    EXTEND,
-    REPLACE,
-    SKIP,
-    AnyDedupPolicy,
-    DedupPolicy,
-    Keep,
-    Options,
-)
+from bunqueue_py.core.model.options import Keep, Options
 from bunqueue_py.core.model.rows import (
     DATA,
     INLINE_BYTES,

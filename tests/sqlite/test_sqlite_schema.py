@@ -12,10 +12,10 @@ from unittest import mock
 import pytest
 
 from bunqueue_py import Queue, QueueManager, SchemaVersionError, StorageCorruptError, StorageError
-from bunqueue_py.sqlite import database, migration
+from bunqueue_py.sqlite import database, migration, migration_steps
 from bunqueue_py.sqlite.connection import Header, read_header
 from bunqueue_py.sqlite.database import open_database
-from bunqueue_py.sqlite.migration import MigrationStep
+from bunqueue_py.sqlite.migration_steps import MigrationStep
 from bunqueue_py.sqlite.reader import Reader, count_jobs
 from tests.support.sqlite_files import (
     add_job,
@@ -49,7 +49,10 @@ STEPS = {NEXT: add_colour, LAST: colour_by_seq}
 def opened_by_later_release(path, to, steps=STEPS):
     """Yields the version that the file had, while the migrated file is open."""
     with ExitStack() as stack:
-        with mock.patch.object(database, "VERSION", to), mock.patch.dict(migration.STEPS, steps):
+        with (
+            mock.patch.object(database, "VERSION", to),
+            mock.patch.dict(migration_steps.STEPS, steps),
+        ):
             connection = stack.enter_context(closing(open_database(str(path)).connection))
             version = migration.migrate(connection, str(path))
         yield version
@@ -117,7 +120,7 @@ def test_a_change_of_the_tables_needs_a_new_version() -> None:
 
 
 def test_the_migrations_lead_to_this_version_without_a_gap() -> None:
-    assert list(migration.STEPS) == list(range(2, database.VERSION + 1))
+    assert list(migration_steps.STEPS) == list(range(2, database.VERSION + 1))
 
 
 def test_a_meta_value_can_be_replaced_and_is_none_if_absent(path: Path) -> None:

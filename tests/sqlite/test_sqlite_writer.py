@@ -15,15 +15,16 @@ from typing import Any
 import pytest
 
 from bunqueue_py import StorageChanges, StorageError, StorageFullError, WaitTimeoutError
-from bunqueue_py.core import writer as commit_coordinator
-from bunqueue_py.core.memory.shard.dirty import Dirty
+from bunqueue_py.core import commit_coordinator
+from bunqueue_py.core.commit_coordinator import WRITE
+from bunqueue_py.core.memory.persistence.dirty import Dirty
 from bunqueue_py.core.model.job_record import COMPLETED, JobRecord
 from bunqueue_py.core.model.options import Options
 from bunqueue_py.core.model.rows import INLINE_BYTES, Marks
 from bunqueue_py.core.session import Session
 from bunqueue_py.core.util.locks import SHARD, LockOrderError, make_lock
 from bunqueue_py.core.util.threads import spawn
-from bunqueue_py.core.writer import WRITE, Writer
+from bunqueue_py.core.writer import Writer
 from bunqueue_py.sqlite import commits
 from bunqueue_py.sqlite.commits import Committer
 from bunqueue_py.sqlite.connection import connect_writable, explained

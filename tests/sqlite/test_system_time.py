@@ -22,7 +22,7 @@ from bunqueue_py import (
 )
 from bunqueue_py.core.clock import SystemClock
 from bunqueue_py.core.model.search import ALL_JOBS
-from bunqueue_py.share import codec
+from bunqueue_py.share import codec, sent_times
 from bunqueue_py.testing import Harness, VirtualClock
 from bunqueue_py.testing.clock import START
 from tests.support.waiting import TIMEOUT
@@ -293,8 +293,8 @@ def test_every_time_in_the_figures_of_a_message_is_converted():
     for cls in codec._CLASSES.values():
         if is_dataclass(cls) and cls.__module__.endswith(".figures"):
             times = {field.name for field in fields(cls) if "datetime" in str(field.type)}
-            assert times == set(codec.TIMES.get(cls, ())), cls
-            assert cls in codec.FIGURES
+            assert times == set(sent_times.TIMES.get(cls, ())), cls
+            assert cls in sent_times.FIGURES
 
 
 def test_jumps_change_no_delay_ttl_lock_or_limit_while_a_manager_is_open(path):

@@ -6,9 +6,8 @@ from contextlib import closing
 import pytest
 
 from bunqueue_py import FlowNode, FlowProducer, JobSpec, Queue, QueueManager, SqliteStorage
-from bunqueue_py.core.engine import health
-from bunqueue_py.core.memory.ops import tail_search
-from bunqueue_py.core.memory.shard import tail
+from bunqueue_py.core.engine import task_overview
+from bunqueue_py.core.memory.persistence import tail, tail_search
 from bunqueue_py.sqlite import tail as sqlite_tail
 from bunqueue_py.sqlite.reader import OwnerReader
 from bunqueue_py.sqlite.rows import RowDecoder
@@ -121,7 +120,7 @@ def test_a_job_that_is_loaded_during_a_read_comes_once(queue, monkeypatch, read)
 
 @pytest.mark.parametrize("most", [1000, 20])
 def test_the_overview_is_that_of_memory_and_decodes_nothing(path, decoded, monkeypatch, most):
-    monkeypatch.setattr(health, "MAX_JOBS", most)
+    monkeypatch.setattr(task_overview, "MAX_JOBS", most)
     overviews = []
     for storage in (None, path):
         with Harness(storage) as h:

@@ -24,10 +24,10 @@ from bunqueue_py import (
     StorageError,
     Tasks,
 )
-from bunqueue_py.core.memory.ops import selection
-from bunqueue_py.core.memory.ops.look_up import tail_views
-from bunqueue_py.core.memory.shard import tail
-from bunqueue_py.core.model.failure import ON_FAILURE_TAG
+from bunqueue_py.core.memory.ops import iteration, selection
+from bunqueue_py.core.memory.persistence import tail
+from bunqueue_py.core.memory.persistence.look_up import tail_views
+from bunqueue_py.core.model.failure_calls import ON_FAILURE_TAG
 from bunqueue_py.sqlite import tail as sqlite_tail
 from bunqueue_py.sqlite.reader import OwnerReader
 from bunqueue_py.sqlite.rows import to_json
@@ -285,7 +285,7 @@ def test_reading_jobs_does_not_load_them(path):
 
 
 def test_iter_jobs_continues_when_the_group_with_the_tail_is_deleted(path, monkeypatch):
-    monkeypatch.setattr(selection, "PAGE", PAGE)
+    monkeypatch.setattr(iteration, "PAGE", PAGE)
     with unhurried(path) as manager:
         queue = Queue("q", manager)
         long, other = fill(manager, group="long"), fill(manager, group="other")

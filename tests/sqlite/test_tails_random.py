@@ -5,8 +5,8 @@ import random  # noqa: TID251
 import pytest
 
 from bunqueue_py import BunqueueError, Job, JobSpec
-from bunqueue_py.core.memory import state
-from bunqueue_py.core.memory.shard import tail
+from bunqueue_py.core.memory.persistence import tail
+from bunqueue_py.core.memory.registries import payloads
 from bunqueue_py.testing import Harness
 from tests.support.checks import break_off, check
 from tests.support.internals import memory_engine
@@ -214,7 +214,7 @@ def test_no_call_can_tell_that_a_queue_has_a_tail(tmp_path, monkeypatch, seed, g
     monkeypatch.setattr(tail, "HEAD", seed % 3)
     monkeypatch.setattr(tail, "SHARED_BYTES", seed % 4 // 3 * 1500)
     monkeypatch.setattr(tail, "PAGE", 2 + seed % 2)
-    monkeypatch.setattr(state, "RECENT_BYTES", 0)
+    monkeypatch.setattr(payloads, "RECENT_BYTES", 0)
     got, had_tail = answers(tmp_path / "with.db", seed, groups, kind)
     assert had_tail
     for number, (answer, wanted) in enumerate(zip(got, expected, strict=True)):

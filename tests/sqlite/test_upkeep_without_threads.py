@@ -9,7 +9,7 @@ from unittest.mock import Mock
 import pytest
 
 from bunqueue_py import Queue, QueueManager
-from bunqueue_py.core import writer
+from bunqueue_py.core import commit_coordinator
 from bunqueue_py.sqlite import commits
 from bunqueue_py.testing import Harness
 from tests.support.faulty_disk import before_statement
@@ -35,7 +35,7 @@ def test_the_write_ahead_log_is_bounded(manager, path):
 
 
 def test_run_pending_shortens_the_log_and_frees_space_when_idle(manager, path, monkeypatch):
-    monkeypatch.setattr(writer, "IDLE_AFTER", 0)
+    monkeypatch.setattr(commit_coordinator, "IDLE_AFTER", 0)
     queue = Queue("q", manager)
     queue.add_bulk([("scan", "x" * 500_000)] * 60)
     queue.drain()

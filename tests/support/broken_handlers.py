@@ -17,7 +17,7 @@ from typing import Any, NamedTuple
 import pytest
 
 from bunqueue_py import Job
-from bunqueue_py.testing.failures import InjectedErrors
+from bunqueue_py.testing.injected_errors import InjectedErrors
 
 REPORT = "trials.jsonl"
 PYTEST_OPTIONS = (

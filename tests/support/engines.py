@@ -13,12 +13,12 @@ import pytest
 from bunqueue_py import ManagerConfig, PostgresStorage, QueueManager, SqliteStorage
 from bunqueue_py.core.writer import Writer
 from bunqueue_py.managers import queue_manager
-from bunqueue_py.share.claims import _Watch
 from bunqueue_py.share.engine import SharedEngine
-from bunqueue_py.share.handlers import Takeover
 from bunqueue_py.share.links import SocketLink
 from bunqueue_py.share.protocol import PROTOCOL, Greeting, this_process
 from bunqueue_py.share.server import Server
+from bunqueue_py.share.takeover import Takeover
+from bunqueue_py.share.waits import _Watch
 from bunqueue_py.sqlite.database import VERSION as SCHEMA
 from bunqueue_py.sqlite.presence import new_process_number
 from bunqueue_py.testing import Harness

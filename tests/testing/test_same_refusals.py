@@ -7,7 +7,8 @@ import pytest
 
 from bunqueue_py import Backoff, QueueManager, Recycle, Tasks, ValidationError
 from bunqueue_py.testing import Harness
-from bunqueue_py.testing.suite import Mode, Suite
+from bunqueue_py.testing.scope import Mode
+from bunqueue_py.testing.suite import Suite
 
 LAMBDA_BACKOFF = Backoff.custom(lambda attempt, error: 5)
 

@@ -11,9 +11,9 @@ import pytest
 
 from bunqueue_py import Job, StorageCorruptError
 from bunqueue_py.core.engine.interface import ClaimSpec
-from bunqueue_py.core.memory.ops import outcomes, start
+from bunqueue_py.core.memory.ops import ack, start
 from bunqueue_py.core.memory.ops.cleanup import delete_unused_queue
-from bunqueue_py.core.memory.shard import tail
+from bunqueue_py.core.memory.persistence import tail
 from bunqueue_py.core.model.job_record import OnDisk
 from tests.support.internals import memory_engine
 from tests.support.webhook_server import URL, FakeReceiver
@@ -54,7 +54,7 @@ def ack_that_shares_its_record_with_a_claim(world: World) -> Verb:
     def claim() -> None:
         engine.claim(ClaimSpec("q", 1, LEASE * 1000, None), engine.wait_handle(), 0)
 
-    return lambda: outcomes.ack_batch_before(engine.state, [(job.id, job.token, None)], claim)
+    return lambda: ack.ack_batch_before(engine.state, [(job.id, job.token, None)], claim)
 
 
 @scenario

@@ -10,8 +10,8 @@ import pytest
 
 from bunqueue_py import BunqueueError, Deduplication, FlowNode, Repeat, Tasks
 from bunqueue_py.core.engine.interface import ClaimSpec
-from bunqueue_py.core.memory.ops.expiry import end_runs_of_dead
-from bunqueue_py.core.memory.ops.workers import _emit_worker_event
+from bunqueue_py.core.memory.ops.dead_processes import end_runs_of_dead
+from bunqueue_py.core.memory.ops.worker_presence import _emit_worker_event
 from tests.support.checks import break_off
 from tests.support.internals import memory_engine
 from tests.threads.interrupted_jobs import cleaned_up

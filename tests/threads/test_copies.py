@@ -13,8 +13,8 @@ from unittest.mock import Mock, patch
 import pytest
 
 from bunqueue_py.core.memory.ops import finish, locking, query
-from bunqueue_py.core.memory.state import Dependencies
-from bunqueue_py.core.workers.coroutines import RunningCalls
+from bunqueue_py.core.memory.registries.dependencies import Dependencies
+from bunqueue_py.core.workers.async_calls import RunningCalls
 from bunqueue_py.core.workers.pending_acks import PendingAcks
 from bunqueue_py.core.workers.prefetch import Prefetch
 from bunqueue_py.core.workers.threads import ThreadExecutor

@@ -230,7 +230,7 @@ def test_a_lone_durable_call_commits_on_its_own_thread(disk: Disk, tmp_path: Pat
 @pytest.mark.slow
 def test_the_writer_takes_over_a_commit_that_ctrl_c_stops_at_any_line(tmp_path: Path) -> None:
     path = tmp_path / "jobs.db"
-    places = ("sqlite", "core/storage", "core/session", "core/writer")
+    places = ("sqlite", "core/storage", "core/session", "core/writer", "core/commit_coordinator")
     swept = tuple(str(Path(PACKAGE, place)) for place in places)
     with QueueManager(SqliteStorage(path, flush_interval=0.002)) as manager:
         stopped_in = set()

@@ -12,18 +12,20 @@ from typing import Any
 import pytest
 
 from bunqueue_py.core.clock import SystemClock
-from bunqueue_py.core.engine.loop import Alarm, MaintenanceLoop, MaintenanceTask, PassResult
-from bunqueue_py.core.model.events import Mailbox
+from bunqueue_py.core.commit_coordinator import CommitCoordinator
+from bunqueue_py.core.engine.alarms import Alarm
+from bunqueue_py.core.engine.maintenance_loop import MaintenanceLoop, MaintenanceTask, PassResult
+from bunqueue_py.core.model.mailbox import Mailbox
 from bunqueue_py.core.util.threads import spawn
-from bunqueue_py.core.writer import CommitCoordinator
 
 HERE = tuple(
     map(
         os.path.normpath,
         (
-            "core/engine/loop.py",
-            "core/model/events.py",
-            "core/writer.py",
+            "core/engine/maintenance_loop.py",
+            "core/engine/alarms.py",
+            "core/model/mailbox.py",
+            "core/commit_coordinator.py",
             "core/writer.py",
         ),
     )

@@ -14,7 +14,7 @@ from bunqueue_py import (
     Queue,
     QueueManager,
 )
-from bunqueue_py.transactions import relay
+from bunqueue_py.transactions import outbox_rows
 from bunqueue_py.transactions.repeated_rows import without_repeated
 
 
@@ -135,7 +135,7 @@ def test_a_flow_that_is_added_during_the_import_is_found(manager, transaction, m
             first.update(add_order(manager))
         return judged
 
-    monkeypatch.setattr(relay, "without_repeated", judge_and_add)
+    monkeypatch.setattr(outbox_rows, "without_repeated", judge_and_add)
     with transaction():
         second = add_order(manager)
     assert second["receipt"].id == first["receipt"].id

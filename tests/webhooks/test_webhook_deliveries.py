@@ -7,12 +7,13 @@ from types import SimpleNamespace
 import pytest
 
 from bunqueue_py import QueueManager, SqliteStorage
-from bunqueue_py.core.memory.ops.locking import hold, journal_shard
-from bunqueue_py.core.memory.shard.dirty import Dirty
+from bunqueue_py.core.memory.ops.locking import hold
+from bunqueue_py.core.memory.persistence.dirty import Dirty
+from bunqueue_py.core.memory.persistence.journaling import journal_shard
 from bunqueue_py.core.model.job_record import OnDisk
 from bunqueue_py.core.storage import RESERVED
 from bunqueue_py.core.writer import Recorder
-from bunqueue_py.webhooks.model import StoredEvent
+from bunqueue_py.webhooks.deliveries import StoredEvent
 from tests.support.internals import memory_engine
 from tests.support.journal import never_committing, rows_after_kill
 from tests.support.webhook_server import URL, FakeReceiver
@@ -104,7 +105,7 @@ def test_a_command_leaves_deliveries_to_the_application(path, open_file, receive
 
 
 def test_long_results_of_undelivered_events_leave_memory(open_file, receiver, monkeypatch):
-    monkeypatch.setattr("bunqueue_py.core.memory.state.RECENT_BYTES", 0)
+    monkeypatch.setattr("bunqueue_py.core.memory.registries.payloads.RECENT_BYTES", 0)
     with open_file() as manager:
         manager.webhooks.add(URL, "job.completed")
         manager.push("q")

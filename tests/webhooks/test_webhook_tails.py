@@ -7,7 +7,7 @@ from contextlib import closing
 import pytest
 
 from bunqueue_py import ManagerConfig, QueueManager, StorageError
-from bunqueue_py.core.memory.shard import tail
+from bunqueue_py.core.memory.persistence import tail
 from bunqueue_py.reports.webhooks import list_webhooks
 from bunqueue_py.sqlite.reader import OwnerReader
 from tests.support.internals import memory_engine
@@ -165,7 +165,7 @@ def test_a_damaged_row_costs_at_most_its_event(path, open_file, receiver, caplog
 
 
 def test_another_storage_has_no_tails_and_so_keeps_the_limit(tmp_path, clock, monkeypatch):
-    monkeypatch.setattr("bunqueue_py.webhooks.model.MAX_UNDELIVERED", 8)
+    monkeypatch.setattr("bunqueue_py.webhooks.deliveries.MAX_UNDELIVERED", 8)
     with QueueManager(TableStorage(tmp_path / "rows.db"), clock=clock, background=False) as manager:
         manager.webhooks.add(URL, "job.completed")
         complete(manager, range(10))

@@ -10,13 +10,13 @@ from itertools import chain
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
 from bunqueue_py._arguments import timeout_to_ms
-from bunqueue_py.core.api.adds import captured_specs, data_capture
+from bunqueue_py.core.api.deferred_adds import captured_specs, data_capture
 from bunqueue_py.core.api.manager import Manager
 from bunqueue_py.core.api.queue import Queue
 from bunqueue_py.core.job import Ack, Job
 from bunqueue_py.core.model.checks import checked_iterable
 from bunqueue_py.core.model.options import MAX_BATCH, copied_options
-from bunqueue_py.core.util.objects import copied
+from bunqueue_py.core.util.values import copied
 from bunqueue_py.types import ANY, Duration, GroupChoice
 
 _P = ParamSpec("_P")

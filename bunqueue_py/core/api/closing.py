@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Protocol
 from bunqueue_py.core.api.interrupted_calls import interrupts_locked_call, may_wait_for_close
 from bunqueue_py.core.api.last_events import wait_for_listeners
 from bunqueue_py.core.job import Job
-from bunqueue_py.core.model.events import Inbox
+from bunqueue_py.core.model.mailbox import Inbox
 from bunqueue_py.core.util.locks import MANAGER, make_lock
 from bunqueue_py.core.util.logs import get_logger
 from bunqueue_py.core.util.threads import library_thread, spawn, wait_for_event

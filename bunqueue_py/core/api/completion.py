@@ -14,9 +14,11 @@ from bunqueue_py.core.api.awaiting import awaiting
 from bunqueue_py.core.api.manager import Manager
 from bunqueue_py.core.api.sequence_waits import hold_before, refuse_own_sequence
 from bunqueue_py.core.job import Job
-from bunqueue_py.core.model.checks import FINISHED, checked_int, checked_iterable
-from bunqueue_py.core.model.events import DirectMailbox, RawEvent
+from bunqueue_py.core.model.checks import checked_int, checked_iterable
+from bunqueue_py.core.model.events import RawEvent
+from bunqueue_py.core.model.mailbox import DirectMailbox
 from bunqueue_py.core.model.options import MAX_BATCH, WINDOW
+from bunqueue_py.core.model.states import FINISHED
 from bunqueue_py.errors import (
     JobFailedError,
     JobNotFoundError,

@@ -14,18 +14,11 @@ from bunqueue_py.core.api.arguments import check_page
 from bunqueue_py.core.api.dead_letter_entry import DlqEntry, dlq_entry
 from bunqueue_py.core.api.queue_part import QueuePart
 from bunqueue_py.core.job import Job, id_of_job
-from bunqueue_py.core.model.checks import UNSUCCESSFUL_STATES, checked_bool
-from bunqueue_py.core.model.search import (
-    JobFilter,
-    Load,
-    Order,
-    Scope,
-    SearchTerms,
-    Window,
-    dead_letter_filter,
-    dlq_config,
-    dlq_settings,
-)
+from bunqueue_py.core.model.checks import checked_bool
+from bunqueue_py.core.model.queue_settings import dead_letter_filter, dlq_config, dlq_settings
+from bunqueue_py.core.model.search import JobFilter, SearchTerms
+from bunqueue_py.core.model.selection import Load, Order, Scope, Window
+from bunqueue_py.core.model.states import UNSUCCESSFUL_STATES
 from bunqueue_py.types import DlqCause, DlqConfig, DlqStats, Duration, JobState, Reason
 
 Data = TypeVar("Data", default=Any)

@@ -17,7 +17,7 @@ from bunqueue_py.core.engine.base import HOST
 from bunqueue_py.core.util import cpython, forks
 from bunqueue_py.core.util.cpython import call_with_collector_paused
 from bunqueue_py.core.util.logs import get_logger
-from bunqueue_py.core.util.process import in_multiprocessing_child
+from bunqueue_py.core.util.process_role import in_multiprocessing_child
 from bunqueue_py.core.util.threads import LibraryThread
 from bunqueue_py.errors import ForkedManagerError, StorageError
 

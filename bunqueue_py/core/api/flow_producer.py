@@ -8,14 +8,15 @@ from dataclasses import dataclass, field
 
 from bunqueue_py._arguments import shown
 from bunqueue_py.core.add_ons import add_ons
-from bunqueue_py.core.api.adds import data_capture
+from bunqueue_py.core.api.deferred_adds import data_capture
+from bunqueue_py.core.api.dependency_results import checked_read
 from bunqueue_py.core.api.manager import Manager
 from bunqueue_py.core.api.search_result import SearchResult
-from bunqueue_py.core.api.waits import checked_read
 from bunqueue_py.core.job import Job, UncommittedJob
-from bunqueue_py.core.model.checks import UNSUCCESSFUL_STATES, checked_int, list_one_past_limit
+from bunqueue_py.core.model.checks import checked_int, list_one_past_limit
 from bunqueue_py.core.model.flow_node import MAX_LEVELS, MAX_NODES, FlowNode, FlowPlan, plan_flow
-from bunqueue_py.core.util.objects import kept_part
+from bunqueue_py.core.model.states import UNSUCCESSFUL_STATES
+from bunqueue_py.core.util.patchable import kept_part
 from bunqueue_py.errors import JobNotFoundError, ValidationError
 from bunqueue_py.types import JobState
 

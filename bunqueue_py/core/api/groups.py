@@ -9,11 +9,14 @@ from typing_extensions import TypeVar
 
 from bunqueue_py._arguments import shown, to_ms
 from bunqueue_py.core.api import lazy_types
-from bunqueue_py.core.api.arguments import checked_concurrency, checked_rate_limit, matching_jobs
+from bunqueue_py.core.api.arguments import checked_concurrency, checked_rate_limit
+from bunqueue_py.core.api.listing import matching_jobs
 from bunqueue_py.core.api.queue_part import QueuePart
 from bunqueue_py.core.job import Job
-from bunqueue_py.core.model.checks import UNFINISHED, checked_name
-from bunqueue_py.core.model.search import Scope, job_filter
+from bunqueue_py.core.model.checks import checked_name
+from bunqueue_py.core.model.search import job_filter
+from bunqueue_py.core.model.selection import Scope
+from bunqueue_py.core.model.states import UNFINISHED
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.types import Duration
 

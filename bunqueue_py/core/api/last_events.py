@@ -6,7 +6,7 @@ import threading
 from collections.abc import Iterable
 
 from bunqueue_py.core.clock import elapsed
-from bunqueue_py.core.model.events import CLOSE_TIMEOUT, EventMailbox, Inbox
+from bunqueue_py.core.model.mailbox import CLOSE_TIMEOUT, EventMailbox, Inbox
 
 MAX_GROWTH = 100
 """A closing manager stops waiting for its listeners once a listener's backlog has grown by this

@@ -19,19 +19,13 @@ from bunqueue_py.core.api import lazy_types
 from bunqueue_py.core.api.queue import Queue
 from bunqueue_py.core.clock import Clock
 from bunqueue_py.core.engine.interface import Engine
+from bunqueue_py.core.model.cancellation import IS_OBSERVING
 from bunqueue_py.core.model.checks import checked_choices, checked_listener, name_of_queue
-from bunqueue_py.core.model.events import (
-    EVENT_TYPES,
-    EventMailbox,
-    EventType,
-    JobEvent,
-    Mailbox,
-    advice_for,
-    event_of,
-)
-from bunqueue_py.core.model.run import IS_OBSERVING, fail_fast
+from bunqueue_py.core.model.events import EVENT_TYPES, EventType, JobEvent, event_of
+from bunqueue_py.core.model.mailbox import EventMailbox, Mailbox, advice_for
+from bunqueue_py.core.model.patience import fail_fast
 from bunqueue_py.core.util.locks import WORKER, AnyLock, make_lock
-from bunqueue_py.core.util.threads import LogThrottle
+from bunqueue_py.core.util.log_throttle import LogThrottle
 from bunqueue_py.errors import ValidationError
 
 ALL = "*"

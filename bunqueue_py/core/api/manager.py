@@ -16,58 +16,48 @@ from typing import TYPE_CHECKING, Any, Protocol, SupportsFloat, TypeVar, cast
 from typing_extensions import Self, Unpack
 
 from bunqueue_py._arguments import ms_to_datetime, optional_datetime, shown, timeout_to_ms, to_ms
-from bunqueue_py.core.api.adds import (
-    BLOCKS,
-    AsyncAdds,
-    add_unless_repeated,
-    completed_plan,
-    deciding_block,
-    held_jobs,
-    in_block,
-    read_specs,
-    specs_after_hooks,
-    specs_with_defaults,
-)
 from bunqueue_py.core.api.arguments import (
     MAX_COUNT,
     MAX_PAGE,
     States,
-    causes_of,
     check_page,
     checked_limit,
     checked_state,
     checked_states,
-    matching_jobs,
     name_to_look_up,
-    search,
 )
 from bunqueue_py.core.api.awaiting import await_in_parts, awaiting, wait_in_parts
 from bunqueue_py.core.api.closing import Closable, Closer, ClosingWorker
 from bunqueue_py.core.api.dead_letters import retried_states
+from bunqueue_py.core.api.deferred_adds import read_specs
+from bunqueue_py.core.api.dependency_results import checked_read, require_results, result_by_name
+from bunqueue_py.core.api.due_schedulers import DueSchedulers
 from bunqueue_py.core.api.exit_hooks import AtExit
 from bunqueue_py.core.api.interrupted_calls import interrupts_locked_call
+from bunqueue_py.core.api.job_traceback import chain_job_traceback
+from bunqueue_py.core.api.joined_transactions import (
+    BLOCKS,
+    AsyncAdds,
+    deciding_block,
+    held_jobs,
+    in_block,
+)
 from bunqueue_py.core.api.listeners import EventHub
+from bunqueue_py.core.api.listing import causes_of, matching_jobs, search
+from bunqueue_py.core.api.missing_worker import WARN_AFTER_MS, MissingWorker
+from bunqueue_py.core.api.new_jobs import completed_plan, specs_after_hooks, specs_with_defaults
+from bunqueue_py.core.api.polling import poll_async
+from bunqueue_py.core.api.pulled_jobs import PulledJobs
 from bunqueue_py.core.api.queue import NOT_GIVEN, Queue
+from bunqueue_py.core.api.repeated_flows import add_unless_repeated
 from bunqueue_py.core.api.schedulers import ManagerSchedulers
 from bunqueue_py.core.api.search_result import SearchResult
 from bunqueue_py.core.api.sequence_waits import refuse_own_sequence, refuse_own_sequence_async
-from bunqueue_py.core.api.waits import (
-    WARN_AFTER_MS,
-    DueSchedulers,
-    MissingWorker,
-    PulledJobs,
-    StepWait,
-    chain_job_traceback,
-    checked_read,
-    has_equal_signal,
-    poll_async,
-    require_results,
-    result_by_name,
-)
+from bunqueue_py.core.api.step_results import StepWait, has_equal_signal
 from bunqueue_py.core.api.worker_list import Workers
 from bunqueue_py.core.config import ManagerConfig
 from bunqueue_py.core.engine.interface import ClaimSpec, Engine, Transaction
-from bunqueue_py.core.engine.operations import APPLIED, CLEANABLE, NOT_ISSUED, FlowParent
+from bunqueue_py.core.engine.operation_values import APPLIED, CLEANABLE, NOT_ISSUED, FlowParent
 from bunqueue_py.core.engine.rate_limited import requeue_rate_limited
 from bunqueue_py.core.engine.unstored_results import (
     is_undone_work,
@@ -76,8 +66,6 @@ from bunqueue_py.core.engine.unstored_results import (
 )
 from bunqueue_py.core.job import Ack, Flow, Job, JobManager, UncommittedJob, id_and_token, id_of_job
 from bunqueue_py.core.model.checks import (
-    FINISHED,
-    UNSUCCESSFUL_STATES,
     AnyCaseLogLevel,
     checked_bool,
     checked_int,
@@ -94,15 +82,9 @@ from bunqueue_py.core.model.failure import (
     describe,
     type_of_error,
 )
-from bunqueue_py.core.model.figures import (
-    HealthReport,
-    ManagerStats,
-    QueueOverview,
-    TaskOverview,
-    TaskRuns,
-)
+from bunqueue_py.core.model.figures import HealthReport, ManagerStats, QueueOverview, TaskOverview
 from bunqueue_py.core.model.flow_node import FlowNode, FlowPlan, Hooks, plan_flow
-from bunqueue_py.core.model.functions import DeclaredTypes, Tracing
+from bunqueue_py.core.model.import_paths import Tracing
 from bunqueue_py.core.model.options import (
     MAX_BATCH,
     MAX_PRIORITY,
@@ -111,18 +93,11 @@ from bunqueue_py.core.model.options import (
     merged_options,
     without,
 )
+from bunqueue_py.core.model.queue_settings import dead_letter_filter
 from bunqueue_py.core.model.run import NO_RUN, Wait
-from bunqueue_py.core.model.search import (
-    ALL_JOBS,
-    NO_LIMIT,
-    Load,
-    Order,
-    Scope,
-    SearchTerms,
-    Window,
-    dead_letter_filter,
-    job_filter,
-)
+from bunqueue_py.core.model.search import ALL_JOBS, SearchTerms, job_filter
+from bunqueue_py.core.model.selection import NO_LIMIT, Load, Order, Scope, Window
+from bunqueue_py.core.model.states import FINISHED, UNSUCCESSFUL_STATES
 from bunqueue_py.core.model.steps import (
     Step,
     StepDatabase,
@@ -132,11 +107,14 @@ from bunqueue_py.core.model.steps import (
     is_stored,
     step_view,
 )
+from bunqueue_py.core.model.task_runs import TaskRuns
+from bunqueue_py.core.model.type_hints import DeclaredTypes
 from bunqueue_py.core.serializers import JsonSerializer
 from bunqueue_py.core.util import forks
+from bunqueue_py.core.util.log_throttle import LogThrottle
 from bunqueue_py.core.util.logs import get_logger
-from bunqueue_py.core.util.objects import kept_part
-from bunqueue_py.core.util.threads import LogThrottle, spawn
+from bunqueue_py.core.util.patchable import kept_part
+from bunqueue_py.core.util.threads import spawn
 from bunqueue_py.core.watch import JobWatch
 from bunqueue_py.errors import (
     BunqueueError,

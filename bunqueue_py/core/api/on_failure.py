@@ -1,6 +1,6 @@
 """The option `on_failure` of a task or a worker: its checks, and the call of its function.
 
-See `core/model/failure.py` for the mechanism.
+See `core/model/failure_calls.py` for the mechanism.
 """
 
 from __future__ import annotations
@@ -13,9 +13,10 @@ from typing import Any
 from bunqueue_py._arguments import shown
 from bunqueue_py.core.job import Job
 from bunqueue_py.core.model.checks import is_function
-from bunqueue_py.core.model.failure import CANCELLED_REASONS, ON_FAILURE_TAG
+from bunqueue_py.core.model.failure import CANCELLED_REASONS
+from bunqueue_py.core.model.failure_calls import ON_FAILURE_TAG
 from bunqueue_py.core.model.rows import DATA
-from bunqueue_py.core.util.objects import signature_of
+from bunqueue_py.core.util.signatures import signature_of
 from bunqueue_py.errors import UnrecoverableError, ValidationError
 from bunqueue_py.types import JobState
 

@@ -14,10 +14,10 @@ from typing_extensions import TypeVar, Unpack
 from bunqueue_py._arguments import shown, timeout_to_ms
 from bunqueue_py.core.add_ons import add_ons
 from bunqueue_py.core.api import lazy_types
-from bunqueue_py.core.api.adds import captured_specs, data_capture
 from bunqueue_py.core.api.arguments import States
 from bunqueue_py.core.api.dead_letters import DeadLetterQueue
 from bunqueue_py.core.api.deduplication import DeduplicationKeys
+from bunqueue_py.core.api.deferred_adds import captured_specs, data_capture
 from bunqueue_py.core.api.groups import QueueGroups
 from bunqueue_py.core.api.limits import QueueLimits
 from bunqueue_py.core.api.schedulers import QueueSchedulers
@@ -26,18 +26,18 @@ from bunqueue_py.core.api.stalls import StallCheck
 from bunqueue_py.core.job import Job
 from bunqueue_py.core.model.checks import checked_queue_name, name_of_queue
 from bunqueue_py.core.model.figures import MinuteCount, ending_index
-from bunqueue_py.core.model.functions import DeclaredTypes
 from bunqueue_py.core.model.options import (
     JobOptions,
     JobSpec,
     OtherOptions,
-    check_defaults,
     check_known,
     copied_options,
     merged_options,
 )
+from bunqueue_py.core.model.options_cache import check_defaults
 from bunqueue_py.core.model.search import SearchTerms
-from bunqueue_py.core.util.objects import kept_part
+from bunqueue_py.core.model.type_hints import DeclaredTypes
+from bunqueue_py.core.util.patchable import kept_part
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.types import Deduplication, Duration, JobCounts, JobState, LogPage, StateName
 

@@ -18,15 +18,8 @@ from bunqueue_py.core.api.manager import Manager
 from bunqueue_py.core.api.queue import Queue
 from bunqueue_py.core.engine.interface import Engine, EventSubscription
 from bunqueue_py.core.model.checks import name_of_queue
-from bunqueue_py.core.model.events import (
-    BUFFER_SIZE,
-    EVENT_TYPES,
-    EventType,
-    Inbox,
-    JobEvent,
-    RawEvent,
-    event_of,
-)
+from bunqueue_py.core.model.events import EVENT_TYPES, EventType, JobEvent, RawEvent, event_of
+from bunqueue_py.core.model.mailbox import BUFFER_SIZE, Inbox
 from bunqueue_py.core.util.locks import LEAF, WORKER, make_lock
 from bunqueue_py.core.util.logs import get_logger
 from bunqueue_py.errors import BunqueueError, ValidationError

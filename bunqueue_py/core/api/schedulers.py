@@ -11,18 +11,13 @@ from typing_extensions import TypeVar
 
 from bunqueue_py._arguments import shown
 from bunqueue_py.core.api import lazy_types
-from bunqueue_py.core.api.adds import NOT_IN_SCHEDULES, with_defaults
+from bunqueue_py.core.api.new_jobs import NOT_IN_SCHEDULES, with_defaults
 from bunqueue_py.core.engine.interface import Engine
 from bunqueue_py.core.job import Job
-from bunqueue_py.core.model.checks import (
-    UNFINISHED,
-    checked_bool,
-    checked_int,
-    checked_name,
-    name_of_queue,
-)
+from bunqueue_py.core.model.checks import checked_bool, checked_int, checked_name, name_of_queue
 from bunqueue_py.core.model.options import JobSpec, without
 from bunqueue_py.core.model.schedule import ScheduledJob, ScheduleFlags, Scheduler
+from bunqueue_py.core.model.states import UNFINISHED
 from bunqueue_py.core.model.timing import MAX_RUNS, checked_timing
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.types import Duration, JobState

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from bunqueue_py.core.api.queue_part import QueuePart
-from bunqueue_py.core.model.search import stall_config, stall_settings
+from bunqueue_py.core.model.queue_settings import stall_config, stall_settings
 from bunqueue_py.types import Duration, StallConfig
 
 

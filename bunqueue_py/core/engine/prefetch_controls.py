@@ -15,7 +15,7 @@ from weakref import WeakValueDictionary
 
 from bunqueue_py.core.engine.interface import Engine
 from bunqueue_py.core.job import Job
-from bunqueue_py.core.model.checks import READY
+from bunqueue_py.core.model.states import READY
 from bunqueue_py.types import JobState
 
 _E = TypeVar("_E", bound=type[Engine])

@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from bunqueue_py.core.engine.operations import Operations
 from bunqueue_py.core.job import Job
-from bunqueue_py.core.util.threads import LogThrottle
+from bunqueue_py.core.util.log_throttle import LogThrottle
 from bunqueue_py.errors import StorageError
 
 LONG_STREAK_MS = 3_600_000

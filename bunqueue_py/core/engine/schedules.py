@@ -1,18 +1,16 @@
-"""What a scheduler's jobs are made from, when it fires, and why it skips or misses a run."""
+"""The rules by which a scheduler fires, for all engines."""
 
 from __future__ import annotations
 
 import shlex
-from collections.abc import Sequence
 from typing import Any, NamedTuple
 
-from bunqueue_py._arguments import datetime_to_ms, ms_to_datetime
+from bunqueue_py._arguments import ms_to_datetime
 from bunqueue_py.core.engine.context import Context, encode_data
-from bunqueue_py.core.model.checks import UNFINISHED
+from bunqueue_py.core.model.deduplication import AnyDedupPolicy, DedupPolicy
 from bunqueue_py.core.model.job_record import JobRecord
+from bunqueue_py.core.model.moved_times import moved
 from bunqueue_py.core.model.options import (
-    AnyDedupPolicy,
-    DedupPolicy,
     JobSpec,
     Options,
     PerJobOptions,
@@ -20,13 +18,10 @@ from bunqueue_py.core.model.options import (
     check_ttl,
     with_planned_time,
 )
-from bunqueue_py.core.model.rows import moved
 from bunqueue_py.core.model.schedule import (
     Definition,
     Progress,
-    ScheduledJob,
     ScheduleFlags,
-    Scheduler,
     option_parts,
     options_of,
 )
@@ -35,81 +30,6 @@ from bunqueue_py.core.model.timing import CORRECTION_MS, Timing
 from bunqueue_py.core.util.display import counted
 from bunqueue_py.core.util.logs import get_logger
 from bunqueue_py.errors import SerializationError, ValidationError
-
-# -- blocked schedules -----------------------------------------------------------------------------
-# Finds the job that makes a schedule skip its runs, for `health()` and the command line.
-
-
-SEVERAL_RUNS = 3
-"""How many runs one job must have blocked before `health()` reports the schedule."""
-
-
-class Blockage(NamedTuple):
-    """A schedule that skips its runs because one of its jobs is unfinished.
-
-    - `since_ms`: the time of the first run that the job has blocked.
-    - `runs`: how many runs it has blocked, counted up to `SEVERAL_RUNS`.
-    """
-
-    scheduler: Scheduler
-    job: ScheduledJob
-    since_ms: int
-    runs: int
-
-    def __str__(self) -> str:
-        since = ms_to_datetime(self.since_ms).isoformat(timespec="seconds")
-        return (
-            f"scheduler {self.scheduler.id!r} of queue {self.scheduler.queue!r} has skipped its "
-            f"runs since {since}, because job {self.job.job_id} is still {self.job.state}"
-        )
-
-
-def may_be_blocked(scheduler: Scheduler) -> bool:
-    return scheduler.prevent_overlap and scheduler.skipped > 0 and scheduler.next_run_at is not None
-
-
-def blockage_of(
-    scheduler: Scheduler, history: Sequence[ScheduledJob], wall_lead_ms: int = 0
-) -> Blockage | None:
-    """Returns what blocks the schedule, if it has skipped a run for that reason. `history` has its
-    last jobs, newest first. `wall_lead_ms` is how far the wall clock is ahead of their times."""
-    job = _oldest_overlapping(scheduler, history)
-    if job is None or not may_be_blocked(scheduler):
-        return None
-    assert scheduler.next_run_at is not None
-    next_ms = datetime_to_ms(scheduler.next_run_at, "next_run_at")
-    added_ms = datetime_to_ms(job.added_at, "added_at")
-    if scheduler.every is not None:
-        every_ms = round(scheduler.every * 1000)
-        runs = (next_ms - added_ms - 1) // every_ms
-        since_ms = next_ms - runs * every_ms
-    else:
-        timing = Timing(None, scheduler.cron or "", scheduler.tz)
-        first_ms = timing.next_ms(added_ms + wall_lead_ms)
-        if first_ms is None or first_ms >= next_ms:
-            return None
-        runs = timing.count(first_ms, next_ms - 1, SEVERAL_RUNS)
-        since_ms = first_ms - wall_lead_ms
-    # Runs that were missed while no process ran lie between these times too, but were not skipped.
-    runs = min(runs, scheduler.skipped, SEVERAL_RUNS)
-    return Blockage(scheduler, job, since_ms, runs) if runs > 0 else None
-
-
-def _oldest_overlapping(
-    scheduler: Scheduler, history: Sequence[ScheduledJob]
-) -> ScheduledJob | None:
-    """A run overlaps the last scheduled job, and the jobs that `run_now` has added since."""
-    oldest = None
-    for job in history:
-        if job.state in UNFINISHED:
-            oldest = job
-        if job.job_id == scheduler.last_job_id:
-            break
-    return oldest
-
-
-# -- schedules -------------------------------------------------------------------------------------
-
 
 LATE_MS = 60_000
 """If a scheduler is late by more than this many ms, because the process was frozen or the clock
@@ -339,10 +259,6 @@ def plan_firing(
     count = timing.count(first, clock, max_counted)
     next_ms = timing.following(begin, clock)
     return Firing(planned, missed=count, fires=not missed or definition.catch_up, next_ms=next_ms)
-
-
-# -- missed runs -----------------------------------------------------------------------------------
-# The warning that is logged when a scheduler without `catch_up` misses a run.
 
 
 _log = get_logger("bunqueue_py.schedules")

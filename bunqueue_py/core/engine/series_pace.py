@@ -6,9 +6,10 @@ from __future__ import annotations
 from dataclasses import replace
 
 from bunqueue_py.core.engine.context import Context
-from bunqueue_py.core.engine.drafts import begin_ttl_when_due, next_time
+from bunqueue_py.core.engine.repeating_jobs import begin_ttl_when_due, next_time
+from bunqueue_py.core.model.deduplication import REPLACE, SKIP, DedupPolicy
 from bunqueue_py.core.model.job_record import JobRecord, QueueT
-from bunqueue_py.core.model.options import REPLACE, SKIP, DedupPolicy, PerJobOptions
+from bunqueue_py.core.model.options import PerJobOptions
 from bunqueue_py.core.model.timing import Plan
 
 

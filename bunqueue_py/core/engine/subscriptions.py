@@ -6,7 +6,8 @@ from collections.abc import Callable, Iterable, Mapping
 from itertools import count
 from typing import Any, NamedTuple, Protocol
 
-from bunqueue_py.core.model.events import EVENT_TYPES, EventMailbox, Inbox, Mailbox, RawEvent
+from bunqueue_py.core.model.events import EVENT_TYPES, RawEvent
+from bunqueue_py.core.model.mailbox import EventMailbox, Inbox, Mailbox
 from bunqueue_py.core.util.locks import LEAF, holds_engine_locks, make_lock
 
 _HELD_TYPES = EVENT_TYPES - {"worker_joined"}

@@ -15,7 +15,7 @@ from bunqueue_py.core.engine.operations import Queries
 from bunqueue_py.core.job import Job, id_of_job
 from bunqueue_py.core.model.failure import describe
 from bunqueue_py.core.model.results import stand_in
-from bunqueue_py.core.util.threads import LogThrottle
+from bunqueue_py.core.util.log_throttle import LogThrottle
 
 # Not every iterator: a response or a database cursor is one too, and its work is done.
 _LAZY = (Awaitable, GeneratorType, AsyncGeneratorType, map, filter, starmap)

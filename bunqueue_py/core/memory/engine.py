@@ -1,4 +1,4 @@
-"""`MemoryEngine`: keeps jobs in this process's memory, and maps each operation to its function."""
+"""`MemoryEngine`: keeps jobs in the memory of this process, and runs the maintenance tasks."""
 
 from __future__ import annotations
 
@@ -9,51 +9,47 @@ from dataclasses import replace
 from functools import partial
 from itertools import count
 from types import MethodType
-from typing import Any, Concatenate, ParamSpec, TypeVar
+from typing import Any
 
 from bunqueue_py.core.clock import Clock, Ids
 from bunqueue_py.core.config import ManagerConfig
+from bunqueue_py.core.engine.alarms import DueTime
 from bunqueue_py.core.engine.base import EngineBase
+from bunqueue_py.core.engine.circuit_breaker import RetryPolicy
 from bunqueue_py.core.engine.context import encode
+from bunqueue_py.core.engine.error_texts import closed_error
 from bunqueue_py.core.engine.health import report_from
 from bunqueue_py.core.engine.interface import ClaimSpec, Start, WaitHandle
-from bunqueue_py.core.engine.job_calls import JobCalls, closed_error
-from bunqueue_py.core.engine.loop import DueTime, MaintenanceTask, PassResult, RetryPolicy
-from bunqueue_py.core.engine.operations import OutboxOperations
+from bunqueue_py.core.engine.maintenance_loop import MaintenanceTask, PassResult
 from bunqueue_py.core.engine.prefetch_controls import obeyed_by_own_workers
-from bunqueue_py.core.engine.runs import LoopWaiter, Waiter, WorkerEntry
 from bunqueue_py.core.engine.subscriptions import Subscription
+from bunqueue_py.core.engine.waiters import LoopWaiter, Waiter
+from bunqueue_py.core.engine.worker_registry import WorkerEntry
 from bunqueue_py.core.job import Job, JobManager
-from bunqueue_py.core.memory import health, maintenance
+from bunqueue_py.core.memory import maintenance
 from bunqueue_py.core.memory.health import MemoryChecks, read_health
 from bunqueue_py.core.memory.maintenance import Cleanup, LatePasses
+from bunqueue_py.core.memory.operations import MemoryOperations, with_state
 from bunqueue_py.core.memory.ops import (
-    admit,
-    by_id,
+    ack,
+    dead_processes,
     dependencies,
-    expiry,
-    flows,
     locking,
-    outcomes,
-    persist,
     pull,
-    query,
-    rate_limited,
-    schedule,
-    selection,
+    push,
+    run_cancellation,
+    run_reports,
     start,
-    steps,
-    wait,
-    workers,
+    worker_presence,
 )
-from bunqueue_py.core.memory.ops import pull as pull_ops
 from bunqueue_py.core.memory.ops.cleanup import clean_up_soon, request_cleanup
 from bunqueue_py.core.memory.ops.locking import contention_of, hold
+from bunqueue_py.core.memory.persistence import opening_and_closing
 from bunqueue_py.core.memory.shard.shard import FORKED, Shard
-from bunqueue_py.core.memory.state import State, build_state
-from bunqueue_py.core.model.events import Inbox
+from bunqueue_py.core.memory.state import build_state
+from bunqueue_py.core.model.cancellation import Cancellation
 from bunqueue_py.core.model.figures import HealthReport
-from bunqueue_py.core.model.run import Cancellation
+from bunqueue_py.core.model.mailbox import Inbox
 from bunqueue_py.core.session import file_of
 from bunqueue_py.core.storage import Storage
 from bunqueue_py.core.util import forks
@@ -61,193 +57,6 @@ from bunqueue_py.core.util.logs import get_logger
 from bunqueue_py.errors import StorageError
 from bunqueue_py.types import PathInput
 from bunqueue_py.types import Report as FileReport
-
-# -- operations ------------------------------------------------------------------------------------
-# `MemoryOperations`, which maps each engine operation to its implementation for jobs in memory.
-
-
-P = ParamSpec("P")
-T = TypeVar("T")
-
-
-def with_state(function: Callable[Concatenate[State, P], T]) -> Callable[Concatenate[Any, P], T]:
-    """Turns `function` into a method that passes `self.state` as the first argument. The function
-    itself must raise if the engine is closed."""
-
-    def method(self: MemoryOperations, /, *args: P.args, **options: P.kwargs) -> T:
-        return function(self.state, *args, **options)
-
-    return method
-
-
-def if_open(function: Callable[Concatenate[State, P], T]) -> Callable[Concatenate[Any, P], T]:
-    """Turns `function` into a method that raises if the engine is closed, and otherwise passes
-    `self.state` as the first argument."""
-
-    def method(self: MemoryOperations, /, *args: P.args, **options: P.kwargs) -> T:
-        locking.check_open(self.state)
-        return function(self.state, *args, **options)
-
-    return method
-
-
-class MemoryOperations(JobCalls, OutboxOperations):
-    """The engine's operations, as methods that act on one `State`. If several processes share a
-    file, the process that owns the file also creates an instance for each connected process."""
-
-    def __init__(self, state: State) -> None:
-        self.state = state
-
-    # jobs
-    get_job = with_state(query.get_job)
-    get_many = if_open(query.get_many)
-    ids_below = if_open(query.ids_below)
-    completed_before_deletion = if_open(query.completed_before_deletion)
-    get_by_custom_id = if_open(query.get_by_custom_id)
-    get_state = if_open(query.get_state)
-    get_result = if_open(query.get_result)
-    why_waiting = if_open(query.why_waiting)
-    head_before = if_open(query.head_before)
-    read_steps = with_state(steps.read_steps)
-    log_page = with_state(workers.log_page)
-    select = if_open(selection.select)
-    count = if_open(selection.count)
-    dependents_above = if_open(selection.dependents_above)
-    recent_flows = with_state(selection.recent_flows)
-
-    # queues
-    make_queue = with_state(query.make_queue)
-    queue_names = if_open(query.queue_names)
-    counts = if_open(query.counts)
-    total_counts = if_open(query.total_counts)
-    counts_per_priority = if_open(query.counts_per_priority)
-    is_paused = if_open(query.is_paused)
-    overview = with_state(selection.overview)
-    task_overview = with_state(selection.task_overview)
-    minute_counts = with_state(health.minute_counts)
-    hour_counts = with_state(health.hour_counts)
-
-    # dead letters
-    dead_letter_stats = if_open(selection.dead_letter_stats)
-    dead_letter_causes = if_open(selection.dead_letter_causes)
-
-    # schedulers
-    get_schedule = with_state(schedule.get_schedule)
-    list_schedules = with_state(schedule.list_schedules)
-    schedules_with_prefix = with_state(schedule.schedules_with_prefix)
-    preview_schedule = with_state(schedule.preview_schedule)
-    schedule_histories = with_state(schedule.schedule_histories)
-
-    # adding
-    push = with_state(admit.push)
-    push_batch = with_state(admit.push_batch)
-    add_flows = with_state(flows.add_flows)
-
-    # running
-    pull = with_state(pull_ops.pull)
-    ack = with_state(outcomes.ack)
-    ack_batch = with_state(outcomes.ack_batch)
-    fail = with_state(outcomes.fail)
-    wait_for_children = with_state(flows.wait_for_children)
-    release = with_state(workers.release)
-    release_rate_limited = with_state(rate_limited.release_rate_limited)
-    give_up = with_state(workers.give_up)
-    refuse_job = with_state(workers.refuse_job)
-    release_unstarted = with_state(workers.release_unstarted)
-    release_owner = with_state(workers.release_owner)
-    renew = with_state(outcomes.renew)
-    renew_batch = with_state(outcomes.renew_batch)
-    end_overruns = with_state(outcomes.end_overruns)
-    update_progress = with_state(workers.update_progress)
-    add_log = with_state(workers.add_log)
-    announce_closing = with_state(workers.announce_closing)
-
-    # steps
-    save_step = with_state(steps.save_step)
-    suspend = with_state(steps.suspend)
-    signal = with_state(steps.signal)
-
-    # waiting
-    wait_for_result = if_open(wait.wait_for_result)
-    wait_for_result_async = if_open(wait.wait_for_result_async)
-    has_due_scheduler = if_open(schedule.has_due_scheduler)
-    wait_until_empty = with_state(wait.wait_until_empty)
-    flush = if_open(locking.flush)
-
-    # changing one job
-    update_data = with_state(steps.update_data)
-    change_priority = with_state(steps.change_priority)
-    change_delay = with_state(steps.change_delay)
-
-    # removing, retrying, cancelling and promoting
-    _queue_of_series = if_open(admit.queue_of_series)
-    _later_runs = if_open(admit.later_runs)
-    remove_jobs = if_open(by_id.remove_jobs)
-    retry_jobs = if_open(by_id.retry_jobs)
-    cancel_jobs = if_open(by_id.cancel_jobs)
-    promote_jobs = if_open(by_id.promote_jobs)
-    announce_removal = with_state(by_id.announce_removal)
-    now_ms = if_open(lambda state: state.now())
-    _clean_archive = with_state(workers.clean_archive)
-    _select_in_parts = if_open(selection.select_in_parts)
-    obliterate = with_state(workers.obliterate)
-
-    # dependencies
-    dependency_results = with_state(flows.dependency_results)
-    names_of_deleted = if_open(query.names_of_deleted)
-    failed_dependencies = with_state(flows.failed_dependencies)
-    ignored_failures = with_state(flows.ignored_failures)
-    unprocessed_children = with_state(flows.unprocessed_children)
-    remove_dependency = with_state(flows.remove_dependency)
-    remove_unprocessed_children = with_state(flows.remove_unprocessed_children)
-
-    # deduplication keys
-    key_owner = with_state(admit.key_owner)
-    release_key = with_state(admit.release_key)
-
-    # pauses, limits and groups
-    set_paused = with_state(workers.set_paused)
-    set_group_paused = with_state(workers.set_group_paused)
-    set_concurrency = with_state(workers.set_concurrency)
-    set_worker_group_concurrency = with_state(workers.set_worker_group_concurrency)
-    set_rate = with_state(workers.set_rate)
-    clear_rate = with_state(workers.clear_rate)
-    cool_down = with_state(workers.cool_down)
-    limits_of = with_state(workers.limits_of)
-    group_of = with_state(workers.group_of)
-    group_names = with_state(workers.group_names)
-    take_failure_calls = with_state(workers.take_failure_calls)
-    pending_failure_calls = if_open(query.pending_failure_calls)
-    configure_stalls = with_state(expiry.configure_stalls)
-    get_stall_settings = if_open(expiry.get_stall_settings)
-
-    # dead letters
-    configure_dead_letters = with_state(by_id.configure_dead_letters)
-    get_dlq_settings = if_open(by_id.get_dlq_settings)
-
-    # schedulers
-    upsert_schedule = with_state(schedule.upsert_schedule)
-    remove_schedule = with_state(schedule.remove_schedule)
-    suspend_schedule = with_state(schedule.suspend_schedule)
-    set_schedule_paused = with_state(schedule.set_schedule_paused)
-    run_schedule_now = with_state(schedule.run_schedule_now)
-
-    # metrics
-    manager_stats = with_state(health.manager_stats)
-    read_metrics = with_state(health.read_metrics)
-    worker_infos = if_open(health.worker_infos)
-    hung_runs = if_open(health.hung_runs)
-
-    # outbox
-    register_outbox = with_state(persist.register_outbox)
-    leave_deletion_to_adds = with_state(persist.leave_deletion_to_adds)
-    watch_outbox = with_state(persist.watch_outbox)
-    id_in_queue = with_state(persist.id_in_queue)
-
-
-# -- engine ----------------------------------------------------------------------------------------
-# `MemoryEngine`: keeps jobs in the memory of this process, and runs the maintenance tasks.
-
 
 _log = get_logger("bunqueue_py.manager")
 
@@ -306,8 +115,8 @@ class MemoryEngine(EngineBase, MemoryOperations):
         self.may_block = state.is_stored and threaded
         # Every job makes these calls, so bind the functions directly. That saves the call of a
         # method that only forwards its arguments.
-        self._bind(encode=encode, begin=start.begin_handler, pull=pull.pull, ack=outcomes.ack)
-        self._bind(push=admit.push)
+        self._bind(encode=encode, begin=start.begin_handler, pull=pull.pull, ack=ack.ack)
+        self._bind(push=push.push)
         #: False once the storage is closed, or if there is none
         self.storage_is_open = state.is_stored
         self._writes = False
@@ -316,7 +125,7 @@ class MemoryEngine(EngineBase, MemoryOperations):
         self._recover: Callable[[], None] | None = None
         if state.is_stored:
             try:
-                self._recover = persist.open_storage(state)
+                self._recover = opening_and_closing.open_storage(state)
             except (MemoryError, SystemError) as error:
                 # CPython can lose a `MemoryError` while it unwinds the stack without memory, and
                 # then raises this `SystemError` in its place.
@@ -381,7 +190,7 @@ class MemoryEngine(EngineBase, MemoryOperations):
         )
         add("clean-up", cleanup.tick, state.cleanup_due)
         add("workers", lambda: maintenance.check_workers(state), state.workers_due)
-        add("processes", lambda: expiry.check_absent(state), state.processes.due)
+        add("processes", lambda: dead_processes.check_absent(state), state.processes.due)
         add("counts", lambda: maintenance.store_counts(state), state.counts_due)
         add("failures", lambda: PassResult(state.failures.sum_up(), None), state.failures.due)
         add("checks", lambda: PassResult(*checks.tick()), checks.due)
@@ -415,7 +224,7 @@ class MemoryEngine(EngineBase, MemoryOperations):
         """Starts the storage's writer, if it does not run yet."""
         if self.state.is_stored and not self._writes:
             self._writes = True
-            persist.start_writing(self.state, threaded=self.runs_threads)
+            opening_and_closing.start_writing(self.state, threaded=self.runs_threads)
 
     def check_not_forked(self) -> None:
         if self.is_forked:
@@ -467,11 +276,11 @@ class MemoryEngine(EngineBase, MemoryOperations):
 
     def _seal(self) -> None:
         try:
-            persist.close_shards(self.state)
+            opening_and_closing.close_shards(self.state)
         except BaseException:
             # Ctrl-C may have interrupted the first call, so repeat it. A shard that stayed open
             # would accept jobs that are never written to the file.
-            persist.close_shards(self.state)
+            opening_and_closing.close_shards(self.state)
             raise
 
     def close_storage(self, deadline: int | None) -> StorageError | None:
@@ -585,7 +394,7 @@ class MemoryEngine(EngineBase, MemoryOperations):
         return True
 
     def cancellation(self, job_id: str, token: str | None) -> Cancellation:
-        return workers.cancellation_of(self.state, job_id, token)
+        return run_cancellation.cancellation_of(self.state, job_id, token)
 
     def cancel_wait(self, queue: str, handle: WaitHandle) -> None:
         assert isinstance(handle, Waiter)
@@ -613,15 +422,15 @@ class MemoryEngine(EngineBase, MemoryOperations):
         return self.state.shards.shards[0].status == FORKED
 
     def _worker_joined(self, entry: WorkerEntry) -> None:
-        workers.worker_joined(self.state, entry)
+        worker_presence.worker_joined(self.state, entry)
 
     def _worker_left(self, entry: WorkerEntry) -> None:
-        workers.worker_left(self.state, entry, "closed")
-        workers.release_lost(self.state, entry)
+        worker_presence.worker_left(self.state, entry, "closed")
+        run_reports.release_lost(self.state, entry)
 
     def _worker_died(self, entry: WorkerEntry) -> None:
         maintenance.worker_died(self.state, entry)
-        workers.release_lost(self.state, entry)
+        run_reports.release_lost(self.state, entry)
 
     def has_worker(self, queue: str) -> bool:
         """Whether a worker of the queue runs, or some caller waits in a pull."""
@@ -631,6 +440,6 @@ class MemoryEngine(EngineBase, MemoryOperations):
     def _disown(self) -> None:
         """Called in a forked child: makes this copy of the engine refuse all calls, so that only
         the parent uses the jobs and the file."""
-        persist.disown_shards(self.state)
+        opening_and_closing.disown_shards(self.state)
         self.state.writer.disown()
         self.warn_of_inherited_workers()

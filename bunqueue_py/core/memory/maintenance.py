@@ -1,4 +1,9 @@
-"""The periodic work of a manager's scheduler thread."""
+"""The periodic work of a manager's scheduler thread.
+
+Each maintenance task is a function. One call, a *pass*, does a limited amount of work and returns
+a `PassResult`: how much was done, and when the task is due next. Some tasks have a `next_...`
+function, which returns the due time without doing the work.
+"""
 
 from __future__ import annotations
 
@@ -6,89 +11,22 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from itertools import islice
 
-from bunqueue_py.core.engine.loop import PassResult, keep_running
-from bunqueue_py.core.engine.runs import MAX_EXTENSIONS, WorkerEntry
-from bunqueue_py.core.memory.ops import cleanup, workers
+from bunqueue_py.core.engine.maintenance_loop import PassResult, keep_running
+from bunqueue_py.core.engine.runs import MAX_EXTENSIONS
+from bunqueue_py.core.engine.worker_registry import WorkerEntry
+from bunqueue_py.core.memory.ops import cleanup, run_reports, trimming, worker_presence
 from bunqueue_py.core.memory.ops.dependencies import apply_effects
-from bunqueue_py.core.memory.ops.expiry import apply_due_deadlines, extend_after_delay
-from bunqueue_py.core.memory.ops.finish import fail_permanently
-from bunqueue_py.core.memory.ops.locking import DEFER, NO_WAIT, hold, transact
-from bunqueue_py.core.memory.ops.marks import file_keeps_completed, mark_counts
+from bunqueue_py.core.memory.ops.dependency_timeout import fail_long_waits
+from bunqueue_py.core.memory.ops.expiry import apply_due_deadlines
+from bunqueue_py.core.memory.ops.locking import DEFER, hold, transact
+from bunqueue_py.core.memory.ops.minute_counts import mark_counts
 from bunqueue_py.core.memory.ops.schedule import check_clocks, fire_due, publish_staged
+from bunqueue_py.core.memory.ops.stalls import extend_after_delay
+from bunqueue_py.core.memory.persistence.eviction import file_keeps_completed
 from bunqueue_py.core.memory.shard.deadlines import Entry
 from bunqueue_py.core.memory.shard.queue_state import QueueState
-from bunqueue_py.core.memory.shard.ready_queue import JobRecord
 from bunqueue_py.core.memory.shard.shard import OPEN, Shard
 from bunqueue_py.core.memory.state import State
-from bunqueue_py.core.model.failure import dependency_timeout_failure
-from bunqueue_py.core.model.job_record import BLOCKED
-
-# -- dependency timeout ----------------------------------------------------------------------------
-# Fails the jobs that have waited for other jobs for longer than `dependency_timeout`.
-
-
-_JOBS_AT_ONCE = 16
-
-
-def fail_long_waits(state: State) -> Iterator[int]:
-    """Fails the jobs that have waited for their dependencies for longer than `dependency_timeout`,
-    and schedules the next clean-up. Yields 0 after each batch, because the clean-up expects each of
-    its steps to yield the number of deleted entries."""
-    timeout_ms = state.config._dependency_timeout_ms()
-    if timeout_ms is None:
-        return
-    # This function runs again within one timeout, or one clean-up interval if that is longer. So a
-    # call that adds a job with dependencies need not schedule a check for that job.
-    began_ms = state.now()
-    next_ms = began_ms + timeout_ms
-    for queue in list(state.queues.values()):
-        # `list()` copies atomically, so no lock is needed. The longest wait comes first.
-        records = list(queue.blocked.values())
-        for at in range(0, len(records), _JOBS_AT_ONCE):
-            since_ms = records[at].entered_ms
-            # The early exit below relies on the list being sorted by `entered_ms`. A job whose
-            # state has changed since the copy has a newer `entered_ms`, so it must not end the
-            # loop.
-            is_unchanged = since_ms < began_ms
-            if is_unchanged and since_ms + timeout_ms >= next_ms:
-                break  # The remaining jobs began to wait later, so none times out before `next_ms`.
-            batch = records[at : at + _JOBS_AT_ONCE]
-            next_ms = min([next_ms, *_fail_overdue(state, queue, batch, timeout_ms)])
-            yield 0
-    state.cleanup_due.arm(max(next_ms, state.now() + state.periods.cleanup_interval))
-
-
-def _fail_overdue(
-    state: State, queue: QueueState, records: list[JobRecord], timeout_ms: int
-) -> list[int]:
-    """Fails the blocked jobs among `records` that have waited for too long. Returns the deadlines
-    of the jobs that go on waiting."""
-
-    def fail(now: int) -> list[int]:
-        deadlines = []
-        for record in records:
-            if record.state != BLOCKED:
-                continue
-            due = record.run_at_ms
-            if record.extras is not None and record.extras.by_wall_clock:
-                # Convert `run_at` to the timeline if the wall clock was set back. A wall clock that
-                # has jumped ahead must not shorten the wait.
-                due += max(0, now - state.wall())
-            deadline = max(record.entered_ms, due) + timeout_ms
-            if deadline <= now:
-                fail_permanently(state, queue, record, dependency_timeout_failure(timeout_ms), now)
-            else:
-                deadlines.append(deadline)
-        return deadlines
-
-    return transact(state, queue.shard, fail, NO_WAIT)
-
-
-# -- maintenance -----------------------------------------------------------------------------------
-# Each maintenance task is a function. One call, a *pass*, does a limited amount of work and returns
-# a `PassResult`: how much was done, and when the task is due next. Some tasks have a `next_...`
-# function, which returns the due time without doing the work.
-
 
 # -- deadlines: leases, stalls, timeouts, ttl, retention -------------------------------------------
 
@@ -312,10 +250,10 @@ def _check_worker(state: State, entry: WorkerEntry) -> tuple[int, int | None]:
     elif entry.lost_ms is None:
         entry.lost_ms = now
     if entry.lost_ms is None and not entry.status.active:
-        return workers.note_worker_alive(state, entry, now), None
+        return worker_presence.note_worker_alive(state, entry, now), None
     silent = now - entry.seen_ms(now)
     if silent < periods.worker_stale_after:
-        back = workers.note_worker_alive(state, entry, now)
+        back = worker_presence.note_worker_alive(state, entry, now)
         return back, now + max(1, periods.worker_stale_after - silent)
     if entry.suspected_ms is None:
         entry.suspected_ms = now
@@ -323,7 +261,7 @@ def _check_worker(state: State, entry: WorkerEntry) -> tuple[int, int | None]:
     if entry.stale_ms is None:
         if now - entry.suspected_ms < CONFIRM_MS:
             return 0, entry.suspected_ms + CONFIRM_MS
-        workers.worker_silent(state, entry, now)
+        worker_presence.worker_silent(state, entry, now)
     assert entry.stale_ms is not None
     # Remove the worker no sooner than `grace` after its silence was first noticed. After a long
     # freeze of the process, all workers look silent, and would otherwise be removed at once.
@@ -333,9 +271,9 @@ def _check_worker(state: State, entry: WorkerEntry) -> tuple[int, int | None]:
     left = max(removed_after - silent, entry.suspected_ms + grace - now)
     if left > 0:
         return 0, now + min(left, STALE_RECHECK_MS)
-    workers.worker_left(state, entry, "silent")
+    worker_presence.worker_left(state, entry, "silent")
     if is_dead:
-        workers.release_lost(state, entry)
+        run_reports.release_lost(state, entry)
     return 1, None
 
 
@@ -454,7 +392,7 @@ class Cleanup:
             yield from self._tidy_heads(shard)
             yield from self._tidy_queues(shard)
             shard.call_after()
-        cleanup.trim_completed(state, self._let_others_run)
+        trimming.trim_completed(state, self._let_others_run)
         yield from self._drop_strays()
         for shard in state.shards.shards:
             for name in list(shard.queues):

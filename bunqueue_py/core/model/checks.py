@@ -1,4 +1,4 @@
-"""Checks of the arguments that several calls share, and the words for a job's states."""
+"""Checks of arguments that several calls share. Each returns the checked value."""
 
 from __future__ import annotations
 
@@ -14,13 +14,9 @@ from typing_extensions import TypeVar
 
 from bunqueue_py._arguments import from_numpy, shown
 from bunqueue_py.core.model.failure import bounded, describe
-from bunqueue_py.core.util.objects import called_function
+from bunqueue_py.core.util.signatures import called_function
 from bunqueue_py.errors import ValidationError
-from bunqueue_py.types import JobState, LogLevel, StateName
-
-# -- checks ----------------------------------------------------------------------------------------
-# Checks of arguments that several calls share. Each returns the checked value.
-
+from bunqueue_py.types import LogLevel
 
 MAX_NAME = 256
 """Maximum length of a name, a custom id or a key, in characters."""
@@ -177,38 +173,3 @@ def checked_log_line(text: object, level: object) -> tuple[str, str]:
     if not isinstance(level, str) or level.lower() not in LOG_LEVELS:
         raise ValidationError(f"level must be among {', '.join(LOG_LEVELS)}, not {shown(level)}")
     return bounded(text, MAX_LOG_TEXT), level.lower()
-
-
-# -- state words -----------------------------------------------------------------------------------
-# The states that a job can have, and the words of the command and the dashboard for them.
-
-
-ALL_STATES = (
-    JobState.WAITING,
-    JobState.PRIORITIZED,
-    JobState.DELAYED,
-    JobState.WAITING_CHILDREN,
-    JobState.ACTIVE,
-    JobState.COMPLETED,
-    JobState.FAILED,
-    JobState.CANCELLED,
-)
-READY = (JobState.WAITING, JobState.PRIORITIZED)
-PENDING_STATES = (*READY, JobState.DELAYED)
-WAITING_STATES = (*PENDING_STATES, JobState.WAITING_CHILDREN)
-UNFINISHED = (*WAITING_STATES, JobState.ACTIVE)
-UNSUCCESSFUL_STATES = (JobState.FAILED, JobState.CANCELLED)
-FINISHED = (JobState.COMPLETED, *UNSUCCESSFUL_STATES)
-NOT_ACTIVE = (*WAITING_STATES, *FINISHED)
-
-NO_WORKER = "no worker runs for queue"
-"""How the reason begins for which a job waits if its queue has no worker."""
-
-STATES_BY_WORD: dict[str, tuple[StateName, ...]] = {
-    "waiting": ("waiting", "prioritized"),
-    "running": ("active",),
-    "later": ("delayed", "waiting-children"),
-    "completed": ("completed",),
-    "dead": ("failed",),
-    "cancelled": ("cancelled",),
-}

@@ -1,21 +1,23 @@
-"""The JSON forms of a job's options, extras and log, and of a queue's counts."""
+"""Converts the parts of a job to JSON and back, for the file and for worker processes.
+
+Reading checks every value, because the file may be damaged or edited by hand, and a wrong value
+would break the engine elsewhere. It raises `ValueError` or another exception, which `RowDecoder`
+converts to one error.
+"""
 
 from __future__ import annotations
 
-import binascii
 import json
-import struct
-import zlib
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from functools import lru_cache
 from itertools import compress
 from json.encoder import encode_basestring
 from operator import ne
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, TypeVar
 
-from bunqueue_py.core.model.checks import LOG_LEVELS, MAX_LOG_TEXT
+from bunqueue_py.core.model.deduplication import REPLACE, SKIP
 from bunqueue_py.core.model.failure import Failure, shared
-from bunqueue_py.core.model.functions import ByPath, import_path
+from bunqueue_py.core.model.import_paths import ByPath, import_path
 from bunqueue_py.core.model.job_record import (
     STILL_BLOCKED,
     AttemptRow,
@@ -24,7 +26,7 @@ from bunqueue_py.core.model.job_record import (
     RunLock,
 )
 from bunqueue_py.core.model.links import INLINE_EDGES, WAIT, LinksRow, check_edges
-from bunqueue_py.core.model.options import CHECKS, OPTION_FIELDS, REPLACE, SKIP, Keep, Options
+from bunqueue_py.core.model.options import CHECKS, OPTION_FIELDS, Keep, Options
 from bunqueue_py.core.model.rows import (
     CUSTOM_ID,
     DEDUP,
@@ -38,15 +40,6 @@ from bunqueue_py.core.model.steps import StepState, read_key
 from bunqueue_py.core.model.timing import DEFAULT_BACKOFF, Backoff, Plan, backoff_parts, plan_from
 from bunqueue_py.core.serializers import _make_encode
 from bunqueue_py.types import FailureReason
-
-# -- codec -----------------------------------------------------------------------------------------
-# Converts the options, deduplication key and extras of a job to JSON and back, for the file and for
-# worker processes.
-#
-# Reading checks every value, because the file may be damaged or edited by hand, and a wrong value
-# would break the engine elsewhere. It raises `ValueError` or another exception, which `RowDecoder`
-# converts to one error.
-
 
 encode = _make_encode()
 """`"".join(encode(value, 0))` is compact JSON."""
@@ -455,123 +448,3 @@ _READ: dict[str, Callable[[Any], Any]] = {
 }
 """Functions that read an option whose stored form differs from what users give. The others are
 checked by `CHECKS`."""
-
-
-# -- logs ------------------------------------------------------------------------------------------
-# The lines of a job's log, and how a file stores them.
-
-
-LOG_KIND = "log"
-
-
-class LogLine(NamedTuple):
-    """One line of a job's log. `number` counts the job's lines from 0."""
-
-    number: int
-    level: str
-    at_ms: int
-    text: str
-
-
-def read_log_line(key: str, body: object) -> tuple[str, LogLine]:
-    """The job and the log line of a row. Raises `ValueError`."""
-    job_id, _, _ = key.partition("\0")
-    if not isinstance(body, list) or len(body) != 4:
-        raise ValueError("a line of a log has four parts")
-    number, level, at_ms, text = body
-    right = (
-        number.__class__ is int
-        and number >= 0
-        and at_ms.__class__ is int
-        and 0 <= at_ms < LIMIT
-        and level in LOG_LEVELS
-        and isinstance(text, str)
-        and len(text) <= MAX_LOG_TEXT
-    )
-    if not right:
-        raise ValueError("a part of a log's line is not of its kind")
-    return job_id, LogLine(number, level, at_ms, text)
-
-
-# -- minute counts ---------------------------------------------------------------------------------
-# How many jobs ended in each minute: the counts of an hour, and how a file stores them.
-
-
-MINUTES_KIND = "minutes"
-
-MINUTE_MS = 60_000
-
-HOUR_MINUTES = 60
-
-HOUR_MS = MINUTE_MS * HOUR_MINUTES
-
-_PACKED = struct.Struct("<120I")
-
-_MAX_COUNT = 0xFFFFFFFF
-
-
-def last_two_hours(now: int) -> tuple[int, int]:
-    """The numbers of the previous and the current hour."""
-    return now // HOUR_MS - 1, now // HOUR_MS
-
-
-def last_hour(hours: dict[int, list[int]], now: int) -> list[int]:
-    """Returns the numbers of completed and failed jobs in each of the last 60 minutes, oldest
-    first, as a flat list: `[completed, failed, completed, failed, ...]`."""
-    before, current = [hours.get(hour) or [0] * (2 * HOUR_MINUTES) for hour in last_two_hours(now)]
-    end = 2 * (now // MINUTE_MS % HOUR_MINUTES + 1)
-    return before[end:] + current[:end]
-
-
-def sum_by_hour(counts: Iterable[tuple[int, list[int]]], first: int, hours: int) -> list[list[int]]:
-    """Returns two lists: the numbers of completed and of failed jobs in each of `hours` hours, from
-    the hour `first` on. `counts` has pairs of an hour and its counts by minute."""
-    completed = [0] * hours
-    failed = [0] * hours
-    for hour, minutes in counts:
-        if first <= hour < first + hours:
-            completed[hour - first] += sum(minutes[::2])
-            failed[hour - first] += sum(minutes[1::2])
-    return [completed, failed]
-
-
-def minute_points(kind: int, hour: int, minutes: list[int]) -> list[tuple[int, int]]:
-    return [
-        ((hour * HOUR_MINUTES + i) * MINUTE_MS, minutes[2 * i + kind])
-        for i in range(len(minutes) // 2)
-        if minutes[2 * i + kind]
-    ]
-
-
-def packed(minutes: list[int]) -> str:
-    """Packs the counts of an hour into a short text, because hundreds of hours of many queues are
-    kept."""
-    bounded = minutes if max(minutes) <= _MAX_COUNT else [min(n, _MAX_COUNT) for n in minutes]
-    return binascii.b2a_base64(zlib.compress(_PACKED.pack(*bounded), 1), newline=False).decode()
-
-
-def unpacked(text: str) -> list[int]:
-    """Reverses `packed`. Raises `ValueError` if the text is damaged."""
-    try:
-        return list(_PACKED.unpack(zlib.decompress(binascii.a2b_base64(text))))
-    except (zlib.error, struct.error) as error:
-        raise ValueError(f"the counts of an hour are damaged: {error}") from error
-
-
-def minutes_name(queue: str, hour: int) -> str:
-    """Returns the key in the storage of the counts of one hour."""
-    return f"{queue}\0{hour}"
-
-
-def read_hour(which: int, key: str, body: object) -> list[tuple[int, int]]:
-    """The (time, count) pairs of a stored row. Raises `ValueError`."""
-    if not isinstance(body, str):
-        raise ValueError("the counts of an hour are a text")
-    return minute_points(which, parse_hour(key.partition("\0")[2]), unpacked(body))
-
-
-def parse_hour(text: str) -> int:
-    hour = int(text)
-    if not 0 <= hour * HOUR_MS < LIMIT:
-        raise ValueError("an hour that no clock has shown")
-    return hour

@@ -1,4 +1,4 @@
-"""The jobs of a flow or a task before they are added, and the order in which they are added."""
+"""`FlowNode`: a job of a flow before it is added. `plan_flow` puts the jobs of a flow in order."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from typing_extensions import Self, TypeVar, Unpack
 
 from bunqueue_py._arguments import shown
 from bunqueue_py.core.model.checks import QueueObject, list_one_past_limit, name_of_queue
-from bunqueue_py.core.model.functions import import_object, import_path
+from bunqueue_py.core.model.import_paths import import_object, import_path
 from bunqueue_py.core.model.links import FailurePolicy, checked_policy
 from bunqueue_py.core.model.options import (
     JobOptions,
@@ -22,11 +22,6 @@ from bunqueue_py.core.model.options import (
     shown_options,
 )
 from bunqueue_py.errors import FlowError, ValidationError
-
-# -- flow node -------------------------------------------------------------------------------------
-# `FlowNode`: a job of a flow before it is added, with its children. `plan_flow` puts the jobs of a
-# flow in order.
-
 
 R = TypeVar("R", default=Any, covariant=True)
 _Data = TypeVar("_Data", default=Any)
@@ -336,10 +331,6 @@ def _first_path(what: str, roots: Sequence[Any], node: FlowNode) -> str:
         below = [(f"{path}.children[{i}]", child) for i, child in enumerate(at.children)]
         left += reversed(below)
     raise AssertionError("a node was visited that is not in the trees")
-
-
-# -- hooked ----------------------------------------------------------------------------------------
-# The specs and nodes of tasks, whose `enqueuing` hooks run when they are added.
 
 
 ReserveId = Callable[[], str]

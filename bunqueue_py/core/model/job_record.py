@@ -1,4 +1,11 @@
-"""`JobRecord`, the live job in memory. Guarded by its shard's lock; users never get one."""
+"""`JobRecord`, the live job in memory.
+
+Only its transition methods assign `state`. They set what the new state needs before that
+assignment, and delete what only the old state needed (its delivery, its failure) after it. So the
+record is valid in the state that it names even if an exception such as Ctrl-C interrupts them.
+
+Guarded by its shard's lock; users never get one.
+"""
 
 from __future__ import annotations
 
@@ -10,16 +17,13 @@ from typing import Any, Generic, NamedTuple, Protocol
 
 from typing_extensions import TypeVar
 
+from bunqueue_py.core.model.cancellation import Cancellation, Holder
+from bunqueue_py.core.model.deduplication import AnyDedupPolicy
 from bunqueue_py.core.model.failure import CANCELLED_REASONS, Failure, shared, shared_failure
 from bunqueue_py.core.model.links import Links, LinksRow, links_from
-from bunqueue_py.core.model.options import AnyDedupPolicy, Options, PerJobOptions
-from bunqueue_py.core.model.run import Cancellation, Holder
+from bunqueue_py.core.model.options import Options, PerJobOptions
 from bunqueue_py.core.model.steps import JobSteps, StepState
 from bunqueue_py.types import FailureReason
-
-# -- payloads --------------------------------------------------------------------------------------
-# Placeholders for `JobRecord.data`, for a payload that is in the file but not in memory.
-
 
 TINY_BYTES = 256
 """A payload of up to this length stays with its record. Leaving it to the file would save too
@@ -63,10 +67,6 @@ def in_memory(data: bytes | OnDisk) -> bytes:
     return data
 
 
-# -- encoded ---------------------------------------------------------------------------------------
-# `Encoded`: a value that has been through the serializer already.
-
-
 class Encoded:
     """Job data or a result as its bytes, or the error that encoding it raised. An asynchronous add
     passes its data on in this form, and the owner of a shared file sees all data so."""
@@ -82,12 +82,6 @@ class Encoded:
         if self.error is not None:
             raise self.error
         return self.data
-
-
-# -- job record ------------------------------------------------------------------------------------
-# Only its transition methods assign `state`. They set what the new state needs before that
-# assignment, and delete what only the old state needed (its delivery, its failure) after it. So the
-# record is valid in the state that it names even if an exception such as Ctrl-C interrupts them.
 
 
 PENDING, BLOCKED, ACTIVE, COMPLETED, FAILED, CANCELLED, REMOVED = range(7)

@@ -20,9 +20,9 @@ from bunqueue_py._arguments import (
 )
 from bunqueue_py.core.model.checks import checked_bool, checked_int, checked_name
 from bunqueue_py.core.model.codec import LIMIT
-from bunqueue_py.core.model.functions import ByPath, import_path
+from bunqueue_py.core.model.import_paths import ByPath, import_path
+from bunqueue_py.core.model.moved_times import moved
 from bunqueue_py.core.model.options import MAX_WAIT, TASK_MODULE, JobSpec, check_known, without
-from bunqueue_py.core.model.rows import moved
 from bunqueue_py.core.model.timing import Backoff, Timing, backoff_parts, plain_backoff, timing_from
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.types import Deduplication, JobState, KeepJobs

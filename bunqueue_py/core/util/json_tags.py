@@ -32,14 +32,10 @@ from uuid import UUID
 
 from bunqueue_py._arguments import find_zone, from_numpy, zone_key
 from bunqueue_py.core.util import forks, numpy_pandas, pydantic_models
-from bunqueue_py.core.util.display import (
-    PATH_MODULES,
-    has_private_parts,
-    private_fields,
-    public_json,
-)
+from bunqueue_py.core.util.display import PATH_MODULES
 from bunqueue_py.core.util.field_keys import synonyms_in, with_field_keys
 from bunqueue_py.core.util.logs import get_logger
+from bunqueue_py.core.util.private_fields import has_private_parts, private_fields, public_json
 from bunqueue_py.core.util.pydantic_models import declared_fields, is_default, names_in_mask
 from bunqueue_py.core.util.reloaded_classes import version_for_handler
 from bunqueue_py.errors import SerializationError, ValidationError

@@ -1,4 +1,7 @@
-"""The package's log. An error in the application's logging never makes the caller fail."""
+"""The package's log.
+
+An error in the application's logging never makes the caller fail.
+"""
 
 from __future__ import annotations
 
@@ -11,14 +14,7 @@ from contextlib import suppress
 from contextvars import ContextVar
 from typing import Any
 
-# -- job context -----------------------------------------------------------------------------------
-# The variable behind the model's `CURRENT_JOB`. It is here so that the log format can read it.
-
-
 JOB: ContextVar[Any] = ContextVar("bunqueue_py current job", default=None)
-
-
-# -- loggers ---------------------------------------------------------------------------------------
 
 
 #: The `stacklevel` with which `findCaller` skips two frames. Python 3.10 always skips two.
@@ -78,10 +74,6 @@ def handle_logging_error(error: BaseException) -> None:
             traceback.print_exception(error)
 
 
-# -- forwarded logs --------------------------------------------------------------------------------
-# Logs the records that a keeper has sent to its parent, or has saved in the file.
-
-
 def log_record_of_other_process(attributes: dict[str, Any]) -> None:
     """Passes a record with these attributes to the handlers of this process."""
     try:
@@ -105,10 +97,6 @@ def log_record_of_other_process(attributes: dict[str, Any]) -> None:
         logger.handle(record)
     except BaseException as error:
         handle_logging_error(error)
-
-
-# -- setting warnings ------------------------------------------------------------------------------
-# Warnings about a lasting condition of the process, which many calls may run into.
 
 
 _MAX_WARNINGS = 1_000

@@ -12,7 +12,7 @@ from types import UnionType
 from typing import Annotated, Any, Literal, NamedTuple, Union, get_args, get_origin, get_type_hints
 from zlib import crc32
 
-from bunqueue_py.core.util.display import private_fields
+from bunqueue_py.core.util.private_fields import private_fields
 from bunqueue_py.core.util.pydantic_models import is_model
 
 

@@ -13,9 +13,9 @@ from datetime import datetime, time
 from functools import lru_cache
 from typing import Any, NamedTuple
 
-from bunqueue_py.core.util.display import public_json
 from bunqueue_py.core.util.field_keys import field_key, with_field_keys
 from bunqueue_py.core.util.model_shapes import Shape, has_own_json, shape_of
+from bunqueue_py.core.util.private_fields import public_json
 from bunqueue_py.core.util.pydantic_models import (
     ModelError,
     adapter_for,

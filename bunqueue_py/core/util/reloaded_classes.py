@@ -12,8 +12,8 @@ from collections.abc import Callable, Iterator
 from types import FunctionType, ModuleType
 from typing import Any
 
-from bunqueue_py.core.util.objects import called_function
 from bunqueue_py.core.util.pydantic_models import classes_in_fields
+from bunqueue_py.core.util.signatures import called_function
 from bunqueue_py.errors import SerializationError
 
 _MAX_STEPS = 4

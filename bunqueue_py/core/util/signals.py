@@ -1,4 +1,25 @@
-"""The library's signal handlers, and the clean-up after a signal to a whole service."""
+"""The library's signal handlers, and the rules that they follow.
+
+**Which signals stop a worker.** While `run()` blocks the main thread, SIGINT, SIGTERM and on
+Windows Ctrl-Break request a graceful stop. So does SIGHUP, unless the application handles or
+ignores SIGHUP, as under `nohup`. Afterwards, the earlier handlers are restored.
+
+**What counts as a second request.** A second request ends the wait for running jobs. One stop
+often arrives twice, because a supervisor signals a whole process group, and a launcher in that
+group, such as `uv run`, forwards its own copy. So signals within half a second count as one
+request, and the handlers stay for that time even if the workers end sooner. SIGHUP is never a
+second request: a terminal that closes says nothing about how long to wait.
+
+**What a forked child inherits.** Nothing of these rules: the child has the earlier handlers, and
+its signals do not reach the parent. Otherwise a task could not terminate its own children, and
+the attempt would stop the worker. Signals are blocked during the fork, because a signal can
+arrive before the child has restored the handlers.
+
+**What the library's own children do.** Worker processes and the keeper outlive these signals,
+since Heroku and systemd send SIGTERM to every process of a service. The parent tells these
+children when to end, and they also end when the parent dies. The keeper's script ignores the
+signals by itself, because it must do so before it imports this package.
+"""
 
 from __future__ import annotations
 
@@ -8,40 +29,14 @@ import sys
 import threading
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
-from functools import partial
 from types import FrameType
 from typing import TYPE_CHECKING
 
 from bunqueue_py.core.clock import elapsed
-from bunqueue_py.core.util import cpython
-from bunqueue_py.core.util.threads import on_main_thread, spawn
+from bunqueue_py.core.util.threads import on_main_thread
 
 if TYPE_CHECKING:
     import socket
-
-
-# -- signals ---------------------------------------------------------------------------------------
-# The library's signal handlers, and the rules that they follow.
-#
-# **Which signals stop a worker.** While `run()` blocks the main thread, SIGINT, SIGTERM and on
-# Windows Ctrl-Break request a graceful stop. So does SIGHUP, unless the application handles or
-# ignores SIGHUP, as under `nohup`. Afterwards, the earlier handlers are restored.
-#
-# **What counts as a second request.** A second request ends the wait for running jobs. One stop
-# often arrives twice, because a supervisor signals a whole process group, and a launcher in that
-# group, such as `uv run`, forwards its own copy. So signals within half a second count as one
-# request, and the handlers stay for that time even if the workers end sooner. SIGHUP is never a
-# second request: a terminal that closes says nothing about how long to wait.
-#
-# **What a forked child inherits.** Nothing of these rules: the child has the earlier handlers, and
-# its signals do not reach the parent. Otherwise a task could not terminate its own children, and
-# the attempt would stop the worker. Signals are blocked during the fork, because a signal can
-# arrive before the child has restored the handlers.
-#
-# **What the library's own children do.** Worker processes and the keeper outlive these signals,
-# since Heroku and systemd send SIGTERM to every process of a service. The parent tells these
-# children when to end, and they also end when the parent dies. The keeper's script ignores the
-# signals by itself, because it must do so before it imports this package.
 
 
 SAME_REQUEST_S = 0.5
@@ -200,43 +195,3 @@ if sys.platform != "win32":
         after_in_parent=_unblock_after_fork,
         after_in_child=_restore_in_child,
     )
-
-
-# -- open pools ------------------------------------------------------------------------------------
-# Lets a `multiprocessing.Pool` end after a signal has killed its processes.
-#
-# An idle process of a pool holds the lock of the pool's queue. SIGTERM to every process of a
-# service kills that process, and the pool can then neither work nor end until the lock is released.
-
-
-_DEAD_LOCK_S = 0.4
-"""If a message stays unread in a pool's queue for this long, the process that holds the queue's
-lock is considered dead. This time must be well below the time after which a stopping worker process
-is killed."""
-_POLL_S = 0.002
-
-
-def open_pools_have_tasks() -> bool:
-    """Whether an open `multiprocessing.Pool` has unfinished tasks. A task whose process was killed
-    never finishes, so `Pool.join` would wait forever."""
-    return any(pool.has_tasks for pool in cpython.open_pools())
-
-
-def unlock_killed_pools() -> None:
-    """For each open `multiprocessing.Pool`, starts a thread that releases the lock of the pool's
-    queue if a killed process holds that lock. Otherwise the pool could never end."""
-    for pool in cpython.open_pools():
-        spawn("pool-lock", partial(_release_dead_lock, pool))
-
-
-def _release_dead_lock(pool: cpython.OpenPool) -> None:
-    with suppress(OSError, ValueError):  # The pool has ended.
-        pool.reader.poll(None)
-        # A message is waiting in the pool's queue. If the process that holds the lock is alive, it
-        # now reads the message and releases the lock. If neither happens, that process is dead.
-        for _ in range(round(_DEAD_LOCK_S / _POLL_S)):
-            if pool.lock.acquire(timeout=_POLL_S):
-                break
-            if not pool.reader.poll():
-                return
-        pool.lock.release()

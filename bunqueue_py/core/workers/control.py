@@ -7,14 +7,15 @@ from collections.abc import Callable, Sequence
 from math import inf
 from typing import TYPE_CHECKING, NamedTuple, cast
 
-from bunqueue_py.core.workers.hung import replacement_of
+from bunqueue_py.core.workers.hung_handlers import replacement_of
 from bunqueue_py.errors import StorageError
 
 if TYPE_CHECKING:
     import asyncio
 
     from bunqueue_py.core.workers.closing import Closing
-    from bunqueue_py.core.workers.options import Extensions, WorkerOptions
+    from bunqueue_py.core.workers.extensions import Extensions
+    from bunqueue_py.core.workers.options import WorkerOptions
     from bunqueue_py.core.workers.worker import Worker
     from bunqueue_py.managers.queue_manager import QueueManager
 

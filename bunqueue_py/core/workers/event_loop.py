@@ -12,10 +12,8 @@ from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Protocol
 
 from bunqueue_py.core.clock import new_event_loop
-from bunqueue_py.core.util.threads import LogThrottle, join_thread, on_main_thread, spawn
-
-# -- event loop ------------------------------------------------------------------------------------
-
+from bunqueue_py.core.util.log_throttle import LogThrottle
+from bunqueue_py.core.util.threads import join_thread, on_main_thread, spawn
 
 GRACE_MS = 250
 """How long a shutdown waits for a cancelled asyncio task to end."""
@@ -145,10 +143,6 @@ def end_remaining_work(loop: asyncio.AbstractEventLoop) -> None:
     # This wait needs a thread. If the system refuses it, closing the loop still ends the pool.
     with contextlib.suppress(RuntimeError):
         loop.run_until_complete(loop.shutdown_default_executor())
-
-
-# -- async loop ------------------------------------------------------------------------------------
-# Connects an async worker to its event loop, and notices when that loop cannot run.
 
 
 class ExecutorLoop:

@@ -1,6 +1,6 @@
 """Runs the calls of `on_failure`: the worker for a `Worker`'s option, and the calls during a close.
 
-A task's calls are run by the worker of its own queue. See `core/model/failure.py`.
+A task's calls are run by the worker of its own queue. See `core/model/failure_calls.py`.
 """
 
 from __future__ import annotations
@@ -22,9 +22,11 @@ from bunqueue_py.core.api.queue import Queue
 from bunqueue_py.core.clock import elapsed
 from bunqueue_py.core.engine.interface import Engine
 from bunqueue_py.core.job import Job
-from bunqueue_py.core.model.checks import READY, checked_name
-from bunqueue_py.core.model.failure import FAILURE_CALL_SUFFIX, queue_of_failure_calls
-from bunqueue_py.core.model.search import ALL_JOBS, NO_LIMIT, Load, Order, Scope, Window
+from bunqueue_py.core.model.checks import checked_name
+from bunqueue_py.core.model.failure_calls import FAILURE_CALL_SUFFIX, queue_of_failure_calls
+from bunqueue_py.core.model.search import ALL_JOBS
+from bunqueue_py.core.model.selection import NO_LIMIT, Load, Order, Scope, Window
+from bunqueue_py.core.model.states import READY
 from bunqueue_py.errors import BunqueueError
 from bunqueue_py.types import JobState
 

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING, Any
 from bunqueue_py.core.add_ons import add_ons
 from bunqueue_py.core.api.listeners import check_process
 from bunqueue_py.core.clock import wait_in_steps
-from bunqueue_py.core.model.handler_options import is_async_hook
+from bunqueue_py.core.model.worker_options import is_async_hook
 from bunqueue_py.core.util.cpython import running_loop
 from bunqueue_py.core.util.logs import get_logger
 from bunqueue_py.core.util.threads import join_thread, spawn

@@ -13,13 +13,14 @@ from typing import TYPE_CHECKING, Any
 
 from bunqueue_py.core.job import Job
 from bunqueue_py.core.model.failure import describe, unreadable_of
-from bunqueue_py.core.model.functions import Handler
+from bunqueue_py.core.model.import_paths import Handler
 from bunqueue_py.core.model.rows import DATA
 from bunqueue_py.core.serializers import Serializer, may_have_classes
 from bunqueue_py.core.util.locks import LEAF, make_lock
 from bunqueue_py.core.util.logs import get_logger
+from bunqueue_py.core.workers.extensions import Extensions
 from bunqueue_py.core.workers.map_rows import ForeignRowError
-from bunqueue_py.core.workers.options import Extensions, function_for, task_of
+from bunqueue_py.core.workers.options import function_for, task_of
 from bunqueue_py.core.workers.outcomes import results_by_job
 from bunqueue_py.errors import SerializationError, UnrecoverableError
 

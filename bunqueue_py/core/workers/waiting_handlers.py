@@ -14,8 +14,9 @@ from bunqueue_py.core.clock import elapsed
 from bunqueue_py.core.engine.explain import FREE_THE_SLOT
 from bunqueue_py.core.engine.operations import Queries
 from bunqueue_py.core.job import Job
-from bunqueue_py.core.model.checks import FINISHED, PENDING_STATES
-from bunqueue_py.core.model.run import Wait, fail_fast
+from bunqueue_py.core.model.patience import fail_fast
+from bunqueue_py.core.model.run import Wait
+from bunqueue_py.core.model.states import FINISHED, PENDING_STATES
 from bunqueue_py.errors import JobStateError, StorageError
 from bunqueue_py.types import JobState
 

@@ -23,7 +23,7 @@ from bunqueue_py.testing import Harness
 
 @pytest.fixture(autouse=True)
 def small_pages(monkeypatch):
-    monkeypatch.setattr("bunqueue_py.core.model.search.BATCH", 3)
+    monkeypatch.setattr("bunqueue_py.core.model.bulk_order.BATCH", 3)
 
 
 def states(job):

@@ -9,7 +9,7 @@ import pytest
 
 from bunqueue_py import Backoff, BunqueueError, Queue, Tasks
 from bunqueue_py.testing import Harness
-from bunqueue_py.testing import manager as pulls
+from bunqueue_py.testing import manager as manager_module
 from tests.support.waiting import TIMEOUT
 
 PULLS = {
@@ -106,7 +106,7 @@ def test_an_async_pull_runs_ready_jobs_on_the_tests_thread():
 
 
 def test_a_loop_on_a_paused_queue_gets_an_error_that_says_so(h, monkeypatch):
-    monkeypatch.setattr(pulls, "MAX_TIMEOUTS", 3)
+    monkeypatch.setattr(manager_module, "MAX_TIMEOUTS", 3)
     queue = h.queue("q")
     queue.add("n")
     queue.pause()
@@ -131,9 +131,9 @@ def test_a_pull_with_waits_run_jobs_runs_only_the_jobs_that_it_needs(pull):
 
 @pytest.mark.parametrize("has_scheduler", [False, True])
 def test_an_endless_consumer_gets_an_error(h, monkeypatch, has_scheduler):
-    monkeypatch.setattr(pulls, "MAX_TIMEOUTS", 6)
-    monkeypatch.setattr(pulls, "MAX_WAITING_PULLS", 20)
-    monkeypatch.setattr(pulls, "MAX_WAITING_PULLS_ON_POSTGRES", 20)
+    monkeypatch.setattr(manager_module, "MAX_TIMEOUTS", 6)
+    monkeypatch.setattr(manager_module, "MAX_WAITING_PULLS", 20)
+    monkeypatch.setattr(manager_module, "MAX_WAITING_PULLS_ON_POSTGRES", 20)
     if has_scheduler:
         h.queue("q").schedulers.upsert("often", every=1)
     began = h.now
@@ -148,7 +148,7 @@ def test_an_endless_consumer_gets_an_error(h, monkeypatch, has_scheduler):
 def test_an_async_pull_gets_the_job_of_another_coroutine_before_time_passes(
     h, monkeypatch, has_pulled_before
 ):
-    monkeypatch.setattr(pulls, "OTHER_TASKS_S", TIMEOUT)
+    monkeypatch.setattr(manager_module, "OTHER_TASKS_S", TIMEOUT)
     if has_pulled_before:  # A timeout turns off the wait for other tasks, and a job turns it on.
         assert h.manager.pull("q", 1) is None
         h.queue("q").add("n")

@@ -7,7 +7,7 @@ from contextlib import contextmanager
 import pytest
 
 from bunqueue_py import Ack, QueueManager, StorageError, ValidationError
-from bunqueue_py.core.api import waits
+from bunqueue_py.core.api import pulled_jobs
 
 
 @contextmanager
@@ -106,7 +106,7 @@ def test_a_problem_of_the_storage_does_not_replace_the_error(caplog):
 
 @pytest.mark.parametrize("pull", PULLS)
 def test_runs_that_have_ended_elsewhere_are_forgotten_and_no_others(pull, monkeypatch):
-    monkeypatch.setattr(waits, "_SPARE", 2)
+    monkeypatch.setattr(pulled_jobs, "_SPARE", 2)
     errors = {}
     with ending_with(ValueError("bad"), errors) as manager:
         manager.pull("q")

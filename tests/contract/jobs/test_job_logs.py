@@ -168,7 +168,7 @@ def test_job_logs_can_be_turned_off(clock: VirtualClock) -> None:
 def test_the_total_size_of_logs_is_bounded(
     manager: QueueManager, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("bunqueue_py.core.memory.results.MAX_BYTES", 10_000)
+    monkeypatch.setattr("bunqueue_py.core.memory.registries.job_logs.MAX_BYTES", 10_000)
     for _ in range(50):
         held(manager).log("x" * 1000)
         assert manager.stats().memory["log_bytes"] <= 11_000

@@ -80,7 +80,7 @@ def on_threads(jobs):
 def test_many_waits_share_a_check_that_warns_for_each_queue(
     manager, wait, checks, caplog, monkeypatch
 ):
-    monkeypatch.setattr("bunqueue_py.core.api.waits._PAUSE_MS", 10**9)
+    monkeypatch.setattr("bunqueue_py.core.api.missing_worker._PAUSE_MS", 10**9)
     queues = [Queue(name, manager) for name in "abc"]
     jobs = [queue.add("job") for queue in queues for _ in range(10)]
     with ThreadPoolExecutor(1) as pool:

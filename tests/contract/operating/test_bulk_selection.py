@@ -6,10 +6,9 @@ from types import SimpleNamespace
 import pytest
 
 from bunqueue_py import JobState, UnrecoverableError
-from bunqueue_py.cli import jobs as bulk
-from bunqueue_py.cli import jobs as job_commands
+from bunqueue_py.cli import bulk_changes, job_changes
 from bunqueue_py.core.model.failure import cancellation
-from bunqueue_py.core.model.search import Scope
+from bunqueue_py.core.model.selection import Scope
 from tests.support.commands import run_command
 
 #: A command, the state of the jobs that it selects, and their state afterwards.
@@ -34,10 +33,10 @@ def run(h, capsys, monkeypatch):
         return nullcontext(h.manager)
 
     location = SimpleNamespace(app=None, open_for_reading=opened, open_for_writing=opened)
-    for module in (bulk, job_commands):
+    for module in (bulk_changes, job_changes):
         monkeypatch.setattr(module, "find_location", lambda args: location)
-    monkeypatch.setattr(job_commands, "confirm", lambda question: True)
-    monkeypatch.setattr("bunqueue_py.core.model.search.BATCH", 2)
+    monkeypatch.setattr(job_changes, "confirm", lambda question: True)
+    monkeypatch.setattr("bunqueue_py.core.model.bulk_order.BATCH", 2)
 
     def run(command):
         code, _, messages = run_command(capsys, monkeypatch, *command.split(), "--all", "q")
@@ -142,7 +141,7 @@ def test_a_job_that_fails_during_the_confirmation_is_kept(h, run, monkeypatch, c
         end(h, late, "failed")
         return True
 
-    monkeypatch.setattr(job_commands, "confirm", confirm)
+    monkeypatch.setattr(job_changes, "confirm", confirm)
     run(command)
     assert states(h, [early, late]) == [after, "failed"]
 
@@ -157,7 +156,7 @@ def test_a_batch_skips_jobs_of_other_queues_and_states(h):
 
 
 def test_beyond_the_limit_only_the_newest_jobs_are_selected(h, run, monkeypatch):
-    monkeypatch.setattr(bulk, "MAX_MATCHES", 2)
+    monkeypatch.setattr(bulk_changes, "MAX_MATCHES", 2)
     jobs = []
     for priority in (0, 1, 0):
         jobs.append(h.manager.push("q", priority=priority))
@@ -238,7 +237,7 @@ def test_all_queues_are_cancelled_and_retried_with_their_dependencies(
 
 
 def while_confirming(monkeypatch, change):
-    monkeypatch.setattr(job_commands, "confirm", lambda question: [change()])
+    monkeypatch.setattr(job_changes, "confirm", lambda question: [change()])
 
 
 @pytest.mark.parametrize(
@@ -291,7 +290,7 @@ def test_retry_one_skips_the_shown_job_if_it_was_cancelled_since(h, run, capsys,
     job = start(h)
     end(h, job, "failed")
     monkeypatch.setattr(
-        job_commands, "_warn_of_single_calls", lambda *_: (job.retry(), job.cancel())
+        job_changes, "_warn_of_single_calls", lambda *_: (job.retry(), job.cancel())
     )
     code, _, said = run_command(capsys, monkeypatch, "retry", "--all", "q", "--one")
     assert (code, states(h, [job])) == (1, ["cancelled"])

@@ -6,7 +6,7 @@ from html import unescape
 import pytest
 
 from bunqueue_py import FlowNode, FlowProducer, JobSpec
-from bunqueue_py.web import pages
+from bunqueue_py.web import jobs_page
 from tests.support.dashboard import OWN, addresses, client, fail, press
 
 
@@ -127,7 +127,7 @@ def test_text_that_is_copied_from_a_job_is_found(manager, web, typed, secrets):
 
 
 def test_cancel_all_lists_jobs_that_the_search_has_not_reached(manager, clock, web, monkeypatch):
-    monkeypatch.setattr(pages, "LOOK_AT", 2)
+    monkeypatch.setattr(jobs_page, "LOOK_AT", 2)
     oldest = manager.push("q", "zoe")
     for _ in range(2):
         clock.advance(seconds=1)

@@ -6,9 +6,8 @@ import re
 import pytest
 
 from bunqueue_py import Backoff, JobSpec, steps
-from bunqueue_py.core.model.failure import ON_FAILURE_TAG
-from bunqueue_py.web import actions as bulk
-from bunqueue_py.web import pages as jobs_page
+from bunqueue_py.core.model.failure_calls import ON_FAILURE_TAG
+from bunqueue_py.web import bulk_actions, jobs_page
 from tests.support.dashboard import NASTY, OWN, addresses, client, crawl, fail, press
 
 RETRYING = "?page=jobs&state=retrying"
@@ -88,8 +87,8 @@ def test_selected_jobs_run_now_or_are_cancelled(manager):
     [("Run all now", "waiting"), ("Cancel all", "cancelled"), ("Remove all", "unknown")],
 )
 def test_an_action_changes_only_the_confirmed_matches(manager, monkeypatch, tab, label, state):
-    monkeypatch.setattr("bunqueue_py.core.model.search.BATCH", 1)
-    monkeypatch.setattr("bunqueue_py.core.model.search.MAX_CANCEL_BATCH", 2)
+    monkeypatch.setattr("bunqueue_py.core.model.bulk_order.BATCH", 1)
+    monkeypatch.setattr("bunqueue_py.core.model.bulk_order.MAX_CANCEL_BATCH", 2)
     meant = [fail_once(manager, queue) for queue in "aab"]
     other = fail_once(manager, name="other")
     web = client(manager)
@@ -129,7 +128,7 @@ def test_dependent_jobs_are_cancelled_and_retried_across_queues(manager):
 
 
 def test_a_confirmation_says_if_there_are_more_jobs_than_one_action_takes(h, monkeypatch):
-    monkeypatch.setattr(bulk, "MAX_JOBS", 2)
+    monkeypatch.setattr(bulk_actions, "MAX_JOBS", 2)
     h.manager.push_batch("q", [("job", n) for n in range(3)])
     web = client(h.manager)
     page = confirmation(web, "?page=jobs", "Remove all")

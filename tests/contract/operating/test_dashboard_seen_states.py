@@ -8,7 +8,7 @@ import pytest
 from bunqueue_py import Backoff, Deduplication, Queue
 from bunqueue_py.reports.changes import Changes
 from bunqueue_py.reports.seen import Seen
-from bunqueue_py.web.actions import ON_SELECTED
+from bunqueue_py.web.bulk_actions import ON_SELECTED
 from tests.support.dashboard import OWN, addresses, client, fail
 
 CHANGED = "whose state has changed meanwhile"

@@ -16,7 +16,7 @@ from tests.support.waiting import TIMEOUT, until
 def long_waits(monkeypatch):
     """On a busy machine, the real limits could decide a test."""
     monkeypatch.setattr(last_events, "CLOSE_TIMEOUT", 2 * TIMEOUT)
-    monkeypatch.setattr("bunqueue_py.share.claims.NOTICES_S", TIMEOUT)
+    monkeypatch.setattr("bunqueue_py.share.waits.NOTICES_S", TIMEOUT)
 
 
 @pytest.fixture(autouse=True)

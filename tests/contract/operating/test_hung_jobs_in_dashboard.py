@@ -2,7 +2,7 @@
 
 import pytest
 
-from bunqueue_py.reports.jobs import RETRY_WARNING
+from bunqueue_py.reports.hung_jobs import RETRY_WARNING
 from bunqueue_py.testing import hang
 from tests.support.dashboard import OWN, addresses, client, press
 

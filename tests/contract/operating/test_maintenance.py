@@ -9,16 +9,9 @@ from typing import Any
 import pytest
 
 from bunqueue_py import Job, JobEvent, KeepJobs, ManagerConfig, Queue, QueueManager, ValidationError
-from bunqueue_py.core.engine.loop import (
-    NEVER,
-    Alarm,
-    DueTime,
-    MaintenanceLoop,
-    MaintenanceRegistry,
-    MaintenanceTask,
-    PassResult,
-    RetryPolicy,
-)
+from bunqueue_py.core.engine.alarms import NEVER, Alarm, DueTime
+from bunqueue_py.core.engine.circuit_breaker import MaintenanceRegistry, RetryPolicy
+from bunqueue_py.core.engine.maintenance_loop import MaintenanceLoop, MaintenanceTask, PassResult
 from bunqueue_py.testing import VirtualClock
 from tests.support.internals import memory_engine
 

@@ -16,7 +16,7 @@ from prometheus_client.openmetrics.parser import (
 from prometheus_client.parser import text_string_to_metric_families
 
 from bunqueue_py import DelayJob, ManagerConfig, QueueManager, Worker
-from bunqueue_py.core.model import figures
+from bunqueue_py.core.model import task_runs
 from bunqueue_py.testing import Harness, VirtualClock
 from tests.support import ROOT
 
@@ -337,7 +337,7 @@ def test_the_durations_of_short_lived_workers_do_not_accumulate(h):
 
 
 def test_tasks_beyond_the_limit_share_a_label(h, monkeypatch):
-    monkeypatch.setattr(figures, "MAX_TASKS", 2)
+    monkeypatch.setattr(task_runs, "MAX_TASKS", 2)
     monkeypatch.setattr("bunqueue_py.core.workers.observers.MAX_PENDING", 3)
     h.queue("q").add_bulk([(name, None) for name in "abacdae"])
     h.worker("q", lambda job: None, prefetch=2)

@@ -3,7 +3,7 @@
 import pytest
 
 from bunqueue_py import FlowNode, FlowProducer, JobSpec, ValidationError
-from bunqueue_py.core.memory.shard import shard
+from bunqueue_py.core.memory.shard import record_copies
 from tests.support.checks import watch_lock
 
 
@@ -109,7 +109,7 @@ def test_a_large_copy_gives_the_same_results(manager, queue, clock, monkeypatch)
         clock.advance(seconds=n % 2)
     states = [None, "waiting", "prioritized", "delayed", "failed"]
     expected = [(queue.find(each).jobs, queue.find(each, name="job").matches) for each in states]
-    monkeypatch.setattr(shard, "LARGE", 0)
+    monkeypatch.setattr(record_copies, "LARGE", 0)
     for each, (jobs, matches) in zip(states, expected, strict=True):
         assert queue.find(each).jobs == jobs
         assert queue.find(each, name="job").matches == matches
@@ -118,7 +118,7 @@ def test_a_large_copy_gives_the_same_results(manager, queue, clock, monkeypatch)
 @pytest.mark.not_on("shared postgres", reason="it looks into the memory engine")
 @pytest.mark.parametrize(("delay", "state"), [(0, "waiting"), (1, "waiting"), (9, "delayed")])
 def test_a_large_copy_runs_no_code_for_each_job(manager, queue, clock, monkeypatch, delay, state):
-    monkeypatch.setattr(shard, "LARGE", 100)
+    monkeypatch.setattr(record_copies, "LARGE", 100)
     queue.add_bulk([JobSpec("job", n, delay=delay) for n in range(1000)])
     clock.advance(seconds=2)
     holds = watch_lock(manager, queue.name)
@@ -129,7 +129,7 @@ def test_a_large_copy_runs_no_code_for_each_job(manager, queue, clock, monkeypat
 
 @pytest.mark.not_on("postgres", reason="it looks into the memory engine")
 def test_a_large_copy_leaves_out_a_job_that_was_cancelled_between_others(queue, monkeypatch):
-    monkeypatch.setattr(shard, "LARGE", 0)
+    monkeypatch.setattr(record_copies, "LARGE", 0)
     jobs = [queue.add("job", n) for n in range(3)]
     jobs[1].cancel()
     found = queue.find("waiting", name="job")

@@ -5,7 +5,7 @@ from datetime import timedelta
 import pytest
 
 from bunqueue_py import ManagerClosedError, Queue, QueueManager, TaskOverview, ValidationError
-from bunqueue_py.core.engine import health
+from bunqueue_py.core.engine import task_overview
 from tests.support.internals import claim_with_prefetch
 
 
@@ -183,7 +183,7 @@ def test_rows_are_sorted_and_names_stay_text(manager, read):
 def test_only_a_queue_with_too_many_jobs_is_partial(
     manager, queue, clock, complete, read, monkeypatch
 ):
-    monkeypatch.setattr(health, "MAX_JOBS", 2)
+    monkeypatch.setattr(task_overview, "MAX_JOBS", 2)
     ends = [complete("mail", seconds) for seconds in (9, 1, 2)]
     for _ in range(3):
         queue.add("mail")

@@ -31,7 +31,7 @@ def server() -> Iterator[HookServer]:
 
 @pytest.fixture
 def manager(monkeypatch: pytest.MonkeyPatch) -> Iterator[QueueManager]:
-    monkeypatch.setattr("bunqueue_py.webhooks.model.FIRST_PAUSE_MS", 1)
+    monkeypatch.setattr("bunqueue_py.webhooks.deliveries.FIRST_PAUSE_MS", 1)
     monkeypatch.setattr("bunqueue_py.webhooks.sender.TIMEOUT", TIMEOUT)
     with QueueManager(config=PRIVATE) as manager:
         yield manager
@@ -143,7 +143,7 @@ def test_each_answer_of_a_server_is_handled_as_documented(
     error: str | None,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("bunqueue_py.webhooks.model.FIRST_PAUSE_MS", 300_000)
+    monkeypatch.setattr("bunqueue_py.webhooks.deliveries.FIRST_PAUSE_MS", 300_000)
     if error == "Timeout":
         shorten_the_wait_for_a_response(monkeypatch)
     manager.webhooks.add(server.url(path), "job.completed")
@@ -165,7 +165,7 @@ def test_each_answer_of_a_server_is_handled_as_documented(
 def test_a_webhook_stays_enabled_through_an_outage_and_gets_every_event(
     manager: QueueManager, server: HookServer, monkeypatch: pytest.MonkeyPatch, caplog
 ) -> None:
-    monkeypatch.setattr("bunqueue_py.webhooks.model.MAX_PAUSE_MS", 2)
+    monkeypatch.setattr("bunqueue_py.webhooks.deliveries.MAX_PAUSE_MS", 2)
     monkeypatch.setitem(ANSWERS, "/restarts", ANSWERS["/broken"])
     manager.webhooks.add(server.url("/restarts?token=hush"), "job.pushed", secret=SECRET)
     job_ids = {manager.push("q", n).id for n in range(30)}
@@ -441,7 +441,7 @@ def test_retries_without_an_answer_delay_no_new_event(manager, monkeypatch, per_
 def test_a_receiver_that_is_down_gets_three_new_events_at_a_time(
     server: HookServer, manager: QueueManager, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("bunqueue_py.webhooks.model.FIRST_PAUSE_MS", 300_000)
+    monkeypatch.setattr("bunqueue_py.webhooks.deliveries.FIRST_PAUSE_MS", 300_000)
     monkeypatch.setitem(ANSWERS, "/hang", ANSWERS["/broken"])
     down = manager.webhooks.add(server.url("/hang"), "job.pushed")
     manager.push("q")

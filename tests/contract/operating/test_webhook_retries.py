@@ -7,8 +7,8 @@ from itertools import pairwise
 import pytest
 
 from bunqueue_py import ManagerConfig, Queue, QueueManager, ValidationError
+from bunqueue_py.webhooks.deliveries import MAX_BEFORE_PROGRESS, delivery_queue
 from bunqueue_py.webhooks.http import RefusedAddressError
-from bunqueue_py.webhooks.model import MAX_BEFORE_PROGRESS, delivery_queue
 from tests.support.internals import memory_engine, postgres_engine
 from tests.support.webhook_server import SECRET, URL, FakeReceiver
 
@@ -345,7 +345,7 @@ HAS_A_LIMIT = pytest.mark.not_on("file shared postgres", reason="they keep all e
 
 @pytest.fixture
 def limit_of_three(monkeypatch):
-    monkeypatch.setattr("bunqueue_py.webhooks.model.MAX_UNDELIVERED", 3)
+    monkeypatch.setattr("bunqueue_py.webhooks.deliveries.MAX_UNDELIVERED", 3)
 
 
 @pytest.mark.not_on("memory", reason="it has a limit")

@@ -29,7 +29,7 @@ from bunqueue_py import (
 )
 from bunqueue_py.testing import VirtualClock
 from bunqueue_py.webhooks.model import WEBHOOK_EVENTS, is_public
-from bunqueue_py.webhooks.sender import signature
+from bunqueue_py.webhooks.requests import signature
 from tests.support.checks import steps, webhook_sender
 from tests.support.internals import memory_engine
 from tests.support.webhook_server import SECRET, URL, FakeReceiver, to

@@ -8,7 +8,7 @@ from functools import partial
 import pytest
 
 from bunqueue_py import JobSpec, QueueManager, Repeat
-from bunqueue_py.core.memory.ops import by_id, selection, workers
+from bunqueue_py.core.memory.ops import changes_by_id, queue_controls, selection
 from bunqueue_py.core.model.search import ALL_JOBS
 from tests.support.checks import break_off, check, peak_bytes, watch_lock
 from tests.support.internals import postgres_engine
@@ -33,7 +33,7 @@ def between_pages(manager, monkeypatch):
     if engine := postgres_engine(manager):
         ends = [(engine.db, "change")]
     else:
-        ends = [(by_id, "transact"), (workers, "transact_queue")]
+        ends = [(changes_by_id, "transact"), (queue_controls, "transact_queue")]
 
     @contextmanager
     def between_pages(act):
@@ -55,7 +55,7 @@ def between_pages(manager, monkeypatch):
             return call
 
         with monkeypatch.context() as patch:
-            patch.setattr("bunqueue_py.core.model.search.BATCH", PAGE)
+            patch.setattr("bunqueue_py.core.model.bulk_order.BATCH", PAGE)
             for owner, name in ends:
                 patch.setattr(owner, name, followed_by_act(getattr(owner, name)))
             yield

@@ -37,11 +37,11 @@ SMALL_PAGE = 50
 @pytest.fixture
 def small_pages(engine: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """Lets a test cross as many page boundaries with a tenth of the jobs."""
-    monkeypatch.setattr("bunqueue_py.core.memory.ops.selection.PAGE", SMALL_PAGE)
-    monkeypatch.setattr("bunqueue_py.share.handlers.PAGE", SMALL_PAGE // 5)
-    monkeypatch.setattr("bunqueue_py.share.claims.PAGE", SMALL_PAGE // 5)
+    monkeypatch.setattr("bunqueue_py.core.memory.ops.iteration.PAGE", SMALL_PAGE)
+    monkeypatch.setattr("bunqueue_py.share.peer_handlers.PAGE", SMALL_PAGE // 5)
+    monkeypatch.setattr("bunqueue_py.share.waits.PAGE", SMALL_PAGE // 5)
     if engine == "postgres":
-        monkeypatch.setattr("bunqueue_py.postgres.query.PAGE", SMALL_PAGE)
+        monkeypatch.setattr("bunqueue_py.postgres.selection.PAGE", SMALL_PAGE)
 
 
 @pytest.fixture
@@ -471,7 +471,7 @@ def test_a_page_of_delayed_jobs_excludes_those_that_are_due(
 def test_the_cost_of_iter_jobs_per_page_does_not_grow_with_the_queue(
     clock: VirtualClock, manager: QueueManager, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("bunqueue_py.core.memory.shard.tail.SHARED_BYTES", 0)
+    monkeypatch.setattr("bunqueue_py.core.memory.persistence.tail.SHARED_BYTES", 0)
     pages = {}
     for n in (8000, 64_000):  # On a file, both queues have a tail, whose pages cost more.
         queue = Queue(f"q{n}", manager)
@@ -487,7 +487,7 @@ def test_a_page_of_iter_jobs_does_not_copy_the_queue(
     manager: QueueManager, monkeypatch: pytest.MonkeyPatch, kind: str
 ) -> None:
     # The jobs of a full page take more memory than a copy of the queue, and would hide the copy.
-    monkeypatch.setattr("bunqueue_py.core.memory.ops.selection.PAGE", 2)
+    monkeypatch.setattr("bunqueue_py.core.memory.ops.iteration.PAGE", 2)
 
     def peak_of_first_pages(n: int) -> int:
         queue = Queue(f"q{n}", manager)

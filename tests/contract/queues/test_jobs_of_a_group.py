@@ -7,7 +7,7 @@ from bunqueue_py.testing import Harness
 
 
 def test_a_group_lists_and_cancels_only_its_unfinished_jobs(monkeypatch):
-    monkeypatch.setattr("bunqueue_py.core.model.search.BATCH", 2)
+    monkeypatch.setattr("bunqueue_py.core.model.bulk_order.BATCH", 2)
     with Harness() as h:
         mail = h.queue("mail")
         mail.add("done", group="acme")

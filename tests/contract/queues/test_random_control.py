@@ -28,7 +28,7 @@ from bunqueue_py import (
     Queue,
     QueueManager,
 )
-from bunqueue_py.core.memory.ops import selection
+from bunqueue_py.core.memory.ops import iteration
 from bunqueue_py.testing import SeededIds, VirtualClock
 from tests.support.checks import check
 
@@ -55,8 +55,8 @@ WAITS = ("waiting", "prioritized", "delayed")
 class ControlMachine(RuleBasedStateMachine):
     @initialize(seed=st.integers(0, 100), batch=st.lists(OPTIONS, min_size=3, max_size=10))
     def start(self, seed: int, batch: list[dict[str, Any]]) -> None:
-        self.page = selection.PAGE
-        selection.PAGE = 2
+        self.page = iteration.PAGE
+        iteration.PAGE = 2
         self.clock = VirtualClock()
         self.manager = QueueManager(clock=self.clock, background=False, _ids=SeededIds(seed))
         self.queue = Queue("q", self.manager)
@@ -68,7 +68,7 @@ class ControlMachine(RuleBasedStateMachine):
 
     def teardown(self) -> None:
         if hasattr(self, "manager"):
-            selection.PAGE = self.page
+            iteration.PAGE = self.page
             self.manager.close()
 
     def moved(self, *job_ids: str) -> None:

@@ -6,9 +6,9 @@ import threading
 import pytest
 
 from bunqueue_py import Queue, QueueManager, WaitTimeoutError, Worker
-from bunqueue_py.core.api import waits
+from bunqueue_py.core.api import due_schedulers
 from bunqueue_py.core.clock import SystemClock
-from bunqueue_py.core.engine.loop import MaintenanceLoop
+from bunqueue_py.core.engine.maintenance_loop import MaintenanceLoop
 from tests.support.waiting import TIMEOUT
 
 pytestmark = pytest.mark.threads
@@ -34,7 +34,7 @@ def held(manager, monkeypatch):
         return run_pass(loop)
 
     monkeypatch.setattr(MaintenanceLoop, "run_pass", late_pass)
-    monkeypatch.setattr(waits, "LONGEST_WAIT_MS", 10_000 * TIMEOUT)
+    monkeypatch.setattr(due_schedulers, "LONGEST_WAIT_MS", 10_000 * TIMEOUT)
     manager.schedulers.upsert("other", "due", every=3600, immediately=True)
     assert is_held.wait(TIMEOUT)
     yield may_run
@@ -60,7 +60,7 @@ def test_the_wait_for_a_scheduler_ends_at_the_timeout_or_its_own_limit(
     queue.schedulers.upsert("sync", every=3600, immediately=True)
     wait(queue, 0)
     wait(queue, 0.02)
-    monkeypatch.setattr(waits, "LONGEST_WAIT_MS", 20)
+    monkeypatch.setattr(due_schedulers, "LONGEST_WAIT_MS", 20)
     wait(queue, None)
     assert queue.schedulers.get("sync").runs == 0
     queue.add("n")

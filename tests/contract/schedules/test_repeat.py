@@ -19,7 +19,7 @@ from bunqueue_py import (
     Repeat,
     ValidationError,
 )
-from bunqueue_py.core.engine import drafts
+from bunqueue_py.core.engine import repeating_jobs
 from tests.support.checks import check
 
 START = datetime(2030, 1, 1, tzinfo=timezone.utc)
@@ -436,13 +436,13 @@ def test_a_retry_revives_a_series_that_has_ended_since_an_earlier_retry(h):
 @pytest.fixture
 def searches(monkeypatch):
     """Gets an item for each search of a queue."""
-    made, latest_run = [], drafts._latest_run
+    made, latest_run = [], repeating_jobs._latest_run
 
     def counting(*arguments):
         *others, runs = arguments
         return latest_run(*others, runs._replace(read=lambda: made.append(1) or runs.read()))
 
-    monkeypatch.setattr(drafts, "_latest_run", counting)
+    monkeypatch.setattr(repeating_jobs, "_latest_run", counting)
     return made
 
 

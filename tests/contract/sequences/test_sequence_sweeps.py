@@ -3,7 +3,7 @@
 import pytest
 
 from bunqueue_py import Queue
-from bunqueue_py.core.model import search
+from bunqueue_py.core.model import bulk_order
 from tests.support.sequences import add_numbers, complete_all, kill_head
 
 SWEEPS = {
@@ -22,7 +22,7 @@ def test_a_sweep_takes_the_last_job_first(manager, queue, clock, monkeypatch, sw
     jobs = add_numbers(queue, 8, group="acme")
     clock.advance(seconds=1)
     manager.ack(manager.pull(queue))  # The new head now lists after the jobs behind it.
-    monkeypatch.setattr(search, "BATCH", 1)
+    monkeypatch.setattr(bulk_order, "BATCH", 1)
     engine, offered = manager.backend, set()
 
     def and_look(change):

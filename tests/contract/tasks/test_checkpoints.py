@@ -17,7 +17,7 @@ from bunqueue_py import (
     ValidationError,
     WaitTimeoutError,
 )
-from bunqueue_py.tasks.mapping import MapJobs
+from bunqueue_py.tasks.map_jobs import MapJobs
 from bunqueue_py.testing import Harness
 from tests.support.waiting import TIMEOUT, until
 

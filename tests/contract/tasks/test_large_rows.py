@@ -8,7 +8,7 @@ from itertools import count
 import pytest
 
 from bunqueue_py import Tasks
-from bunqueue_py.tasks import mapping
+from bunqueue_py.tasks import map_jobs
 from tests.support.waiting import TIMEOUT
 
 pytestmark = pytest.mark.threads
@@ -19,7 +19,7 @@ SLOTS = 12
 
 @pytest.fixture(autouse=True)
 def small_window(monkeypatch):
-    monkeypatch.setattr(mapping, "_DEFAULT_WINDOW_BYTES", 3 * len(ROW))
+    monkeypatch.setattr(map_jobs, "_DEFAULT_WINDOW_BYTES", 3 * len(ROW))
 
 
 @pytest.fixture(params=["map", "amap"])

@@ -161,7 +161,7 @@ def test_equal_rows_with_nan_cause_no_warning_about_their_key(echo, caplog):
 
 @pytest.mark.parametrize(("options", "ahead"), [({}, range(2, 7)), ({"window": 40}, range(20, 31))])
 def test_the_default_window_is_bounded_in_bytes(mapped, monkeypatch, tasks, options, ahead):
-    monkeypatch.setattr("bunqueue_py.tasks.mapping._DEFAULT_WINDOW_BYTES", 100_000)
+    monkeypatch.setattr("bunqueue_py.tasks.map_jobs._DEFAULT_WINDOW_BYTES", 100_000)
     started, distances = [], []
 
     @tasks.around

@@ -6,8 +6,8 @@ from unittest.mock import patch
 import pytest
 
 from bunqueue_py import Queue, Tasks, WaitTimeoutError
-from bunqueue_py.tasks.map_resuming import is_parked
-from bunqueue_py.tasks.mapping import MapJobs
+from bunqueue_py.tasks.map_jobs import MapJobs
+from bunqueue_py.tasks.map_leftovers import is_parked
 from tests.support.waiting import TIMEOUT, until
 
 pytestmark = pytest.mark.threads

@@ -4,7 +4,7 @@ import pytest
 
 from bunqueue_py import Deduplication, JobFailedError, JobSpec, Tasks, Worker, current_job
 from bunqueue_py.core.engine.interface import ClaimSpec
-from bunqueue_py.core.model.run import Holder
+from bunqueue_py.core.model.cancellation import Holder
 from bunqueue_py.testing import Harness, hang
 from tests.support.waiting import TIMEOUT
 

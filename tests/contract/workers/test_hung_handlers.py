@@ -5,8 +5,8 @@ import threading
 import pytest
 
 from bunqueue_py import BatchOptions, Queue, QueueManager, ValidationError, Worker
-from bunqueue_py.core.workers import hung
-from bunqueue_py.processes import parent as processes
+from bunqueue_py.core.workers import hung_handlers
+from bunqueue_py.processes import parent
 from tests.support import hanging_handlers as handlers
 from tests.support.waiting import TIMEOUT, Gate, until
 
@@ -119,8 +119,8 @@ def reply(tmp_path):
 @pytest.fixture
 def start(reply, monkeypatch):
     """Starts a worker with real threads, and returns the worker and its queue."""
-    monkeypatch.setattr(hung, "HUNG_AFTER_MS", 50)
-    monkeypatch.setattr(processes, "STACK_S", TIMEOUT)
+    monkeypatch.setattr(hung_handlers, "HUNG_AFTER_MS", 50)
+    monkeypatch.setattr(parent, "STACK_S", TIMEOUT)
     with QueueManager() as manager:
         queue = Queue("q", manager, defaults={"attempts": 1})
         workers = []

@@ -8,10 +8,10 @@ from types import SimpleNamespace
 import pytest
 
 from bunqueue_py import BatchOptions, ManagerConfig, Queue, StorageError, Worker
-from bunqueue_py.core.model.run import Holder
-from bunqueue_py.core.workers import hung
+from bunqueue_py.core.model.cancellation import Holder
+from bunqueue_py.core.workers import isolation
 from bunqueue_py.core.workers.batches import ThreadBatchExecutor
-from bunqueue_py.core.workers.hung import process_isolation
+from bunqueue_py.core.workers.isolation import process_isolation
 from tests.support.internals import claim_with_prefetch
 from tests.support.waiting import TIMEOUT, Gate, until
 
@@ -179,7 +179,7 @@ def test_a_job_that_was_lost_twice_runs_alone_among_the_workers_of_all_queues(ma
 @pytest.mark.parametrize("kind", KINDS)
 def test_other_queues_get_a_turn_between_two_jobs_that_run_alone(manager, monkeypatch, kind):
     now = [0.0]
-    monkeypatch.setattr(hung, "elapsed", SimpleNamespace(monotonic=lambda: now[0]))
+    monkeypatch.setattr(isolation, "elapsed", SimpleNamespace(monotonic=lambda: now[0]))
     queue = Queue("q", manager)
     other = Queue("other", manager)
     stalled_twice(queue, 2)

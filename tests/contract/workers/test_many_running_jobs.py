@@ -15,7 +15,7 @@ JOBS = 100
 MODULES_THAT_SCAN = (
     "core.workers.executor",
     "share.workers",
-    "core.memory.ops.query",
+    "core.memory.ops.wait_reasons",
 )
 
 
@@ -76,7 +76,7 @@ def test_ended_runs_and_the_claims_after_them_share_a_scan(queue, scans):
 
 
 def test_waits_inside_a_handler_do_not_scan(queue, scans, monkeypatch):
-    monkeypatch.setattr("bunqueue_py.core.memory.ops.query.scan_interval_ms", lambda jobs: 0)
+    monkeypatch.setattr("bunqueue_py.core.memory.ops.wait_reasons.scan_interval_ms", lambda jobs: 0)
     listings = Mock(wraps=queue.manager.backend.worker_infos)
     monkeypatch.setattr(queue.manager.backend, "worker_infos", listings)
     next(queue.iter_jobs("active")).cancel()

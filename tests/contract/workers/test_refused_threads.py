@@ -9,7 +9,7 @@ from collections import Counter
 import pytest
 
 from bunqueue_py import QueueEvents, QueueManager, Worker
-from bunqueue_py.core.util import logs, threads
+from bunqueue_py.core.util import logs, thread_pool
 from tests.support.waiting import TIMEOUT, Gate, until
 
 pytestmark = pytest.mark.threads
@@ -33,7 +33,7 @@ def limit(manager, monkeypatch):
         start(thread)
 
     monkeypatch.setattr("bunqueue_py.core.util.threads.LibraryThread.start", start_unless_refused)
-    monkeypatch.setattr(threads, "_RETRY_S", 0.01)
+    monkeypatch.setattr(thread_pool, "_RETRY_S", 0.01)
     monkeypatch.setattr(logs, "_warnings", set())
     return limit
 

@@ -22,9 +22,10 @@ from bunqueue_py import (
     ValidationError,
     WaitTimeoutError,
 )
-from bunqueue_py.core.engine.loop import Alarm, MaintenanceLoop, MaintenanceTask, PassResult
+from bunqueue_py.core.engine.alarms import Alarm
+from bunqueue_py.core.engine.maintenance_loop import MaintenanceLoop, MaintenanceTask, PassResult
 from bunqueue_py.core.memory.maintenance import LatePasses, check_deadlines
-from bunqueue_py.core.model.run import Holder
+from bunqueue_py.core.model.cancellation import Holder
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import check
 from tests.support.internals import claim_with_prefetch, memory_engine

@@ -22,7 +22,7 @@ from bunqueue_py import (
     StorageLockedError,
 )
 from bunqueue_py.core.memory import engine as engine_module
-from bunqueue_py.core.memory.ops import persist as persist_module
+from bunqueue_py.core.memory.persistence import opening_and_closing
 from bunqueue_py.core.writer import Writer
 from bunqueue_py.managers.local_engine import LocalEngine
 from bunqueue_py.sqlite import storage as storage_module
@@ -57,7 +57,7 @@ def then_breaks(call: Callable[..., object]) -> Callable[..., None]:
 PLACES: dict[str, tuple[Any, str, Callable[..., Any]]] = {
     "before the storage hands over": (storage_module, "Recovered", breaks),
     "while the session is made": (storage_module, "stored_jobs", breaks),
-    "in the recovery": (persist_module, "restore", breaks),
+    "in the recovery": (opening_and_closing, "restore", breaks),
     "when the writer has begun": (Writer, "start", then_breaks(Writer.start)),
     "before the add-ons are there": (LocalEngine, "_offer_add_ons", breaks),
     "at the very end": (engine_module.forks, "on_fork", breaks),
@@ -164,8 +164,8 @@ class Everywhere(Trap):
 @pytest.mark.parametrize(
     "call",
     [
-        persist_module.close_shards,
-        lambda state: persist_module.collect(state, list),
+        opening_and_closing.close_shards,
+        lambda state: opening_and_closing.collect(state, list),
     ],
 )
 @pytest.mark.slow

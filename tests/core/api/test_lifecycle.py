@@ -874,7 +874,7 @@ def test_the_first_job_of_a_manager_times_out_even_if_a_pull_was_waiting_for_it(
 
 
 def test_run_returns_after_the_last_call_of_a_listener(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("bunqueue_py.core.workers.closing.LISTENERS_S", TIMEOUT)
+    monkeypatch.setattr("bunqueue_py.core.workers.supervisor.LISTENERS_S", TIMEOUT)
     heard = []
     with QueueManager() as manager:
         worker = Worker(Queue("q", manager), lambda job: worker.close())

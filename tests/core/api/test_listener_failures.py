@@ -95,7 +95,7 @@ def test_events_lost_by_a_listener_that_never_returns_are_counted_and_logged(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     """The listener cannot log it itself, so the thread that adds the event does."""
-    monkeypatch.setattr("bunqueue_py.core.model.events.BUFFER_SIZE", 10)
+    monkeypatch.setattr("bunqueue_py.core.model.mailbox.BUFFER_SIZE", 10)
     release, began = threading.Event(), threading.Event()
 
     def stuck(event: JobEvent) -> None:
@@ -134,7 +134,7 @@ def test_a_listener_that_got_every_event_ends_without_a_warning(
 def test_a_close_does_not_wait_for_a_listener_that_never_returns_and_warns(
     monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
-    monkeypatch.setattr("bunqueue_py.core.model.events.CLOSE_TIMEOUT", 0.05)
+    monkeypatch.setattr("bunqueue_py.core.model.mailbox.CLOSE_TIMEOUT", 0.05)
     release, began = threading.Event(), threading.Event()
 
     def stuck(event: JobEvent) -> None:
@@ -219,7 +219,7 @@ def test_events_of_a_type_without_a_listener_are_not_created() -> None:
 def test_stats_have_the_backlog_and_lost_events_of_each_listener(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("bunqueue_py.core.model.events.BUFFER_SIZE", 5)
+    monkeypatch.setattr("bunqueue_py.core.model.mailbox.BUFFER_SIZE", 5)
     monkeypatch.setattr("bunqueue_py.core.api.queue_events.BUFFER_SIZE", 5)
     config = ManagerConfig(allow_private_webhooks=True, listener_backlog_alarm=4)
     with (

@@ -19,8 +19,8 @@ from bunqueue_py import (
     UnrecoverableError,
     Worker,
 )
+from bunqueue_py.core.util.log_throttle import LogThrottle
 from bunqueue_py.core.util.logs import warn_once
-from bunqueue_py.core.util.threads import LogThrottle
 from bunqueue_py.testing import Harness, VirtualClock
 from tests.support.internals import memory_engine
 

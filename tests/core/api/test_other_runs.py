@@ -7,7 +7,7 @@ from contextlib import ExitStack
 import pytest
 
 from bunqueue_py import QueueManager
-from bunqueue_py.tasks.map_resuming import is_parked
+from bunqueue_py.tasks.map_leftovers import is_parked
 from tests.support.waiting import TIMEOUT, until
 
 pytestmark = [pytest.mark.threads, pytest.mark.slow]

@@ -7,24 +7,24 @@ from bunqueue_py.share.engine import SharedEngine
 from tests.support.type_errors import run_mypy
 
 TABLES = """
-from bunqueue_py.core.memory import engine as memory
+from bunqueue_py.core.memory import operations
 from bunqueue_py.core.memory.ops import query
 from bunqueue_py.core.engine.operations import Operations
-from bunqueue_py.postgres import operations as postgres
+from bunqueue_py.postgres import operations as operations_module
 from bunqueue_py.postgres import query as postgres_query
 
 
 class Incomplete(Operations):
-    counts = memory.if_open(query.counts)
+    counts = operations.if_open(query.counts)
 
 
 Incomplete()  # error
 
 
 class Mistyped(Operations):
-    counts = memory.with_state(query.is_paused)  # error
-    is_paused = postgres.if_open(postgres_query.counts)  # error
-    obliterate = postgres.sql_change(Operations.release_key, "obliterate")  # error
+    counts = operations.with_state(query.is_paused)  # error
+    is_paused = operations_module.if_open(postgres_query.counts)  # error
+    obliterate = operations_module.sql_change(Operations.release_key, "obliterate")  # error
 """
 
 

@@ -13,7 +13,7 @@ def broken(*_):
 @pytest.mark.parametrize(
     ("function", "subject"),
     [
-        ("schedules.Schedules.due", "'schedules'"),
+        ("registries.schedules.Schedules.due", "'schedules'"),
         ("ops.schedule.plan_firing", "'often'"),
     ],
 )

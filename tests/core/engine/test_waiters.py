@@ -10,7 +10,7 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
-from bunqueue_py.core.engine.runs import Waiter, Waiters
+from bunqueue_py.core.engine.waiters import Waiter, Waiters
 
 SHORT = os.environ.get("BUNQUEUE_SLOW") == "short"
 

@@ -7,8 +7,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from bunqueue_py import Totals
-from bunqueue_py.core.memory.shard.finished import COMPLETED, FAILED, TICK_MS, MinuteCounters
-from bunqueue_py.core.model.codec import MINUTE_MS, packed, unpacked
+from bunqueue_py.core.memory.shard.counters import COMPLETED, FAILED, TICK_MS, MinuteCounters
+from bunqueue_py.core.model.minute_counts import MINUTE_MS, packed, unpacked
 from tests.support.invariants import check_structure
 
 HOUR_MS = 60 * MINUTE_MS

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
 from bunqueue_py import FailureReason, KeepJobs, QueueManager
-from bunqueue_py.core.memory.shard import deadlines as module
+from bunqueue_py.core.memory.shard import deadlines as deadlines_module
 from bunqueue_py.core.memory.shard.deadlines import (
     LEASE,
     RETENTION,
@@ -167,13 +167,13 @@ class BitesMachine(DeadlinesMachine):
 
     def __init__(self) -> None:
         super().__init__()
-        self.kept = {name: getattr(module, name) for name in self.SIZES}
+        self.kept = {name: getattr(deadlines_module, name) for name in self.SIZES}
         for name, size in self.SIZES.items():
-            setattr(module, name, size)
+            setattr(deadlines_module, name, size)
 
     def teardown(self) -> None:
         for name, size in self.kept.items():
-            setattr(module, name, size)
+            setattr(deadlines_module, name, size)
 
     @rule(limit=st.integers(1, 9))
     def clean_up(self, limit: int) -> None:

@@ -9,7 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, precondition, rule
 
-from bunqueue_py.core.memory.shard.deadlines import AdmissionOrder, DelayedIndex
+from bunqueue_py.core.memory.shard.delayed_jobs import AdmissionOrder, DelayedIndex
 from bunqueue_py.core.memory.shard.ready_queue import SEQ_BITS
 from bunqueue_py.core.model.job_record import JobRecord
 from bunqueue_py.core.model.options import Options

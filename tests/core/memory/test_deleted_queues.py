@@ -14,9 +14,9 @@ from typing import Any
 import pytest
 
 from bunqueue_py import FlowNode, FlowProducer, JobSpec, ManagerConfig, Queue, QueueManager
-from bunqueue_py.core.engine.runs import LoopWaiter
+from bunqueue_py.core.engine.waiters import LoopWaiter
 from bunqueue_py.core.memory.ops.cleanup import delete_unused_queue
-from bunqueue_py.core.memory.ops.locking import ensure_queue
+from bunqueue_py.core.memory.ops.queues import ensure_queue
 from bunqueue_py.core.memory.ops.schedule import fire_due
 from bunqueue_py.core.util.locks import CheckingLock, LockOrderError
 from bunqueue_py.testing import VirtualClock

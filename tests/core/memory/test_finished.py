@@ -7,7 +7,7 @@ from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
 
-from bunqueue_py.core.memory.results import Tombstone, TombstoneStore
+from bunqueue_py.core.memory.registries.tombstones import Tombstone, TombstoneStore
 from bunqueue_py.core.memory.shard.finished import CHUNK, Finished
 from bunqueue_py.core.model.job_record import COMPLETED, JobRecord
 from bunqueue_py.core.model.options import Options

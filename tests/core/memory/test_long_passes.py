@@ -10,7 +10,7 @@ import pytest
 
 from bunqueue_py import ManagerConfig, Queue, QueueManager
 from bunqueue_py.core.clock import SystemClock
-from bunqueue_py.core.engine.loop import LetOthersRun
+from bunqueue_py.core.engine.maintenance_loop import LetOthersRun
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import between_bites, check, late_pass, pass_time
 from tests.support.internals import memory_engine

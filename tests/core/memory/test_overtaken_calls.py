@@ -16,7 +16,7 @@ from bunqueue_py import (
     ManagerConfig,
     ValidationError,
 )
-from bunqueue_py.core.memory.ops.expiry import end_runs_of_dead
+from bunqueue_py.core.memory.ops.dead_processes import end_runs_of_dead
 from tests.support.checks import pass_time
 from tests.support.internals import memory_engine
 

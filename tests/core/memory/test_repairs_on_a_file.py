@@ -16,9 +16,10 @@ from bunqueue_py import (
     QueueManager,
     StorageError,
 )
-from bunqueue_py.core.memory.ops import admit, persist, schedule, steps, workers
+from bunqueue_py.core.memory.ops import admit, job_logs, schedule, step_rows
+from bunqueue_py.core.memory.persistence import opening_and_closing
+from bunqueue_py.core.memory.registries.outboxes import Outboxes
 from bunqueue_py.core.memory.shard.queue_state import QueueState
-from bunqueue_py.core.memory.state import Outboxes
 from bunqueue_py.core.model.links import INLINE_EDGES
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import pass_time
@@ -46,8 +47,8 @@ def test_close_saves_the_log_line_and_the_signal_of_interrupted_calls(path, cloc
     with opened(path, clock) as manager:
         manager.push("q")
         job = manager.pull("q")
-        interrupt(workers, "mark_log_line", lambda: job.log("line"))
-        interrupt(steps, "mark_step", lambda: job.signal("go", 7))
+        interrupt(job_logs, "mark_log_line", lambda: job.log("line"))
+        interrupt(step_rows, "mark_step", lambda: job.signal("go", 7))
     with opened(path, clock) as manager:
         job = manager.pull("q")
         assert [step.value for step in job.steps()] == [7]
@@ -55,7 +56,7 @@ def test_close_saves_the_log_line_and_the_signal_of_interrupted_calls(path, cloc
 
 
 def test_a_job_that_a_regular_close_left_active_uses_no_attempt(path, clock):
-    with patch.object(persist, "_requeue_active_jobs"), opened(path, clock) as manager:
+    with patch.object(opening_and_closing, "_requeue_active_jobs"), opened(path, clock) as manager:
         manager.push("q", attempts=1)
         manager.pull("q")
     with opened(path, clock) as manager:

@@ -8,7 +8,8 @@ from typing import Any
 import pytest
 
 from bunqueue_py import QueueManager
-from bunqueue_py.core.memory.results import ResultStore, Tombstone, TombstoneStore
+from bunqueue_py.core.memory.registries.results import ResultStore
+from bunqueue_py.core.memory.registries.tombstones import Tombstone, TombstoneStore
 
 
 class Watched:

@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from bunqueue_py.core.memory import schedules
-from bunqueue_py.core.memory.schedules import Schedule, Schedules
+from bunqueue_py.core.memory.registries import schedules
+from bunqueue_py.core.memory.registries.schedules import Schedule, Schedules
 from bunqueue_py.core.model.timing import Timing
 from tests.support.invariants import check_structure
 

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from bunqueue_py import QueueManager
-from bunqueue_py.core.model import events
+from bunqueue_py.core.model import mailbox
 from tests.support.internals import memory_engine
 from tests.support.waiting import TIMEOUT, until
 
@@ -16,10 +16,10 @@ def test_every_event_added_by_many_threads_is_delivered_or_counted_as_lost(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Adding takes no lock unless the buffer is full, and wakes the reader only if it sleeps."""
-    monkeypatch.setattr(events, "BUFFER_SIZE", 400)
-    monkeypatch.setattr(events, "AT_ONCE", 100)
+    monkeypatch.setattr(mailbox, "BUFFER_SIZE", 400)
+    monkeypatch.setattr(mailbox, "AT_ONCE", 100)
     got: list[int] = []
-    box = events.Mailbox("test", got.append, lambda: 0)
+    box = mailbox.Mailbox("test", got.append, lambda: 0)
     box.start()
     adders, each = 8, 2_000
     start = threading.Barrier(adders)
@@ -46,7 +46,7 @@ def test_every_event_added_by_many_threads_is_delivered_or_counted_as_lost(
 def test_an_event_added_while_the_reader_goes_to_sleep_is_delivered() -> None:
     got: list[str] = []
 
-    class Late(events.Mailbox):
+    class Late(mailbox.Mailbox):
         def drain(self) -> int:
             delivered = super().drain()
             if "late" not in got:
@@ -63,7 +63,7 @@ def test_an_event_added_while_the_reader_goes_to_sleep_is_delivered() -> None:
 
 def test_an_interrupted_wake_up_is_repeated_by_the_next_event() -> None:
     got: list[int] = []
-    box = events.Mailbox("test", got.append, lambda: 0)
+    box = mailbox.Mailbox("test", got.append, lambda: 0)
     # This simulates an exception between waking the reader and setting `awake`.
     box._wakeup.release()
     box.offer(1)
@@ -85,13 +85,13 @@ def test_a_reader_that_goes_to_sleep_while_an_event_is_added_is_woken(
             box._wakeup.acquire(False)
             super().append(item)
 
-    monkeypatch.setattr(events, "deque", Sleepy)
+    monkeypatch.setattr(mailbox, "deque", Sleepy)
     with QueueManager(background=False) as manager:
         manager.events.subscribe(
             lambda event: None, types=("pushed", "active", "completed", "empty")
         )
         (box,) = memory_engine(manager).state.events.mailboxes()
-        assert isinstance(box, events.Mailbox)
+        assert isinstance(box, mailbox.Mailbox)
 
         def rung(verb: Any) -> Any:
             before = len(box.items)

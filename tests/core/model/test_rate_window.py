@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from bunqueue_py import Queue, QueueManager
-from bunqueue_py.core.model.handler_options import Limits, RateWindow
+from bunqueue_py.core.model.limits import Limits, RateWindow
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import check
 from tests.support.invariants import check_structure

@@ -22,7 +22,7 @@ from bunqueue_py import (
     Worker,
     get_default_manager,
 )
-from bunqueue_py.core.memory.ops import expiry
+from bunqueue_py.core.memory.ops import dead_processes
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import check
 from tests.support.clocks import StandingClock
@@ -402,7 +402,7 @@ def test_a_queue_emptied_by_the_death_of_a_process_starts_the_background_thread(
         manager.push("q", attempts=1, remove_on_fail=True)
         assert manager.pull("q", lock_duration=None) is not None
         assert "bunqueue-scheduler" not in [thread.name for thread in threading.enumerate()]
-        expiry.end_runs_of_dead(memory_engine(manager).state, 0, "it died")
+        dead_processes.end_runs_of_dead(memory_engine(manager).state, 0, "it died")
         assert manager.counts("q").total == 0
         assert "bunqueue-scheduler" in [thread.name for thread in threading.enumerate()]
 

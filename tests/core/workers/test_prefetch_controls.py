@@ -7,7 +7,7 @@ import pytest
 
 from bunqueue_py import BatchOptions, JobSpec, JobStateError, LockError, Queue, QueueManager, Worker
 from bunqueue_py.core.model.failure import cancellation
-from bunqueue_py.core.model.search import Scope
+from bunqueue_py.core.model.selection import Scope
 from bunqueue_py.testing import Harness
 from tests.support.checks import check
 from tests.support.clocks import StandingClock

@@ -11,7 +11,7 @@ from tests.support.waiting import TIMEOUT
 PROGRAM = """
 import gc, threading, time
 from bunqueue_py.core.api.exit_hooks import find_activity
-from bunqueue_py.core.workers.hung import stack_of_thread
+from bunqueue_py.core.workers.stacks import stack_of_thread
 
 def descend(depth):
     return descend(depth - 1) if depth else time.sleep(0.0002)
@@ -39,7 +39,7 @@ def test_a_garbage_collection_during_the_reading_does_not_crash_python(read):
 
 ASYNC_PROGRAM = """
 import asyncio, gc, threading
-from bunqueue_py.core.workers.hung import stack_of_coroutine
+from bunqueue_py.core.workers.stacks import stack_of_coroutine
 
 async def descend(depth):
     return await (descend(depth - 1) if depth else may_end.wait())

@@ -7,9 +7,9 @@ import pytest
 
 from bunqueue_py import DelayJob, JobInterrupted, RateLimited, UnrecoverableError, WaitForChildren
 from bunqueue_py.core.model.failure import retry_answer_of
-from bunqueue_py.core.model.handler_options import checked_retry_rules
 from bunqueue_py.core.model.steps import Suspension
-from bunqueue_py.core.workers.outcomes import Circumstances, verdict_on
+from bunqueue_py.core.model.worker_options import checked_retry_rules
+from bunqueue_py.core.workers.verdicts import Circumstances, verdict_on
 
 if sys.version_info < (3, 11):
     from exceptiongroup import ExceptionGroup

@@ -9,7 +9,7 @@ from types import SimpleNamespace
 import pytest
 
 from bunqueue_py import QueueManager, Worker
-from bunqueue_py.core.workers import closing
+from bunqueue_py.core.workers import supervisor
 from tests.support.waiting import TIMEOUT
 
 
@@ -32,8 +32,8 @@ def test_a_busy_listener_gets_more_than_the_minimum(run, monkeypatch):
     async def close(job):
         worker.close()
 
-    monkeypatch.setattr(closing, "LISTENERS_S", 0)
-    monkeypatch.setattr(closing, "LISTENERS_UNTIL_MS", TIMEOUT * 1000)
+    monkeypatch.setattr(supervisor, "LISTENERS_S", 0)
+    monkeypatch.setattr(supervisor, "LISTENERS_UNTIL_MS", TIMEOUT * 1000)
     heard = []
     with QueueManager() as manager:
         worker = Worker("mail", close, manager=manager)
@@ -95,7 +95,7 @@ def test_workers_that_close_together_share_the_limit_and_the_minimum(blocked):
     workers = [blocked.worker() for _ in range(3)]
     for worker in workers:
         worker.close()
-    closing.close_listeners(workers, blocked.now)
+    supervisor.close_listeners(workers, blocked.now)
     assert blocked.waits == [6, 0, 0]
 
 

@@ -8,7 +8,7 @@ import threading
 import pytest
 
 from bunqueue_py import BatchOptions, Queue, QueueManager, Recycle, StorageError, Worker
-from bunqueue_py.processes import parent as processes
+from bunqueue_py.processes import parent
 from tests.support import process_handlers as handlers
 from tests.support.waiting import TIMEOUT, Gate, until
 
@@ -50,7 +50,7 @@ def die_twice(jobs):
 def test_the_rest_of_a_split_batch_runs_after_an_error(queue, fail_call, fault):
     """After two deaths of their process, the jobs of one claim run one at a time."""
     if fault == "process":
-        has_failed = fail_call(processes, "ChildProcess", 4, OSError(errno.ENOMEM, "no memory"))
+        has_failed = fail_call(parent, "ChildProcess", 4, OSError(errno.ENOMEM, "no memory"))
     else:
         has_failed = fail_call(queue.manager.backend, "ack_batch", 1, StorageError("an outage"))
     jobs = [queue.add("n", backoff=0) for _ in range(2)]
@@ -63,7 +63,7 @@ def test_the_rest_of_a_split_batch_runs_after_an_error(queue, fail_call, fault):
 
 def test_a_prefetched_job_is_requeued_if_its_process_cannot_start(queue, fail_call, standing_clock):
     # The clock is frozen, because the worker would requeue its prefetched job after 10 ms.
-    has_failed = fail_call(processes, "ChildProcess", 2, OSError(errno.ENOMEM, "no memory"))
+    has_failed = fail_call(parent, "ChildProcess", 2, OSError(errno.ENOMEM, "no memory"))
     _, job = queue.add_bulk([("n", 1), ("n", 2)])
     with Worker(queue, handlers.double, executor="process", prefetch=2, recycle=Recycle(jobs=1)):
         assert has_failed.wait(TIMEOUT)

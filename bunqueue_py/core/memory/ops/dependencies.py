@@ -31,12 +31,13 @@ from bunqueue_py.core.memory.ops.finish import (
     unpin_tombstone,
 )
 from bunqueue_py.core.memory.ops.locking import DEFER, NO_WAIT, transact
-from bunqueue_py.core.memory.ops.look_up import NO_INPUTS, CompletedInputs, pin_results
-from bunqueue_py.core.memory.ops.marks import mark
-from bunqueue_py.core.memory.shard.queue_state import QueueState
-from bunqueue_py.core.memory.shard.ready_queue import JobRecord
-from bunqueue_py.core.memory.shard.shard import Shard
-from bunqueue_py.core.memory.state import (
+from bunqueue_py.core.memory.persistence.dependency_results import (
+    NO_INPUTS,
+    CompletedInputs,
+    pin_results,
+)
+from bunqueue_py.core.memory.persistence.marks import mark
+from bunqueue_py.core.memory.registries.dependencies import (
     DEAD,
     DONE,
     FREED,
@@ -48,8 +49,11 @@ from bunqueue_py.core.memory.state import (
     RETRIED,
     REVIEW_ALL,
     Effect,
-    State,
 )
+from bunqueue_py.core.memory.shard.queue_state import QueueState
+from bunqueue_py.core.memory.shard.records import JobRecord
+from bunqueue_py.core.memory.shard.shard import Shard
+from bunqueue_py.core.memory.state import State
 from bunqueue_py.core.model.failure import MAX_ERROR_CHARACTERS, Failure
 from bunqueue_py.core.model.job_record import (
     BLOCKED,

@@ -1,16 +1,17 @@
-"""Adds the jobs that call `on_failure` functions; see `core/model/failure.py`."""
+"""Adds the jobs that call `on_failure` functions; see `core/model/failure_calls.py`."""
 
 from __future__ import annotations
 
 import json
 from collections.abc import Iterable
 
-from bunqueue_py.core.memory.ops.marks import emit, mark, mark_new
+from bunqueue_py.core.memory.ops.notify import emit
+from bunqueue_py.core.memory.persistence.marks import mark, mark_new
 from bunqueue_py.core.memory.shard.queue_state import QueueState, unfinished_size
-from bunqueue_py.core.memory.shard.ready_queue import JobRecord
+from bunqueue_py.core.memory.shard.records import JobRecord
 from bunqueue_py.core.memory.state import State
 from bunqueue_py.core.model.codec import encode, row_parts
-from bunqueue_py.core.model.failure import (
+from bunqueue_py.core.model.failure_calls import (
     ON_FAILURE_TAG,
     name_of_failure_call,
     queue_of_failure_calls,

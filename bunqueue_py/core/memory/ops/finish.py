@@ -8,30 +8,27 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Any
 
-from bunqueue_py.core.engine.context import note_run
-from bunqueue_py.core.engine.job_calls import trimmed_text
+from bunqueue_py.core.engine.error_texts import trimmed_text
+from bunqueue_py.core.engine.latency import note_run
 from bunqueue_py.core.memory.ops.failure_calls import add_failure_calls, planned_failure_calls
-from bunqueue_py.core.memory.ops.leaving import (
+from bunqueue_py.core.memory.ops.minute_counts import record_minute
+from bunqueue_py.core.memory.ops.notify import begin_overrun, cancel_reason, emit, interrupt
+from bunqueue_py.core.memory.ops.sequences import hold_or_leave_sequence, leave_sequence
+from bunqueue_py.core.memory.persistence.dead_letter_eviction import (
     can_leave_input,
     is_input_of_dead_letter,
     leave_steps_and_log,
 )
-from bunqueue_py.core.memory.ops.marks import (
-    begin_overrun,
-    cancel_reason,
+from bunqueue_py.core.memory.persistence.eviction import leave_to_file, stays_in_file
+from bunqueue_py.core.memory.persistence.marks import (
     delete_log,
-    emit,
-    interrupt,
-    leave_to_file,
     mark,
     mark_deleted,
     mark_history,
-    record_minute,
-    stays_in_file,
     unblock_schedule,
 )
-from bunqueue_py.core.memory.ops.sequences import hold_or_leave_sequence, leave_sequence
-from bunqueue_py.core.memory.results import Tombstone
+from bunqueue_py.core.memory.registries.dependencies import DEAD, DONE, FREED, GONE, IDLE, Effect
+from bunqueue_py.core.memory.registries.tombstones import Tombstone
 from bunqueue_py.core.memory.shard.deadlines import RETENTION
 from bunqueue_py.core.memory.shard.finished import DeadLetters, pack_history, retained_from_ms
 from bunqueue_py.core.memory.shard.queue_state import (
@@ -40,10 +37,12 @@ from bunqueue_py.core.memory.shard.queue_state import (
     finished_size,
     unfinished_size,
 )
-from bunqueue_py.core.memory.shard.ready_queue import Delivery, JobRecord, seq_of, unqueued_key
+from bunqueue_py.core.memory.shard.ready_queue import seq_of, unqueued_key
+from bunqueue_py.core.memory.shard.records import Delivery, JobRecord
 from bunqueue_py.core.memory.shard.shard import Shard
-from bunqueue_py.core.memory.state import DEAD, DONE, FREED, GONE, IDLE, Effect, State
-from bunqueue_py.core.model.failure import Failure, trimmed
+from bunqueue_py.core.memory.state import State
+from bunqueue_py.core.model.cancellation import LOCK_LOST
+from bunqueue_py.core.model.failure import Failure
 from bunqueue_py.core.model.job_record import (
     ACTIVE,
     BLOCKED,
@@ -69,7 +68,7 @@ from bunqueue_py.core.model.links import (
     edges_name,
 )
 from bunqueue_py.core.model.options import Keep
-from bunqueue_py.core.model.run import LOCK_LOST
+from bunqueue_py.core.model.tracebacks import trimmed
 from bunqueue_py.core.storage import longest_in_json
 from bunqueue_py.types import JobState
 

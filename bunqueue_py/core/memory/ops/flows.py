@@ -1,104 +1,51 @@
-"""Flows, which are added atomically across queues, and the operations on a job's dependencies."""
+"""Adds flows, atomically across queues."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from functools import partial
-from typing import Any
+from collections.abc import Sequence
 
-from bunqueue_py.core.engine.drafts import FlowDraft, draft_flow, link_flow, outside_dependencies
-from bunqueue_py.core.engine.job_calls import CHILDLESS, NOTHING_TO_AWAIT, expired_dependency_error
-from bunqueue_py.core.engine.operations import FlowParent
+from bunqueue_py.core.engine.flow_drafts import (
+    FlowDraft,
+    draft_flow,
+    link_flow,
+    outside_dependencies,
+)
+from bunqueue_py.core.engine.operation_values import FlowParent
 from bunqueue_py.core.job import Job, not_found_error
-from bunqueue_py.core.memory.ops import look_up as archive
-from bunqueue_py.core.memory.ops.admit import (
-    admit,
+from bunqueue_py.core.memory.ops.admit import admit
+from bunqueue_py.core.memory.ops.dependencies import settle_waiting
+from bunqueue_py.core.memory.ops.finish import store_edge
+from bunqueue_py.core.memory.ops.job_locks import check_token, outcome_or_lock_error
+from bunqueue_py.core.memory.ops.locking import (
+    check_storage_writable,
+    next_commit,
+    require_commit,
+    transact_all,
+)
+from bunqueue_py.core.memory.ops.queues import get_or_create_queue, replace_deleted_queue
+from bunqueue_py.core.memory.ops.refusals import (
     first_unknown_error,
     group_full_error,
     refuse_full_backlog,
     refuse_longer_keeping,
 )
-from bunqueue_py.core.memory.ops.dependencies import (
-    dependency_status,
-    follow_dependencies,
-    review,
-    settle_waiting,
-)
-from bunqueue_py.core.memory.ops.finish import (
-    drop_edge,
-    notify_if_empty,
-    release_edge,
-    remove_job,
-    store_edge,
-    store_edges,
-)
-from bunqueue_py.core.memory.ops.left_in_file import find_result_or_input
-from bunqueue_py.core.memory.ops.locking import (
-    DEFER,
-    ENDS_RUN,
-    NO_WAIT,
-    check_storage_writable,
-    get_or_create_queue,
-    hold,
-    next_commit,
-    read,
-    replace_deleted_queue,
-    require_commit,
-    transact,
-    transact_all,
-    wait_for_writer,
-)
-from bunqueue_py.core.memory.ops.look_up import (
+from bunqueue_py.core.memory.ops.step_rows import check_room, find_step, put_step
+from bunqueue_py.core.memory.persistence.archive import missing_job_error
+from bunqueue_py.core.memory.persistence.dependency_results import (
     CompletedInputs,
     completed_on_file,
-    look_up,
-    missing_job_error,
 )
-from bunqueue_py.core.memory.ops.marks import emit, mark
-from bunqueue_py.core.memory.ops.outcomes import (
-    change_run,
-    check_token,
-    fail_run,
-    outcome_or_lock_error,
-    wake_for_job,
-)
-from bunqueue_py.core.memory.ops.payloads import fill_duplicates
-from bunqueue_py.core.memory.ops.steps import (
-    check_room,
-    find_record,
-    find_step,
-    put_step,
-    require_present,
-)
+from bunqueue_py.core.memory.persistence.look_up import look_up
+from bunqueue_py.core.memory.persistence.marks import mark
+from bunqueue_py.core.memory.persistence.payloads import fill_duplicates
 from bunqueue_py.core.memory.shard.queue_state import QueueState
-from bunqueue_py.core.memory.shard.ready_queue import JobRecord
+from bunqueue_py.core.memory.shard.records import JobRecord
 from bunqueue_py.core.memory.shard.shard import Shard
-from bunqueue_py.core.memory.state import DONE, GONE, LIVE, State
+from bunqueue_py.core.memory.state import State
 from bunqueue_py.core.model.flow_node import MAX_LEVELS, FlowPlan
-from bunqueue_py.core.model.job_record import (
-    ACTIVE,
-    BLOCKED,
-    COMPLETED,
-    PENDING,
-    REMOVED,
-    has_begun,
-    links_of,
-)
-from bunqueue_py.core.model.links import (
-    FAILED_CHILD,
-    MET,
-    REMOVED_CHILD,
-    REMOVED_CHILD_ERROR,
-    SKIPPED,
-    UNMET,
-    Links,
-    failure_kind,
-    is_child,
-    status_of,
-)
+from bunqueue_py.core.model.job_record import ACTIVE, BLOCKED, REMOVED, links_of
+from bunqueue_py.core.model.links import Links
 from bunqueue_py.core.model.options import PerJobOptions
-from bunqueue_py.core.model.results import decode
-from bunqueue_py.core.model.rows import RESULT_SIZE
 from bunqueue_py.core.model.sequences import is_open
 from bunqueue_py.core.model.steps import StepRow
 from bunqueue_py.errors import (
@@ -109,8 +56,6 @@ from bunqueue_py.errors import (
     JobStateError,
 )
 from bunqueue_py.types import JobState
-
-# -- flows -----------------------------------------------------------------------------------------
 
 
 def add_flows(
@@ -390,242 +335,3 @@ def _remove_all(parent_record: JobRecord | None, records: Sequence[JobRecord]) -
             links.drop(records[-1].id)
             if parent_record.state == BLOCKED and not links.unmet:
                 parent_record.unblock(parent_record.entered_ms)
-
-
-# -- reading a job's dependencies ------------------------------------------------------------------
-
-
-def dependency_results(state: State, job_id: str, offset: int, limit: int | None) -> dict[str, Any]:
-    """Returns the results of the job's completed dependencies by id. May read the disk."""
-    results: dict[str, Any] = {}
-    stop = None if limit is None else offset + limit
-    for other, code in _look_at_links(state, job_id, lambda links: links.listed(offset, stop)):
-        kind = dependency_status(state, other).kind
-        # Leave out a dependency that was retried after it completed: its old result is deleted.
-        if kind == DONE or (status_of(code) == MET and kind == GONE):
-            results[other] = _dependency_result(state, job_id, other)
-    return results
-
-
-def failed_dependencies(state: State, job_id: str) -> dict[str, str]:
-    return _failures(state, job_id, "failed")
-
-
-def ignored_failures(state: State, job_id: str) -> dict[str, str]:
-    return _failures(state, job_id, "ignored")
-
-
-def _failures(state: State, job_id: str, kind: str) -> dict[str, str]:
-    errors = {}
-    for other, code in _look_at_links(state, job_id, lambda links: list(links.edges.items())):
-        status = dependency_status(state, other)
-        if failure_kind(code, status.standing) == kind:
-            errors[other] = REMOVED_CHILD_ERROR if code == REMOVED_CHILD else status.error
-    return errors
-
-
-def unprocessed_children(state: State, job_id: str) -> list[str]:
-    return [
-        other
-        for other, code in _look_at_links(state, job_id, Links.listed)
-        if is_child(code) and dependency_status(state, other).kind == LIVE
-    ]
-
-
-def _look_at_links(
-    state: State, job_id: str, edges_of: Callable[[Links], list[tuple[str, int]]]
-) -> list[tuple[str, int]]:
-    """Calls `edges_of` with the job's links, under the lock of its shard."""
-    record, queue = find_record(state, job_id, None)
-
-    def look(_: int) -> list[tuple[str, int]]:
-        require_present(state, record)
-        links = links_of(record)
-        return [] if links is None else edges_of(links)
-
-    return read(state, queue.shard, look)
-
-
-def _dependency_result(state: State, job_id: str, other: str) -> Any:
-    record = state.index.get(other)
-    if record is not None and record.result_size < 0:
-        # Look again under the lock, because a retry resets the size before it changes the state.
-        job_state, size = hold(record.queue.shard, lambda: (record.state, record.result_size))
-        # The state is `REMOVED` if another thread has just deleted the completed job.
-        if job_state in (COMPLETED, REMOVED) and size < 0:
-            return None
-    tombstone = None if record is not None else state.tombstones.get(other)
-    if tombstone is not None and not tombstone.has_result:
-        return None
-    data = find_result_or_input(state, other)
-    if data is not None:
-        return decode(state.loads, data, f"the result of job {other}")
-    row = archive.read_archived_job(state, other)
-    if row is not None and row[RESULT_SIZE] < 0:
-        return None
-    raise expired_dependency_error(job_id, other)
-
-
-# -- removing dependencies -------------------------------------------------------------------------
-
-
-def remove_dependency(state: State, job_id: str, other: str) -> bool:
-    record, queue = find_record(state, job_id, None)
-
-    def remove(now: int) -> bool:
-        require_uncompleted(state, record)
-        links = links_of(record)
-        if links is None or other not in links.edges:
-            return False
-        was_failed_child = status_of(links.edges[other]) == FAILED_CHILD
-        drop_edge(state, record, links, other)
-        if was_failed_child and record.state == PENDING:
-            follow_dependencies(state, record, now)
-        else:
-            settle_waiting(state, record, None, now)
-        return True
-
-    if not transact(state, queue.shard, remove, NO_WAIT):
-        return False
-    _clear_parent(state, other, job_id)
-    wait_for_writer(state)
-    return True
-
-
-def require_uncompleted(state: State, record: JobRecord) -> None:
-    """Raises unless the job's dependencies may be changed."""
-    require_present(state, record)
-    if record.state == COMPLETED:
-        raise JobStateError(f"job {record.id} is completed and waits for nothing", job_id=record.id)
-
-
-def _clear_parent(state: State, job_id: str, parent_id: str) -> None:
-    """Removes the job's link to its parent, if that parent is `parent_id`."""
-    record = state.index.get(job_id)
-    if record is None:
-        return
-    queue = record.queue
-
-    def clear(_: int) -> None:
-        links = links_of(record)
-        if state.index.get(job_id) is not record or links is None or links.parent_id != parent_id:
-            return
-        extras = record.ensure_own_extras()
-        extras.links = links.without_parent()
-        mark(queue, record)
-
-    transact(state, queue.shard, clear, DEFER)
-
-
-# -- waiting ---------------------------------------------------------------------------------------
-
-
-def wait_for_children(state: State, job_id: str, token: str | None) -> bool:
-    def block(record: JobRecord, now: int) -> None:
-        queue = record.queue
-        links = links_of(record)
-        if links is None or not links.edges:
-            fail_run(state, queue, record, CHILDLESS, 0, now)
-            return
-        # Without this check, a handler that always asks to wait would run in a busy loop.
-        if links.edges == links.idle_wait:
-            fail_run(state, queue, record, NOTHING_TO_AWAIT, 0, now)
-            return
-        if SKIPPED in map(status_of, links.edges.values()):
-            links.await_skipped()
-            store_edges(queue, record, links)
-        queue.leave_active(record, now)
-        record.park(now)
-        queue.block(record)
-        mark(queue, record)
-        if state.events.any:
-            emit(state, queue, "released", job_id, now)
-        # Dependencies that failed while the job was running take effect only now.
-        settle_waiting(state, record, review(state, record, links), now)
-        # A parent that a failure has continued at once still has children to wait for.
-        is_idle = record.state == PENDING and SKIPPED not in map(status_of, links.edges.values())
-        links.idle_wait = links.edges.copy() if is_idle else None
-        wake_for_job(state, queue, now, ready=False)
-
-    return change_run(state, job_id, token, block, ENDS_RUN).applied
-
-
-# -- children --------------------------------------------------------------------------------------
-# Removes the children that a job no longer needs.
-
-
-_AT_ONCE = 256
-"""How many children are deleted before the locks are released."""
-
-
-def remove_unprocessed_children(state: State, job_id: str) -> list[str]:
-    parent, queue = find_record(state, job_id, None)
-
-    def look(_: int) -> list[JobRecord]:
-        require_uncompleted(state, parent)
-        return _unstarted_children(state, parent)
-
-    children = read(state, queue.shard, look)
-    removed: set[str] = set()
-    # A child may be the input of a later one, so begin with the last. Repeat while that frees more.
-    left = children[::-1]
-    while left:
-        for start in range(0, len(left), _AT_ONCE):
-            page = left[start : start + _AT_ONCE]
-            shards = {queue.shard, *(child.queue.shard for child in page)}
-            remove = partial(_remove_children, state, parent, page, removed)
-            _remove_descendants(state, transact_all(state, shards, remove, NO_WAIT))
-        if removed.isdisjoint(child.id for child in left):
-            break
-        left = [child for child in left if child.id not in removed]
-    if removed:
-        wait_for_writer(state)
-    return [child.id for child in children if child.id in removed]
-
-
-def _unstarted_children(state: State, record: JobRecord) -> list[JobRecord]:
-    """The children that have not started, and that the job waits for or has skipped."""
-    links = links_of(record)
-    edges = () if links is None else links.edges.items()
-    awaited = (i for i, code in edges if is_child(code) and status_of(code) in (UNMET, SKIPPED))
-    return [child for child in filter(None, map(state.index.get, awaited)) if not has_begun(child)]
-
-
-def _remove_children(
-    state: State, parent: JobRecord, children: Sequence[JobRecord], removed: set[str], now: int
-) -> list[JobRecord]:
-    """Deletes those of the children that have not started and that only the parent needs, and adds
-    their ids to `removed`. Returns their own unstarted children. The shards of all are locked, so a
-    child that starts meanwhile stays the parent's."""
-    links = links_of(parent)
-    below: list[JobRecord] = []
-    for child in children:
-        if links and _may_remove(state, child, dependents=[parent.id]):
-            links.note_removed(child.id)
-            release_edge(state, parent, child.id)
-            store_edge(parent.queue, parent, links, child.id)
-            settle_waiting(state, parent, None, now)
-            below += _remove(state, child, now)
-            removed.add(child.id)
-    return below
-
-
-def _remove_descendants(state: State, records: list[JobRecord]) -> None:
-    def remove(record: JobRecord, now: int) -> list[JobRecord]:
-        return _remove(state, record, now) if _may_remove(state, record, dependents=[]) else []
-
-    while records:
-        record = records.pop()
-        records += transact(state, record.queue.shard, partial(remove, record), NO_WAIT)
-
-
-def _may_remove(state: State, record: JobRecord, *, dependents: list[str]) -> bool:
-    is_waiting = state.index.get(record.id) is record and not has_begun(record)
-    return is_waiting and state.dependencies.waiting_for(record.id) == dependents
-
-
-def _remove(state: State, record: JobRecord, now: int) -> list[JobRecord]:
-    below = _unstarted_children(state, record)
-    remove_job(state, record.queue, record, now)
-    notify_if_empty(state, record.queue, now)
-    return below

@@ -1,4 +1,13 @@
-"""The only code that takes a shard's lock. `transact` makes every change, and journals it."""
+"""The only code that takes a shard's lock. Also the waits for the storage.
+
+Ctrl-C or `MemoryError` can interrupt a change between any two steps. `transact` therefore sets
+the shard's status to `CHANGING` during the change. If the status is still set when the lock is
+next taken, `rebuild` repairs the shard from its job records. The work under a lock is passed in
+as a function, because Ctrl-C could make a context manager that is written in Python keep the
+lock.
+
+`transact` makes every change, and journals it.
+"""
 
 from __future__ import annotations
 
@@ -8,73 +17,17 @@ from functools import partial
 from operator import attrgetter
 from typing import Final, Literal, TypeVar
 
-from bunqueue_py.core.memory.ops.marks import begin_counting, emit
 from bunqueue_py.core.memory.ops.rebuild import rebuild
-from bunqueue_py.core.memory.shard.dirty import Dirty
-from bunqueue_py.core.memory.shard.queue_state import QueueState
-from bunqueue_py.core.memory.shard.ready_queue import JobRecord
+from bunqueue_py.core.memory.persistence.journaling import journal_shard, journal_shards
+from bunqueue_py.core.memory.shard.records import JobRecord
 from bunqueue_py.core.memory.shard.shard import CHANGING, FORKED, OPEN, Shard
 from bunqueue_py.core.memory.state import State
-from bunqueue_py.core.model.checks import checked_queue_name
-from bunqueue_py.core.model.run import MAY_WAIT
+from bunqueue_py.core.model.patience import MAY_WAIT
 from bunqueue_py.core.util.forks import notice, unforked
-from bunqueue_py.core.util.locks import check_lock_held, contention
+from bunqueue_py.core.util.locks import contention
 from bunqueue_py.core.util.threads import library_thread
 from bunqueue_py.core.writer import Recorder
 from bunqueue_py.errors import BunqueueError, StorageError
-
-# -- journaling ------------------------------------------------------------------------------------
-# Writes the unsaved changes ("marks") of the shards to the journal, so that they survive if the
-# process is killed.
-
-
-def journal_shard(journal: Recorder, shard: Shard) -> bool | None:
-    """Writes the unsaved changes of one locked shard to the journal, with a fast path for a change
-    of a single job's row.
-
-    Returns `True` on success, `False` if the journal is full, and `None` if nothing was written
-    because other shards have unsaved changes too. The caller may ignore the result if
-    `try_to_journal` runs after the shard's lock is released.
-    """
-    dirty = shard.dirty
-    if dirty is not None and len(journal.behind) == 1:
-        row = dirty.release_only_row()
-        if row is not None and journal.write_row(row):
-            dirty.changed.clear()
-            dirty.inline.clear()
-            dirty.touched = False
-            journal.behind.discard(shard.index)
-            return True
-    return journal_shards(journal, (shard,))
-
-
-def journal_shards(journal: Recorder, held: Sequence[Shard]) -> bool | None:
-    """Writes the unsaved changes of the locked shards `held` to the journal as one record, and
-    returns whether the journal had room. Writes nothing and returns `None` if other shards have
-    unsaved changes too: those changes may be older, and must be in the same record."""
-    indexes = [shard.index for shard in held]
-    if not journal.behind.issubset(indexes):
-        return None
-    touched = [shard.dirty for shard in held if shard.dirty is not None and shard.dirty.touched]
-    # Clear the shards' changes only after the journal has them, so that Ctrl-C loses none.
-    if not journal.write(list(map(Dirty.release, touched))):
-        return False
-    for dirty in touched:
-        dirty.clear()
-    journal.behind.difference_update(indexes)
-    return True
-
-
-# -- locking ---------------------------------------------------------------------------------------
-# The only code that takes a shard's lock: `transact` for changes, `transact_all` for a change of
-# several shards, `read` for reads, and `hold` for bookkeeping. Also the waits for the storage.
-#
-# Ctrl-C or `MemoryError` can interrupt a change between any two steps. `transact` therefore sets
-# the shard's status to `CHANGING` during the change. If the status is still set when the lock is
-# next taken, `rebuild` repairs the shard from its job records. The work under a lock is passed in
-# as a function, because Ctrl-C could make a context manager that is written in Python keep the
-# lock.
-
 
 T = TypeVar("T")
 
@@ -243,9 +196,6 @@ def check_open(state: State) -> None:
         shard.refuse()
 
 
-# -- the storage -----------------------------------------------------------------------------------
-
-
 def check_storage_writable(state: State, *, durable: bool) -> None:
     """Raises `StorageError` if a change could not be saved now. While commits fail, that is every
     durable change, and any other change once the journal is full. Called without a lock, before
@@ -361,64 +311,3 @@ def next_commit(state: State) -> int:
 def flush(state: State, timeout_ms: int | None) -> None:
     state.outboxes.take_committed()
     state.writer.flush(timeout_ms)
-
-
-# -- queues ----------------------------------------------------------------------------------------
-# Finds a queue and its shard by name, and creates the queue if it is missing.
-
-
-def shard_of(state: State, queue_name: str) -> Shard:
-    """The shard of the queue, which need not exist. Raises an error if the name is invalid."""
-    queue = state.queues.get(queue_name) if isinstance(queue_name, str) else None
-    if queue is None:
-        return state.shards.of(checked_queue_name(queue_name))
-    return queue.shard
-
-
-def ensure_queue(state: State, shard: Shard, name: str) -> QueueState:
-    """The queue of that name. Creates it if it is new.
-
-    The caller holds the lock of `shard_of(state, name)`, and adds its job, setting or waiter before
-    it releases the lock. After the release, the clean-up may delete a queue that is still unused.
-    """
-    check_lock_held(shard.lock)
-    existing = state.queues.get(name)
-    if existing is not None:
-        return existing
-
-    def announce(queue: QueueState) -> None:
-        begin_counting(state, queue)
-        if (after := state.periods.empty_queue_after) is not None:
-            # Schedule the check that deletes an unused queue, since this one may never get a job.
-            state.expiries.note(name, state.now() + after)
-        if state.events.any:
-            emit(state, queue, "queue_created", None, state.now())
-
-    return shard.queue(state.queues, checked_queue_name(name), announce)
-
-
-def transact_queue(
-    state: State, name: str, change: Callable[[QueueState, int], T], ending: Ending = WAIT
-) -> T:
-    """Calls `change(queue, now)` in a transaction. Creates the queue if it is new."""
-    shard = shard_of(state, name)
-    return transact(state, shard, lambda now: change(ensure_queue(state, shard, name), now), ending)
-
-
-def get_or_create_queue(state: State, name: str) -> QueueState:
-    """Returns the queue, and creates it if necessary. The caller holds no lock. The clean-up may
-    delete the returned queue at any time. A deleted queue is empty, so it is safe to read it or to
-    remove jobs from it."""
-    existing = state.queues.get(name) if isinstance(name, str) else None
-    if existing is not None:
-        return existing
-    return transact_queue(state, name, lambda queue, _: queue, DEFER)
-
-
-def replace_deleted_queue(state: State, record: JobRecord) -> None:
-    """Makes sure that a new record refers to an existing queue. The periodic clean-up may have
-    deleted `record.queue` as unused since the record was built; the queue is then looked up or
-    created again. The caller holds the shard's lock."""
-    queue = record.queue
-    if queue.deleted:
-        record.queue = ensure_queue(state, queue.shard, queue.name)

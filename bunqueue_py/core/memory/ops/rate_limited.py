@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from bunqueue_py.core.engine.operations import Place
+from bunqueue_py.core.engine.operation_values import Place
 from bunqueue_py.core.engine.rate_limited import LONG_STREAK_MS, LONG_STREAK_RUNS
+from bunqueue_py.core.memory.ops.job_locks import change_run
 from bunqueue_py.core.memory.ops.locking import ENDS_RUN
-from bunqueue_py.core.memory.ops.outcomes import change_run, requeue_run
-from bunqueue_py.core.memory.shard.ready_queue import JobRecord
+from bunqueue_py.core.memory.ops.requeue import requeue_run
+from bunqueue_py.core.memory.shard.records import JobRecord
 from bunqueue_py.core.memory.state import State
 
 

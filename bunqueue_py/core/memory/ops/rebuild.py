@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterable
 from itertools import chain
 from operator import attrgetter
 
@@ -14,7 +14,8 @@ from bunqueue_py.core.memory.ops.finish import (
     note_effect,
     notify_watchers,
 )
-from bunqueue_py.core.memory.ops.marks import (
+from bunqueue_py.core.memory.ops.sequences import hold_before, rebuild_sequences
+from bunqueue_py.core.memory.persistence.marks import (
     mark,
     mark_deleted,
     mark_group,
@@ -24,7 +25,7 @@ from bunqueue_py.core.memory.ops.marks import (
     mark_rewritten,
     rebuild_schedules,
 )
-from bunqueue_py.core.memory.ops.sequences import hold_before, rebuild_sequences
+from bunqueue_py.core.memory.registries.dependencies import REVIEW_ALL, Effect
 from bunqueue_py.core.memory.shard.deadlines import (
     LEASE,
     RETENTION,
@@ -35,10 +36,10 @@ from bunqueue_py.core.memory.shard.deadlines import (
 )
 from bunqueue_py.core.memory.shard.finished import retained_from_ms
 from bunqueue_py.core.memory.shard.queue_state import QueueState, finished_size, unfinished_size
-from bunqueue_py.core.memory.shard.ready_queue import LIMIT, JobRecord, seq_of, unqueued_key
+from bunqueue_py.core.memory.shard.ready_queue import LIMIT, seq_of, unqueued_key
+from bunqueue_py.core.memory.shard.records import JobRecord
 from bunqueue_py.core.memory.shard.shard import OldestCompleted, Shard
-from bunqueue_py.core.memory.shard.tail import Tail, Timing, Totals
-from bunqueue_py.core.memory.state import REVIEW_ALL, Effect, State
+from bunqueue_py.core.memory.state import State
 from bunqueue_py.core.model.job_record import (
     ACTIVE,
     BLOCKED,
@@ -51,14 +52,8 @@ from bunqueue_py.core.model.job_record import (
 )
 from bunqueue_py.core.model.links import Links
 from bunqueue_py.core.model.options import Keep
-from bunqueue_py.core.model.rows import JobRow
 from bunqueue_py.core.model.sequences import is_open
-from bunqueue_py.core.storage import StoredTail, StoredTails
 from bunqueue_py.core.util.logs import get_logger
-from bunqueue_py.errors import StorageError
-
-# -- rebuild ---------------------------------------------------------------------------------------
-
 
 _log = get_logger("bunqueue_py.recover")
 
@@ -547,48 +542,3 @@ def _outcome(state: State, job_id: str, record: JobRecord | None) -> tuple[str, 
         if tombstone.failure is not None:
             return "failed", tombstone.failure
     return "completed", state.results.get(job_id)
-
-
-# -- stored tails ----------------------------------------------------------------------------------
-# Restores the tails of long queues when a file is opened, without reading their jobs.
-
-
-def named_jobs(
-    state: State, stored: StoredTails | None, named_ids: Iterable[str]
-) -> Iterator[JobRow | StorageError]:
-    """Takes the jobs that something refers to out of the tails, and yields them. These are
-    `named_ids` and the dependencies of the jobs in memory, so iterate after restoring those.
-
-    A job's row keeps its mark until the job changes, although the job may have been loaded and
-    been named by other rows long before.
-    """
-    if stored is None or not stored.by_queue:
-        return
-    edges = (links.edges for links in map(links_of, state.index.values()) if links is not None)
-    job_ids = dict.fromkeys(chain(named_ids, chain.from_iterable(edges)))
-    yield from stored.take([job_id for job_id in job_ids if job_id not in state.index])
-
-
-def restore_tail(
-    state: State, part: RestoredQueue, stored: StoredTail, lead_ms: int, now: int
-) -> None:
-    """Gives a queue its tail, before the queue's other jobs are indexed. `lead_ms` is how far the
-    stored times are ahead of the timeline."""
-    queue = part.queue
-    queue.seq = max(queue.seq, stored.last_seq)
-    queue.tail_group = stored.group
-    if stored.count <= 0:
-        return
-    part.move_line_to_others()
-    tail = Tail(queue, stored.first_seq - 1, Totals(stored.count, stored.size, stored.last_seq))
-    tail.taken = stored.taken
-    # If the clock was set back between two adds, the later job must not seem to be the older one.
-    head_times = (
-        record.entered_ms
-        for record in part.others
-        if record.state == PENDING
-        and has_never_moved(record)
-        and (seq_of(record) or 0) < stored.first_seq
-    )
-    tail.timings = [Timing(0, lead_ms, max(head_times, default=0), now)]
-    queue.begin_tail(state.tails, tail)

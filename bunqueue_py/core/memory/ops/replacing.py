@@ -3,7 +3,8 @@ Called under the shard's lock. On PostgreSQL, the function `_inherit` does the s
 
 from __future__ import annotations
 
-from bunqueue_py.core.memory.shard.ready_queue import JobRecord, seq_of
+from bunqueue_py.core.memory.shard.ready_queue import seq_of
+from bunqueue_py.core.memory.shard.records import JobRecord
 from bunqueue_py.core.memory.state import State
 from bunqueue_py.core.model.job_record import PENDING, has_never_started
 

@@ -29,7 +29,7 @@ from bunqueue_py.core.engine.schedules import (
     scheduled_record,
 )
 from bunqueue_py.core.job import Job
-from bunqueue_py.core.memory.ops.admit import admit, check_admission, group_full_error
+from bunqueue_py.core.memory.ops.admit import admit
 from bunqueue_py.core.memory.ops.locking import (
     DEFER,
     NO_WAIT,
@@ -39,20 +39,10 @@ from bunqueue_py.core.memory.ops.locking import (
     read,
     require_commit,
     transact,
-    transact_queue,
 )
-from bunqueue_py.core.memory.ops.look_up import NO_INPUTS
-from bunqueue_py.core.memory.ops.marks import (
-    arm_schedule,
-    emit,
-    mark_history,
-    mark_new,
-    mark_progress,
-    mark_schedule,
-    mark_schedule_gone,
-    wake_schedules,
-)
-from bunqueue_py.core.memory.ops.payloads import fill_duplicates
+from bunqueue_py.core.memory.ops.notify import emit
+from bunqueue_py.core.memory.ops.queues import transact_queue
+from bunqueue_py.core.memory.ops.refusals import check_admission, group_full_error
 from bunqueue_py.core.memory.ops.scheduled_jobs import (
     move_creation,
     planned_lead_ms,
@@ -60,9 +50,21 @@ from bunqueue_py.core.memory.ops.scheduled_jobs import (
     unfinished_jobs,
     withdraw,
 )
-from bunqueue_py.core.memory.schedules import Schedule, Staged
+from bunqueue_py.core.memory.persistence.dependency_results import NO_INPUTS
+from bunqueue_py.core.memory.persistence.marks import (
+    arm_schedule,
+    mark_history,
+    mark_new,
+    mark_progress,
+    mark_schedule,
+    mark_schedule_gone,
+    wake_schedules,
+)
+from bunqueue_py.core.memory.persistence.payloads import fill_duplicates
+from bunqueue_py.core.memory.registries.schedules import Schedule, Staged
 from bunqueue_py.core.memory.shard.queue_state import QueueState
-from bunqueue_py.core.memory.shard.ready_queue import JobRecord, unqueued_key
+from bunqueue_py.core.memory.shard.ready_queue import unqueued_key
+from bunqueue_py.core.memory.shard.records import JobRecord
 from bunqueue_py.core.memory.state import State
 from bunqueue_py.core.model.failure import describe
 from bunqueue_py.core.model.job_record import PENDING

@@ -7,13 +7,13 @@ from collections.abc import Sequence
 
 from bunqueue_py.core.engine.catch_up import UnfinishedJob
 from bunqueue_py.core.memory.ops.finish import notify_if_empty, remove_job
-from bunqueue_py.core.memory.ops.marks import mark, mark_deleted
-from bunqueue_py.core.memory.ops.outcomes import take_back
-from bunqueue_py.core.memory.schedules import Schedule
-from bunqueue_py.core.memory.shard.ready_queue import JobRecord
+from bunqueue_py.core.memory.ops.requeue import take_back
+from bunqueue_py.core.memory.persistence.marks import mark, mark_deleted
+from bunqueue_py.core.memory.registries.schedules import Schedule
+from bunqueue_py.core.memory.shard.records import JobRecord
 from bunqueue_py.core.memory.state import State
+from bunqueue_py.core.model.deduplication import DedupPolicy
 from bunqueue_py.core.model.job_record import ACTIVE, has_never_started
-from bunqueue_py.core.model.options import DedupPolicy
 
 
 def planned_lead_ms(state: State, schedule: Schedule) -> int:

@@ -1,271 +1,54 @@
-"""Searches and overviews. They hold a lock only to copy lists of records."""
+"""`select` and the other reads of many jobs. A search holds the lock only to copy lists of records,
+because running Python code for each of a million jobs would make adds wait.
+
+They hold a lock only to copy lists of records.
+"""
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import suppress
 from functools import partial
 from heapq import merge
 from itertools import chain, islice, takewhile
 from operator import attrgetter, itemgetter
 
-from bunqueue_py.core.engine import health
-from bunqueue_py.core.engine.explain import queue_obstacles
-from bunqueue_py.core.engine.operations import DeadLetterStats, Found, Page, dead_letter_stats_of
-from bunqueue_py.core.engine.runs import WorkerEntry
+from bunqueue_py.core.engine.operation_values import DeadLetterStats, Page, dead_letter_stats_of
 from bunqueue_py.core.job import Job
-from bunqueue_py.core.memory.ops import query
-from bunqueue_py.core.memory.ops.locking import DEFER, NO_WAIT, check_open, read, transact
-from bunqueue_py.core.memory.ops.look_up import load_oldest, load_pages, tail_view
-from bunqueue_py.core.memory.ops.marks import totals_of
-from bunqueue_py.core.memory.ops.payloads import matching, page_with_payloads, with_payloads
+from bunqueue_py.core.memory.ops.iteration import read_page
+from bunqueue_py.core.memory.ops.locking import read
+from bunqueue_py.core.memory.ops.overviews import chosen_queues
 from bunqueue_py.core.memory.ops.query import snapshots, with_load
-from bunqueue_py.core.memory.ops.tail_search import TailOutline, searched_view
-from bunqueue_py.core.memory.ops.workers import limits_view
-from bunqueue_py.core.memory.shard import shard as pages
+from bunqueue_py.core.memory.persistence.look_up import load_pages, tail_view
+from bunqueue_py.core.memory.persistence.payloads import matching, page_with_payloads
+from bunqueue_py.core.memory.persistence.tail import TailView
+from bunqueue_py.core.memory.persistence.tail_search import searched_view
 from bunqueue_py.core.memory.shard.queue_state import QueueState
-from bunqueue_py.core.memory.shard.ready_queue import JobRecord, Stamped, merged
-from bunqueue_py.core.memory.shard.shard import (
-    ACTIVE,
-    BLOCKED,
-    DEAD,
-    DELAYED,
-    DONE,
-    END,
-    GROUP_HEAPS,
-    GROUP_LANES,
-    HEAP,
-    LANE,
+from bunqueue_py.core.memory.shard.ready_queue import Stamped, merged
+from bunqueue_py.core.memory.shard.record_copies import (
     LARGE,
-    WALL_CLOCK,
     copy_finished,
     copy_newest,
     copy_soonest,
 )
-from bunqueue_py.core.memory.shard.tail import Numbered, TailView
+from bunqueue_py.core.memory.shard.records import JobRecord
 from bunqueue_py.core.memory.state import State
-from bunqueue_py.core.model import search
-from bunqueue_py.core.model.checks import FINISHED
-from bunqueue_py.core.model.codec import last_hour
-from bunqueue_py.core.model.figures import QueueOverview, TaskOverview, queue_overview
-from bunqueue_py.core.model.job_record import PENDING, UNSUCCESSFUL, links_of
-from bunqueue_py.core.model.links import UNLINKED, status_of, walk_up
-from bunqueue_py.core.model.search import (
-    ALL_JOBS,
+from bunqueue_py.core.model import bulk_order
+from bunqueue_py.core.model.job_record import PENDING, UNSUCCESSFUL
+from bunqueue_py.core.model.search import ALL_JOBS, CauseCount, JobFilter, count_causes
+from bunqueue_py.core.model.selection import (
     NO_LIMIT,
-    CauseCount,
     Cursor,
-    JobFilter,
     Linked,
     Load,
     Order,
     Scope,
     Window,
-    count_causes,
-    flow_roots,
     linked_among,
     take,
 )
+from bunqueue_py.core.model.states import FINISHED
 from bunqueue_py.core.util.cpython import call_with_collector_paused
 from bunqueue_py.types import JobState
-
-# -- all jobs --------------------------------------------------------------------------------------
-# Reads all jobs of a queue in pages while they change, and needs memory for one page only.
-
-
-PAGE = 500
-_SECTIONS = {
-    JobState.COMPLETED: {DONE},
-    JobState.FAILED: {DEAD},
-    JobState.CANCELLED: {pages.CANCELLED},
-    JobState.WAITING_CHILDREN: {BLOCKED},
-    JobState.ACTIVE: {ACTIVE},
-    JobState.DELAYED: {DELAYED, WALL_CLOCK},
-    # A delayed job that is due counts as waiting or prioritized. These two states still need not
-    # search `DELAYED` and `WALL_CLOCK`, since `_first_position` first moves all due jobs out of
-    # them.
-    JobState.WAITING: {pages.BEHIND, LANE, HEAP, GROUP_LANES, GROUP_HEAPS},
-    JobState.PRIORITIZED: {HEAP, GROUP_HEAPS},
-}
-
-
-def read_page(state: State, scope: Scope, cursor: Cursor | None) -> Page:
-    """`select` for `Order.ANY`."""
-    queue = state.queues.get(scope.queue or "")
-    if queue is None:
-        return Page()
-    sections = {section for each in scope.states for section in _SECTIONS[each]}
-    at = _first_position(state, queue) if cursor is None else pages.Cursor(*cursor)
-    while at.section not in sections:
-        if at.section == END:
-            return Page()
-        at = at._replace(section=at.section + 1)
-
-    def look(now: int) -> tuple[list[Job], pages.Cursor] | None:
-        if (lane := pages.lane_at(queue, at)) is not None and lane.in_file:
-            return None
-        wall = state.wall()
-        records, after = pages.next_page(queue, at, PAGE)
-        with_states = ((record, queue.state_of(record, now, wall)) for record in records)
-        jobs = [state.snapshot(r, each).detach() for r, each in with_states if each in scope.states]
-        return jobs, after
-
-    # The search rotates a lane for a moment, which must be repaired if it is interrupted.
-    page = transact(state, queue.shard, look, DEFER)
-    jobs, after = page or _section_with_tail(state, queue, scope, at)
-    return Page(with_payloads(state, jobs), cursor=tuple(after))
-
-
-def _section_with_tail(
-    state: State, queue: QueueState, scope: Scope, at: pages.Cursor
-) -> tuple[list[Job], pages.Cursor]:
-    """Returns the next page of a lane that is partly in the file, and the cursor after it."""
-
-    def look(_: int) -> tuple[list[Numbered], TailView | None]:
-        lane = pages.lane_at(queue, at)
-        if lane is None:
-            return [], None
-        view = tail_view(state, queue) if lane.in_file else None
-        return [(record.key, record) for record in lane.after(at.key, PAGE)], view
-
-    loaded, view = transact(state, queue.shard, look, DEFER)
-    # More jobs may follow in memory, so the page must not go beyond the last one that it has.
-    last_seq = min(loaded[-1][0], at.seq) if loaded else at.seq
-    in_order = merge(loaded, () if view is None else view.jobs(after=at.key), key=itemgetter(0))
-    page = list(islice(takewhile(lambda job: job[0] <= last_seq, in_order), PAGE))
-    if not page:
-        return [], pages.after_lane(at)
-    jobs = snapshots(state, (record for _, record in page), Load.DATA)
-    return [job for job in jobs if job._state in scope.states], at._replace(key=page[-1][0])
-
-
-def _first_position(state: State, queue: QueueState) -> pages.Cursor:
-    """Makes all due jobs ready, a batch at a time, and returns where a listing begins."""
-
-    def promote_batch(now: int) -> pages.Cursor | None:
-        if moved := queue.promote_due(now, state.wall(), state.wall_lead_ms):
-            queue.wake(moved, now)
-            return None
-        return pages.first_page(queue)
-
-    while (position := transact(state, queue.shard, promote_batch, NO_WAIT)) is None:
-        pass
-    return position
-
-
-# -- search ----------------------------------------------------------------------------------------
-# Reads for the command line, the dashboard and maps: an overview of all queues, recent flows, and
-# leftover jobs.
-
-
-def overview(state: State) -> list[QueueOverview]:
-    check_open(state)
-    workers: dict[str, list[WorkerEntry]] = defaultdict(list)
-    for entry in state.workers.entries():
-        workers[entry.queue].append(entry)
-    queues = state.queues.copy()
-    return [_overview_of(state, queues[name], workers[name]) for name in sorted(queues)]
-
-
-def _ready_since(queue: QueueState, now: int, wall: int) -> list[int]:
-    """Returns timestamps whose minimum is the time since which the queue's oldest ready job has
-    waited. There is one for each collection of ready or due jobs, on the engine's clock."""
-    streams = queue.ready_streams(True) + queue.ready_streams(False)
-    times_ms = [next(stream).entered_ms for stream in streams]
-    for index, shift in ((queue.delayed, 0), (queue.by_wall_clock, now - wall)):
-        due = index.next_ms() if index.members else None
-        if due is not None and due + shift <= now:
-            times_ms.append(due + shift)
-    return times_ms
-
-
-def _overview_of(state: State, queue: QueueState, workers: list[WorkerEntry]) -> QueueOverview:
-    loads = query.living(state, workers)
-    load_oldest(state, queue)
-
-    def look(now: int) -> Callable[[], QueueOverview]:
-        wall = state.wall()
-        facts = query.queue_facts(state, queue, loads)
-        hours = {} if queue.counters is None else queue.counters.recent_hours(totals_of(queue), now)
-        times_ms = _ready_since(queue, now, wall)
-        paused_groups = [] if queue.groups is None else list(queue.groups.paused)
-        limits = None if queue.limits is None else limits_view(queue, now).status()
-        counts = queue.counts(now, wall)
-        paused_ms = queue.paused_ms
-        # The rest is computed after the lock is released.
-        return lambda: queue_overview(
-            queue.name,
-            counts,
-            now - min(times_ms) if times_ms else None,
-            facts.paused,
-            paused_ms,
-            sum(entry.status.concurrency for entry in workers),
-            last_hour(hours, now),
-            obstacles=queue_obstacles(facts, query.held_groups(state, queue)),
-            paused_groups=paused_groups,
-            limits=limits,
-            overdue=sum(load.overdue for load in loads),
-        )
-
-    return read(state, queue.shard, look)()
-
-
-def chosen_queues(state: State, name: str | None) -> list[QueueState]:
-    """The queue of that name if it exists; all queues for `None`."""
-    if name is None:
-        return list(state.queues.copy().values())
-    queue = state.queues.get(name)
-    return [] if queue is None else [queue]
-
-
-def recent_flows(state: State, limit: int, look_at: int) -> Found:
-    check_open(state)
-    total = state.count_jobs()
-    records, looked_at = _newest_jobs(state, look_at)
-    roots = flow_roots(records)
-    jobs = snapshots(state, roots[:limit], Load.SHORT_DATA)
-    return jobs, len(roots), looked_at, max(total, looked_at)
-
-
-def _newest_jobs(state: State, count: int) -> tuple[list[JobRecord], int]:
-    """Looks at the newest `count` jobs. Returns those that are not in a tail, where no job is part
-    of a flow, and the number of all."""
-    if any(shard.last_tail_seq for shard in state.shards.shards):
-        # Jobs from a tail enter the index when they are loaded, so only their ids give their age.
-        outlines = [
-            read(state, tail.queue.shard, partial(_outline_of, state, tail.queue))
-            for tail in state.tails.copy().values()
-        ]
-        loaded = state.index.copy()
-        in_tails = (each.newest_ids(count) for each in outlines if each)
-        # Each list is nearly in order, so sorting them takes linear time.
-        newest = sorted(dict.fromkeys(chain(loaded, *in_tails)))[-count:]
-        return [loaded[job_id] for job_id in newest if job_id in loaded], len(newest)
-    while True:
-        with suppress(RuntimeError):  # Another thread has added or deleted a job.
-            records = list(islice(reversed(state.index.values()), count))
-            return records, len(records)
-
-
-def _outline_of(state: State, queue: QueueState, _: int) -> TailOutline | None:
-    return None if queue.tail is None else TailOutline(state, queue.tail)
-
-
-def dependents_above(state: State, job_id: str) -> dict[str, list[str]]:
-    def is_linked(dependent_id: str, other: str) -> bool:
-        record = state.index.get(dependent_id)
-        links = None if record is None else links_of(record)
-        return links is not None and status_of(links.edges.get(other, UNLINKED)) != UNLINKED
-
-    waiting_for = state.dependencies.waiting_for
-    return walk_up(job_id, lambda other: (i for i in waiting_for(other) if is_linked(i, other)))
-
-
-# -- selection -------------------------------------------------------------------------------------
-# `select` and the other reads of many jobs. A search holds the lock only to copy lists of records,
-# because running Python code for each of a million jobs would make adds wait.
-
 
 _Keep = Callable[[JobRecord], bool] | None
 _Copy = Callable[[QueueState, JobState, int, int], Iterable[Iterator[Stamped]]]
@@ -325,7 +108,7 @@ def _ids_of(records: Iterator[JobRecord]) -> tuple[list[str], dict[str, Linked]]
     of a tail are made for this call."""
     ids: list[str] = []
     linked: dict[str, Linked] = {}
-    while some := list(islice(records, search.BATCH)):
+    while some := list(islice(records, bulk_order.BATCH)):
         ids += map(attrgetter("id"), some)
         linked |= linked_among(some)
     return ids, linked
@@ -590,79 +373,3 @@ def dead_letter_causes(state: State, scope: Scope, wanted: JobFilter) -> list[Ca
     if wanted != ALL_JOBS:
         records = matching(state, records, wanted)
     return count_causes(record for record in records if record.state in UNSUCCESSFUL)
-
-
-# -- task overview ---------------------------------------------------------------------------------
-# Counts the jobs by name. The lock is held only to copy a bounded number of references to the
-# records of one state.
-
-
-def task_overview(state: State, queue_name: str | None) -> list[TaskOverview]:
-    check_open(state)
-    rows = []
-    for queue in sorted(chosen_queues(state, queue_name), key=attrgetter("name")):
-        tally = health.TaskTally(queue.name)
-        for job_state in health.COLUMNS:
-            _count_state(state, queue, job_state, tally)
-        rows += tally.rows(state.now())
-    return rows
-
-
-def _count_state(
-    state: State, queue: QueueState, job_state: JobState, tally: health.TaskTally
-) -> None:
-    records: list[JobRecord] = []
-
-    def copy(now: int) -> tuple[int, int, TailOutline | None]:
-        wall = state.wall()
-        for source in _sources(queue, job_state, now, wall):
-            records.extend(islice(source, health.MAX_JOBS))
-        in_tail = _outline_of(state, queue, now) if job_state is JobState.WAITING else None
-        return now - wall, queue.count_listed(job_state, now, wall), in_tail
-
-    wall_shift_ms, left, in_tail = read(state, queue.shard, copy)
-    is_ready = job_state in (JobState.WAITING, JobState.PRIORITIZED)
-    for record in records:
-        left -= 1
-        entered_ms = _job_ready_since(record, wall_shift_ms) if is_ready else record.entered_ms
-        tally.add_record(job_state, record, entered_ms)
-    if in_tail is not None:
-        for name, since_ms, jobs in in_tail.count_names(max(1, health.MAX_JOBS - len(records))):
-            left -= jobs
-            tally.add(job_state, name, since_ms, None, jobs)
-    tally.partial |= left > 0
-
-
-def _job_ready_since(record: JobRecord, wall_shift_ms: int) -> int:
-    """Returns when the job became ready, on the engine's clock. A delayed job counts as ready from
-    its due time, even if it is still in the index of delayed jobs."""
-    extras = record.extras
-    if extras is not None and extras.by_wall_clock:
-        return record.run_at_ms + wall_shift_ms
-    return max(record.entered_ms, record.run_at_ms)
-
-
-def _sources(
-    queue: QueueState, job_state: JobState, now: int, wall: int
-) -> list[Iterable[JobRecord]]:
-    """Returns iterables that together yield the queue's records in that state. Avoids
-    `QueueState.streams`, which builds a tuple for each delayed job, and so would hold the shard's
-    lock several times as long."""
-    indexes = ((queue.delayed, now), (queue.by_wall_clock, wall))
-    if job_state in (JobState.WAITING, JobState.PRIORITIZED):
-        high = job_state is JobState.PRIORITIZED
-        due = [index.records(at_ms, due=True, prioritized=high) for index, at_ms in indexes]
-        return [*queue.ready_streams(high), *due, () if high else queue.behind.values()]
-    if job_state is JobState.DELAYED:
-        return [
-            index.records(at_ms, due=False, prioritized=high)
-            for index, at_ms in indexes
-            for high in (False, True)
-        ]
-    if job_state is JobState.WAITING_CHILDREN:
-        return [queue.blocked.values()]
-    if job_state is JobState.ACTIVE:
-        return [queue.active.values()]
-    if job_state is JobState.COMPLETED:
-        return [queue.completed.values(newest_first=True)]
-    return [reversed(queue.dead.records.values())]

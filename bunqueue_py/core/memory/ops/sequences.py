@@ -14,7 +14,8 @@ from bunqueue_py.core.engine.sequence_health import (
     held_sequences,
 )
 from bunqueue_py.core.memory.shard.queue_state import QueueState
-from bunqueue_py.core.memory.shard.ready_queue import LIMIT, JobRecord
+from bunqueue_py.core.memory.shard.ready_queue import LIMIT
+from bunqueue_py.core.memory.shard.records import JobRecord
 from bunqueue_py.core.memory.shard.sequences import Sequences
 from bunqueue_py.core.memory.state import State
 from bunqueue_py.core.model.job_record import BLOCKED, PENDING, links_of

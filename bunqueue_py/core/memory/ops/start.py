@@ -6,11 +6,13 @@ from collections.abc import Sequence
 from functools import partial
 from heapq import heappush
 
-from bunqueue_py.core.engine.runs import needs_isolation, was_lost
+from bunqueue_py.core.engine.lost_jobs import needs_isolation, was_lost
 from bunqueue_py.core.job import Job
 from bunqueue_py.core.memory.ops.dependencies import follow_dependencies, has_retried_dependency
+from bunqueue_py.core.memory.ops.fail import fail_run
 from bunqueue_py.core.memory.ops.failure_calls import skips_rate_limit
 from bunqueue_py.core.memory.ops.finish import add_deadline, fail_permanently
+from bunqueue_py.core.memory.ops.job_locks import check_token
 from bunqueue_py.core.memory.ops.locking import (
     DEFER,
     NO_WAIT,
@@ -21,27 +23,23 @@ from bunqueue_py.core.memory.ops.locking import (
     save_changes,
     transact,
 )
-from bunqueue_py.core.memory.ops.marks import emit, mark
-from bunqueue_py.core.memory.ops.outcomes import (
-    check_token,
-    fail_run,
-    requeue_run,
-    requeue_unstarted,
-)
-from bunqueue_py.core.memory.ops.payloads import payload_of, read_for_pull, take_prefetched
+from bunqueue_py.core.memory.ops.notify import emit
 from bunqueue_py.core.memory.ops.rebuild import ttl_due
-from bunqueue_py.core.memory.ops.stored_starts import store_start
+from bunqueue_py.core.memory.ops.requeue import requeue_run, requeue_unstarted
+from bunqueue_py.core.memory.persistence.marks import mark
+from bunqueue_py.core.memory.persistence.payloads import payload_of, read_for_pull, take_prefetched
+from bunqueue_py.core.memory.persistence.stored_starts import store_start
 from bunqueue_py.core.memory.shard.deadlines import LEASE, TIMEOUT, watch_for_stall
 from bunqueue_py.core.memory.shard.groups import Groups
 from bunqueue_py.core.memory.shard.queue_state import QueueState
-from bunqueue_py.core.memory.shard.ready_queue import Delivery, JobRecord
+from bunqueue_py.core.memory.shard.records import Delivery, JobRecord
 from bunqueue_py.core.memory.shard.shard import OPEN
 from bunqueue_py.core.memory.state import State
+from bunqueue_py.core.model.cancellation import Holder
 from bunqueue_py.core.model.failure import REPLACED, Failure, bounded
 from bunqueue_py.core.model.job_record import is_superseded, links_of
 from bunqueue_py.core.model.options import PREFETCH_TTL_MS
 from bunqueue_py.core.model.rows import DATA, with_data
-from bunqueue_py.core.model.run import Holder
 from bunqueue_py.errors import StorageCorruptError, StorageError
 from bunqueue_py.types import FailureReason, GroupChoice, JobState
 

@@ -14,20 +14,15 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from bunqueue_py.core.engine import explain
-from bunqueue_py.core.engine.loop import NEVER
-from bunqueue_py.core.engine.runs import Waiter
-from bunqueue_py.core.memory.ops import look_up as archive
-from bunqueue_py.core.memory.ops import query
-from bunqueue_py.core.memory.ops.locking import (
-    get_or_create_queue,
-    hold,
-    journal_changes,
-    journal_without_waiting,
-    read,
-)
-from bunqueue_py.core.memory.ops.look_up import look_up
+from bunqueue_py.core.engine.alarms import NEVER
+from bunqueue_py.core.engine.waiters import Waiter
+from bunqueue_py.core.memory.ops import wait_reasons
+from bunqueue_py.core.memory.ops.locking import hold, journal_changes, journal_without_waiting, read
 from bunqueue_py.core.memory.ops.query import decode_result
+from bunqueue_py.core.memory.ops.queues import get_or_create_queue
 from bunqueue_py.core.memory.ops.sequences import hold_before, refuse_held_queue
+from bunqueue_py.core.memory.persistence import archive
+from bunqueue_py.core.memory.persistence.look_up import look_up
 from bunqueue_py.core.memory.shard.queue_state import QueueState
 from bunqueue_py.core.memory.shard.shard import CLOSED, Shard, Watcher
 from bunqueue_py.core.memory.state import State
@@ -231,7 +226,7 @@ def wait_until_empty(state: State, queue_name: str, timeout_ms: int | None) -> N
                 _warn_of_endless_wait(state, queue, None, blocking=True)
             now = state.now()
             if deadline is not None and now >= deadline:
-                raise query.not_empty_error(state, queue)
+                raise wait_reasons.not_empty_error(state, queue)
             state.clock.wait(waiter.lock, None if deadline is None else deadline - now)
     finally:
         hold(queue.shard, unwatch)
@@ -301,7 +296,7 @@ def _sleep_until_resolved(
 
 
 def _unfinished(state: State, job_id: str, *, blocking: bool) -> WaitTimeoutError:
-    why = query.unfinished_job(state, job_id, blocking=blocking)
+    why = wait_reasons.unfinished_job(state, job_id, blocking=blocking)
     return explain.unfinished_error(job_id, why)
 
 
@@ -312,7 +307,7 @@ def _warn_of_endless_wait(
     handler waits for its own job. Without a timeout, such a wait would hang with no explanation."""
     record = None if job_id is None else state.index.get(job_id)
     if job_id is None or record is not None:
-        why = query.held_up_by_caller(state, queue, record, blocking=blocking)
+        why = wait_reasons.held_up_by_caller(state, queue, record, blocking=blocking)
         if why is not None:
             state.waits.warning(f"a wait may never end, since {why}")
 

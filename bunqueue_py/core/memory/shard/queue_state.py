@@ -11,15 +11,18 @@ from typing import TYPE_CHECKING, Any
 
 from bunqueue_py._arguments import MAX_DURATION_MS
 from bunqueue_py.core.engine.explain import STARVED_AFTER_MS
-from bunqueue_py.core.engine.runs import Waiter, Waiters
-from bunqueue_py.core.memory.shard.deadlines import DelayedIndex
-from bunqueue_py.core.memory.shard.dirty import GROUP_KIND, HELD_KEY_KIND, group_name, held_key_name
-from bunqueue_py.core.memory.shard.finished import DeadLetters, Finished, MinuteCounters
-from bunqueue_py.core.memory.shard.groups import OVERRUN_KIND, Group, Groups, Overruns, overrun_key
+from bunqueue_py.core.engine.waiters import Waiter, Waiters
+from bunqueue_py.core.memory.persistence.dirty import group_name, held_key_name
+from bunqueue_py.core.memory.persistence.stored_times import GROUP_KIND, HELD_KEY_KIND
+from bunqueue_py.core.memory.persistence.tail import Tail
+from bunqueue_py.core.memory.shard.counters import MinuteCounters
+from bunqueue_py.core.memory.shard.delayed_jobs import DelayedIndex
+from bunqueue_py.core.memory.shard.finished import DeadLetters, Finished
+from bunqueue_py.core.memory.shard.groups import Group, Groups
+from bunqueue_py.core.memory.shard.overruns import OVERRUN_KIND, Overruns, overrun_key
 from bunqueue_py.core.memory.shard.ready_queue import (
     LIMIT,
     Arrivals,
-    JobRecord,
     ReadyQueue,
     Stamped,
     merged,
@@ -27,13 +30,13 @@ from bunqueue_py.core.memory.shard.ready_queue import (
     stamped,
     unqueued_key,
 )
+from bunqueue_py.core.memory.shard.records import JobRecord
 from bunqueue_py.core.memory.shard.sequences import Sequences
-from bunqueue_py.core.memory.shard.tail import Tail
 from bunqueue_py.core.memory.shard.unique_keys import UniqueKeys
 from bunqueue_py.core.model.checks import checked_bool, checked_int, checked_name
-from bunqueue_py.core.model.handler_options import MAX_PER_WINDOW, UNBOUNDED, Limits, RateWindow
 from bunqueue_py.core.model.job_record import ACTIVE, BLOCKED, CANCELLED, COMPLETED, FAILED, PENDING
-from bunqueue_py.core.model.search import (
+from bunqueue_py.core.model.limits import MAX_PER_WINDOW, UNBOUNDED, Limits, RateWindow
+from bunqueue_py.core.model.queue_settings import (
     DlqSettings,
     StallSettings,
     dlq_settings,

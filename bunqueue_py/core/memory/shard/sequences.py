@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import OrderedDict
 from collections.abc import Iterator
 
-from bunqueue_py.core.memory.shard.ready_queue import JobRecord
+from bunqueue_py.core.memory.shard.records import JobRecord
 
 
 class Sequences:

@@ -6,9 +6,9 @@ from collections.abc import Callable, Iterable
 from heapq import heapify, heappop, heappush
 from typing import TYPE_CHECKING
 
-from bunqueue_py.core.memory.shard.ready_queue import JobRecord
+from bunqueue_py.core.memory.shard.records import JobRecord
+from bunqueue_py.core.model.deduplication import EXTEND, LOST, REPLACE, DedupPolicy, is_held
 from bunqueue_py.core.model.job_record import ACTIVE, REMOVED, has_begun
-from bunqueue_py.core.model.options import EXTEND, LOST, REPLACE, DedupPolicy, is_held
 
 if TYPE_CHECKING:
     from bunqueue_py.core.memory.shard.queue_state import QueueState

@@ -260,7 +260,7 @@ begin
   return j;
 end $$;
 
--- Adds the job that calls the `on_failure` function of a task or a worker; see `model/failure.py`.
+-- Adds the job that calls the `on_failure` function of a task or a worker; see `model/failure_calls.py`.
 -- `failed_job` has the form of `row_parts` in `model/codec.py`, where 4 is the state `failed`.
 -- With `free_start`, the call does not count against the rate limit.
 create or replace function _add_failure_call(j job, queue_name text) returns void language plpgsql as $$

@@ -8,7 +8,7 @@ where state <= 'active' and options ? 'repeat' and terms is not null
   and not exists (select from unique_key k where k.job = job.id and k.queue = job.queue and k.key = job.terms->>0)
   and (terms->1 = 'null' or created_ms + (terms->>1)::bigint > date_part('epoch', now()) * 1000);
 
--- `Hook` in `webhooks/model.py` explains these columns. A webhook no longer has a limit at which it loses events.
+-- `Hook` in `webhooks/deliveries.py` explains these columns. A webhook no longer has a limit at which it loses events.
 alter table webhook
   add column failed_events int not null default 0,
   add column first_failed_event_ms bigint,
