@@ -99,6 +99,11 @@ def _next_page(engine: PostgresEngine, scope: Scope, window: Window) -> Page:
     return Page(jobs_from(engine.context, rows), cursor=cursor)
 
 
+# -- the server's part -----------------------------------------------------------------------------
+# These are plain statements that change nothing, so that a role that may only read can search, also
+# in the schema of an earlier release. That is why a delayed job that is due needs a part of its
+# own.
+
 _HAS_DUE_STATE = "$2::jsonb ? case when priority > 0 then 'prioritized' else 'waiting' end"
 
 _SKIPPED = {

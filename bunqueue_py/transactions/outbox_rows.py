@@ -21,8 +21,8 @@ from bunqueue_py.core.memory.persistence.dependency_results import (
     CompletedInputs,
     completed_on_file,
 )
-from bunqueue_py.core.memory.persistence.dirty import Dirty
 from bunqueue_py.core.memory.registries.outboxes import ALIAS_KIND, RECEIPT_KIND
+from bunqueue_py.core.memory.shard.dirty import Dirty
 from bunqueue_py.core.memory.shard.records import JobRecord
 from bunqueue_py.core.memory.state import State
 from bunqueue_py.core.model.codec import row_from_parts

@@ -9,8 +9,8 @@ from itertools import count
 from operator import attrgetter
 from typing import Any, NamedTuple
 
-from bunqueue_py.core.memory.persistence import tail as tail_module
 from bunqueue_py.core.memory.registries.reserved import RESERVED_KIND
+from bunqueue_py.core.memory.shard import tail as tail_module
 from bunqueue_py.core.memory.shard.queue_state import QueueState
 from bunqueue_py.core.memory.shard.ready_queue import unqueued_key
 from bunqueue_py.core.memory.shard.records import JobRecord

@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from enum import Enum
 from typing import NamedTuple
 
-from bunqueue_py.core.memory.persistence import tail
+from bunqueue_py.core.memory.shard import tail
 from bunqueue_py.core.memory.shard.queue_state import QueueState
 from bunqueue_py.core.memory.shard.records import JobRecord
 from bunqueue_py.core.memory.state import State

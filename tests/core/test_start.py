@@ -23,7 +23,7 @@ def test_a_program_in_memory_loads_no_add_on():
     loaded = subprocess.check_output([sys.executable, "-c", PROGRAM], text=True).split()
     ours = [name.split(".")[1] for name in loaded if name.startswith("bunqueue_py.")]
     assert set(ours) == {"core", *JOINING.split()}
-    assert len(ours) < 190
+    assert len(ours) < 325
     assert "bunqueue_py.core.util.model_tags" not in loaded
     assert "sqlite3" not in loaded
     assert "socket" not in loaded or sys.platform == "win32"

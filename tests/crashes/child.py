@@ -26,8 +26,8 @@ from bunqueue_py import (
     QueueManager,
 )
 from bunqueue_py.core.memory.persistence import opening_and_closing
-from bunqueue_py.core.memory.persistence.dirty import Dirty
 from bunqueue_py.core.memory.shard import counters
+from bunqueue_py.core.memory.shard.dirty import Dirty
 from bunqueue_py.sqlite.commits import Committer
 from tests.crashes.books import ACTIVE, COMPLETED, FAILED, PENDING, Ledger, Op, line_of, payload
 from tests.support.processes import SIGKILL

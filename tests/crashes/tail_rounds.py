@@ -14,7 +14,7 @@ import tempfile
 from pathlib import Path
 
 from bunqueue_py import JobSpec, Queue, QueueManager
-from bunqueue_py.core.memory.persistence import tail
+from bunqueue_py.core.memory.shard import tail
 
 BATCH = 40
 

@@ -24,7 +24,7 @@ def small_scale():
     """Pauses are short, and a file keeps only one delivery of each line in memory."""
     with (
         patch.multiple("bunqueue_py.webhooks.deliveries", FIRST_PAUSE_MS=2, MAX_PAUSE_MS=20),
-        patch.multiple("bunqueue_py.core.memory.persistence.tail", HEAD=1, PAGE=2),
+        patch.multiple("bunqueue_py.core.memory.shard.tail", HEAD=1, PAGE=2),
     ):
         yield
 

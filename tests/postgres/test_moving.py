@@ -133,8 +133,8 @@ def test_a_file_written_by_a_release_can_be_moved(folder, name, tmp_path, storag
 
 @pytest.mark.parametrize("head", [1_000, 0], ids=["in memory", "in tails"])
 def test_undelivered_events_are_moved_with_their_webhook(path, storage, monkeypatch, head):
-    monkeypatch.setattr("bunqueue_py.core.memory.persistence.tail.HEAD", head)
-    monkeypatch.setattr("bunqueue_py.core.memory.persistence.tail.SHARED_BYTES", 0)
+    monkeypatch.setattr("bunqueue_py.core.memory.shard.tail.HEAD", head)
+    monkeypatch.setattr("bunqueue_py.core.memory.shard.tail.SHARED_BYTES", 0)
     receiver, clock = FakeReceiver(monkeypatch), VirtualClock()
     receiver.answers(500)
     options = {"clock": clock, "background": False}

@@ -256,7 +256,7 @@ def test_ctrl_c_at_any_line_loses_no_later_call(
         "core/writer",
         "core/memory/ops/locking",
         "core/commit_coordinator",
-        "core/memory/persistence/dirty",
+        "core/memory/shard/dirty",
         "core/memory/persistence/journaling",
         "core/memory/persistence/opening_and_closing",
     )

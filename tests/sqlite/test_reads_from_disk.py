@@ -27,7 +27,7 @@ from bunqueue_py import (
     StorageCorruptError,
     StorageError,
 )
-from bunqueue_py.core.memory.persistence.dirty import Dirty
+from bunqueue_py.core.memory.shard.dirty import Dirty
 from bunqueue_py.core.reader import Reader
 from bunqueue_py.testing import VirtualClock
 from tests.support.checks import break_off, check

@@ -3,7 +3,7 @@
 import pytest
 
 from bunqueue_py import JobSpec, Queue, QueueManager
-from bunqueue_py.core.memory.persistence import tail
+from bunqueue_py.core.memory.shard import tail
 from tests.support.internals import memory_engine
 
 HEAD, ROOM = 3, 10

@@ -17,7 +17,7 @@ import pytest
 from bunqueue_py import StorageChanges, StorageError, StorageFullError, WaitTimeoutError
 from bunqueue_py.core import commit_coordinator
 from bunqueue_py.core.commit_coordinator import WRITE
-from bunqueue_py.core.memory.persistence.dirty import Dirty
+from bunqueue_py.core.memory.shard.dirty import Dirty
 from bunqueue_py.core.model.job_record import COMPLETED, JobRecord
 from bunqueue_py.core.model.options import Options
 from bunqueue_py.core.model.rows import INLINE_BYTES, Marks

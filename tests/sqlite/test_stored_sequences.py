@@ -3,7 +3,7 @@
 import pytest
 
 from bunqueue_py import JobSpec, Queue, QueueManager
-from bunqueue_py.core.memory.persistence import tail
+from bunqueue_py.core.memory.shard import tail
 from bunqueue_py.testing import Harness
 from tests.support.checks import check, steps
 from tests.support.own_storage import TableStorage

@@ -7,7 +7,8 @@ import pytest
 
 from bunqueue_py import FlowNode, FlowProducer, JobSpec, Queue, QueueManager, SqliteStorage
 from bunqueue_py.core.engine import task_overview
-from bunqueue_py.core.memory.persistence import tail, tail_search
+from bunqueue_py.core.memory.persistence import tail_search
+from bunqueue_py.core.memory.shard import tail
 from bunqueue_py.sqlite import tail as sqlite_tail
 from bunqueue_py.sqlite.reader import OwnerReader
 from bunqueue_py.sqlite.rows import RowDecoder

@@ -25,8 +25,8 @@ from bunqueue_py import (
     Tasks,
 )
 from bunqueue_py.core.memory.ops import iteration, selection
-from bunqueue_py.core.memory.persistence import tail
 from bunqueue_py.core.memory.persistence.look_up import tail_views
+from bunqueue_py.core.memory.shard import tail
 from bunqueue_py.core.model.failure_calls import ON_FAILURE_TAG
 from bunqueue_py.sqlite import tail as sqlite_tail
 from bunqueue_py.sqlite.reader import OwnerReader

@@ -5,8 +5,8 @@ import random  # noqa: TID251
 import pytest
 
 from bunqueue_py import BunqueueError, Job, JobSpec
-from bunqueue_py.core.memory.persistence import tail
 from bunqueue_py.core.memory.registries import payloads
+from bunqueue_py.core.memory.shard import tail
 from bunqueue_py.testing import Harness
 from tests.support.checks import break_off, check
 from tests.support.internals import memory_engine

@@ -1,8 +1,8 @@
 """The options `--payloads-on-disk` and `--backlog-on-disk` of the tests."""
 
 from bunqueue_py.core import reader
-from bunqueue_py.core.memory.persistence import dirty, tail
 from bunqueue_py.core.memory.registries import payloads
+from bunqueue_py.core.memory.shard import dirty, tail
 from bunqueue_py.core.model import job_record, rows
 from bunqueue_py.sqlite import commits, journal_records
 from bunqueue_py.sqlite import rows as sqlite_rows

@@ -13,7 +13,7 @@ from bunqueue_py import Job, StorageCorruptError
 from bunqueue_py.core.engine.interface import ClaimSpec
 from bunqueue_py.core.memory.ops import ack, start
 from bunqueue_py.core.memory.ops.cleanup import delete_unused_queue
-from bunqueue_py.core.memory.persistence import tail
+from bunqueue_py.core.memory.shard import tail
 from bunqueue_py.core.model.job_record import OnDisk
 from tests.support.internals import memory_engine
 from tests.support.webhook_server import URL, FakeReceiver
@@ -55,6 +55,15 @@ def ack_that_shares_its_record_with_a_claim(world: World) -> Verb:
         engine.claim(ClaimSpec("q", 1, LEASE * 1000, None), engine.wait_handle(), 0)
 
     return lambda: ack.ack_batch_before(engine.state, [(job.id, job.token, None)], claim)
+
+
+@scenario
+def dead_letter_that_leaves_its_input_to_the_file(world: World) -> Verb:
+    first = world.push()
+    world.push(depends_on=[first.id], attempts=1)
+    world.manager.ack(world.manager.pull("q"), "x" * 5000)
+    (job,) = world.held = [world.manager.pull("q", lock_duration=LEASE)]
+    return lambda: world.manager.fail(job, "broken")
 
 
 @scenario

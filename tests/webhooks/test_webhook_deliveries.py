@@ -8,8 +8,8 @@ import pytest
 
 from bunqueue_py import QueueManager, SqliteStorage
 from bunqueue_py.core.memory.ops.locking import hold
-from bunqueue_py.core.memory.persistence.dirty import Dirty
 from bunqueue_py.core.memory.persistence.journaling import journal_shard
+from bunqueue_py.core.memory.shard.dirty import Dirty
 from bunqueue_py.core.model.job_record import OnDisk
 from bunqueue_py.core.storage import RESERVED
 from bunqueue_py.core.writer import Recorder

@@ -7,7 +7,7 @@ from contextlib import closing
 import pytest
 
 from bunqueue_py import ManagerConfig, QueueManager, StorageError
-from bunqueue_py.core.memory.persistence import tail
+from bunqueue_py.core.memory.shard import tail
 from bunqueue_py.reports.webhooks import list_webhooks
 from bunqueue_py.sqlite.reader import OwnerReader
 from tests.support.internals import memory_engine

@@ -15,8 +15,6 @@ from bunqueue_py.core.engine.alarms import DueTime
 from bunqueue_py.core.engine.context import Context, build_context
 from bunqueue_py.core.engine.retention import NamedRetention
 from bunqueue_py.core.job import Job, JobManager
-from bunqueue_py.core.memory.persistence.heads import Heads
-from bunqueue_py.core.memory.persistence.tail import Tail
 from bunqueue_py.core.memory.registries.backlog import Backlog
 from bunqueue_py.core.memory.registries.dependencies import Dependencies
 from bunqueue_py.core.memory.registries.expiries import Expiries
@@ -28,9 +26,11 @@ from bunqueue_py.core.memory.registries.reserved import Reserved
 from bunqueue_py.core.memory.registries.results import ResultStore
 from bunqueue_py.core.memory.registries.schedules import Schedules
 from bunqueue_py.core.memory.registries.tombstones import TombstoneStore
+from bunqueue_py.core.memory.shard.heads import Heads
 from bunqueue_py.core.memory.shard.queue_state import QueueState
 from bunqueue_py.core.memory.shard.records import JobRecord
 from bunqueue_py.core.memory.shard.shard import ShardMap
+from bunqueue_py.core.memory.shard.tail import Tail
 from bunqueue_py.core.model.job_record import REMOVED
 from bunqueue_py.core.model.options import PerJobOptions
 from bunqueue_py.core.model.rows import UNREAD, row_of

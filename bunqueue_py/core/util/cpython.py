@@ -1,4 +1,11 @@
-"""The package's uses of CPython's private names, and of its garbage collector."""
+"""The package's uses of CPython's private names, and of its garbage collector.
+
+Any release of Python may change these names. Several functions then fall back silently, so
+`tests/platforms/test_cpython.py` checks each function on every supported version.
+
+This module is part of `import bunqueue_py`. It looks asyncio, `concurrent.futures` and
+`multiprocessing` up in `sys.modules`, so that a program without them never imports them.
+"""
 
 from __future__ import annotations
 
@@ -14,14 +21,6 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
 if TYPE_CHECKING:
     from asyncio import AbstractEventLoop, Future, Handle, Task
-
-
-# -- cpython ---------------------------------------------------------------------------------------
-# Any release of Python may change these names. Several functions then fall back silently, so
-# `tests/platforms/test_cpython.py` checks each function on every supported version.
-#
-# This module is part of `import bunqueue_py`. It looks asyncio, `concurrent.futures` and
-# `multiprocessing` up in `sys.modules`, so that a program without them never imports them.
 
 
 _POOL_MODULES = ("concurrent.futures.thread", "concurrent.futures.process")
@@ -184,7 +183,6 @@ def multiprocessing_exit_function() -> Callable[[], None] | None:
     return None if util is None else util._exit_function
 
 
-# -- gc tuning -------------------------------------------------------------------------------------
 # Pauses Python's garbage collector, so that it does not examine very many new objects again and
 # again.
 

@@ -471,7 +471,7 @@ def test_a_page_of_delayed_jobs_excludes_those_that_are_due(
 def test_the_cost_of_iter_jobs_per_page_does_not_grow_with_the_queue(
     clock: VirtualClock, manager: QueueManager, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("bunqueue_py.core.memory.persistence.tail.SHARED_BYTES", 0)
+    monkeypatch.setattr("bunqueue_py.core.memory.shard.tail.SHARED_BYTES", 0)
     pages = {}
     for n in (8000, 64_000):  # On a file, both queues have a tail, whose pages cost more.
         queue = Queue(f"q{n}", manager)

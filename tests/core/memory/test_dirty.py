@@ -4,7 +4,7 @@ from collections.abc import Callable
 
 import pytest
 
-from bunqueue_py.core.memory.persistence.dirty import MAX_CHANGED, Dirty
+from bunqueue_py.core.memory.shard.dirty import MAX_CHANGED, Dirty
 from bunqueue_py.core.model.job_record import ACTIVE, COMPLETED, PENDING, JobRecord, new_delivery
 from bunqueue_py.core.model.options import Options
 from bunqueue_py.core.model.rows import (

@@ -3,12 +3,8 @@
 An operation checks and encodes its arguments, and passes its change to `locking.transact`, which
 takes the lock of a shard and saves the change. `Operations` documents the operations.
 
-- A job's life cycle: `admit`, `pull`, `start`, `outcomes` and `finish`. `expiry` acts if a deadline
-  passes or a run falls silent.
-- Changes on request: `by_id`, `steps`, `workers`. Work in parts: `flows`, `dependencies`.
-- Reads: `look_up`, `query`, `selection`, `wait`. Schedulers: `schedule`.
-- The storage: `marks`, `persist`, `restore`, `stored_runs`, `payloads`, `leaving`, `left_in_file`.
-- Support: `locking`, `rebuild` (repairs a shard), `cleanup`.
+A job's way leads through `push`, `admit`, `pull` and `start`, then `ack` or `fail`, and `finish`.
+What is written to a storage and read back is in `../persistence/`.
 
 These modules use a few terms of their own:
 

@@ -18,13 +18,13 @@ from bunqueue_py.core.memory.ops.notify import emit
 from bunqueue_py.core.memory.ops.refusals import replaced_job
 from bunqueue_py.core.memory.ops.replacing import inherit_first_call, take_place
 from bunqueue_py.core.memory.ops.sequences import join_sequence
-from bunqueue_py.core.memory.persistence import tail as tail_module
 from bunqueue_py.core.memory.persistence.dependency_results import NO_INPUTS, CompletedInputs
 from bunqueue_py.core.memory.persistence.marks import mark, mark_held_key
-from bunqueue_py.core.memory.persistence.tail import Tail, Totals
+from bunqueue_py.core.memory.shard import tail as tail_module
 from bunqueue_py.core.memory.shard.deadlines import TTL
 from bunqueue_py.core.memory.shard.queue_state import QueueState, unfinished_size
 from bunqueue_py.core.memory.shard.records import JobRecord
+from bunqueue_py.core.memory.shard.tail import Tail, Totals
 from bunqueue_py.core.memory.state import State
 from bunqueue_py.core.model.deduplication import DedupPolicy
 from bunqueue_py.core.model.failure import Failure

@@ -1,5 +1,7 @@
-"""How a job ends, and what that does to the jobs that depend on it. Called under its shard's
-lock."""
+"""How a job ends, and what that does to the jobs that depend on it. Called under its shard's lock.
+
+How a job ends: completed, failed permanently, or deleted. Called under its shard's lock.
+"""
 
 from __future__ import annotations
 
@@ -72,7 +74,6 @@ from bunqueue_py.core.model.tracebacks import trimmed
 from bunqueue_py.core.storage import longest_in_json
 from bunqueue_py.types import JobState
 
-# -- dependents ------------------------------------------------------------------------------------
 # The effects of a job's end on its dependents. They are recorded under the shard's lock, and
 # applied by `dependencies.apply_effects` after the lock is released.
 
@@ -218,9 +219,6 @@ def unpin_outcome(state: State, shard: Shard, job_id: str) -> None:
         if job_id in state.dependencies.dependents:
             # A new dependent has registered meanwhile, and needs the result.
             results.pin(job_id)
-
-
-# -- on disk -------------------------------------------------------------------------------------
 
 
 def pin_tombstone(state: State, shard: Shard, job_id: str, tombstone: Tombstone) -> None:
@@ -398,10 +396,6 @@ def unblock(
             queue.wake(1, now)
         else:
             queue.update_timer(now, state.wall())
-
-
-# -- finish ----------------------------------------------------------------------------------------
-# How a job ends: completed, failed permanently, or deleted. Called under its shard's lock.
 
 
 def complete(

@@ -12,7 +12,6 @@ from bunqueue_py.core.memory.ops.locking import DEFER, NO_WAIT, transact
 from bunqueue_py.core.memory.ops.query import snapshots
 from bunqueue_py.core.memory.persistence.look_up import tail_view
 from bunqueue_py.core.memory.persistence.payloads import with_payloads
-from bunqueue_py.core.memory.persistence.tail import Numbered, TailView
 from bunqueue_py.core.memory.shard import pages
 from bunqueue_py.core.memory.shard.pages import (
     ACTIVE,
@@ -28,6 +27,7 @@ from bunqueue_py.core.memory.shard.pages import (
     WALL_CLOCK,
 )
 from bunqueue_py.core.memory.shard.queue_state import QueueState
+from bunqueue_py.core.memory.shard.tail import Numbered, TailView
 from bunqueue_py.core.memory.state import State
 from bunqueue_py.core.model.selection import Cursor, Load, Scope
 from bunqueue_py.types import JobState

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from bunqueue_py.core.memory.persistence.stored_times import QUEUE_KIND as QUEUE_KIND
 from bunqueue_py.core.memory.shard.counters import MinuteCounters
 from bunqueue_py.core.memory.shard.queue_state import QueueState
+from bunqueue_py.core.memory.shard.stored_times import QUEUE_KIND as QUEUE_KIND
 from bunqueue_py.core.memory.state import State
 from bunqueue_py.core.model.figures import Totals, sum_totals
 from bunqueue_py.core.model.minute_counts import MINUTES_KIND, minutes_name, packed, parse_hour

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import Any
 
-from bunqueue_py.core.memory.persistence.stored_times import QUEUE_KIND as QUEUE_KIND
 from bunqueue_py.core.memory.shard.overruns import OVERRUN_KIND, Overrun, names_of, overrun_key
 from bunqueue_py.core.memory.shard.queue_state import QueueState
 from bunqueue_py.core.memory.shard.records import Delivery, JobRecord
 from bunqueue_py.core.memory.shard.shard import Shard
+from bunqueue_py.core.memory.shard.stored_times import QUEUE_KIND as QUEUE_KIND
 from bunqueue_py.core.memory.state import State
 from bunqueue_py.core.model.cancellation import (
     CANCELLED,

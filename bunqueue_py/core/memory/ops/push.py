@@ -27,10 +27,10 @@ from bunqueue_py.core.memory.persistence.dependency_results import (
     completed_on_file,
 )
 from bunqueue_py.core.memory.persistence.payloads import fill_duplicates
-from bunqueue_py.core.memory.persistence.tail import is_tail_copy
 from bunqueue_py.core.memory.shard.queue_state import QueueState
 from bunqueue_py.core.memory.shard.records import JobRecord
 from bunqueue_py.core.memory.shard.shard import Shard
+from bunqueue_py.core.memory.shard.tail import is_tail_copy
 from bunqueue_py.core.memory.state import State
 from bunqueue_py.core.model.checks import checked_queue_name, list_one_past_limit
 from bunqueue_py.core.model.job_record import links_of

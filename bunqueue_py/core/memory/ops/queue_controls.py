@@ -15,8 +15,8 @@ from bunqueue_py.core.memory.ops.trimming import purge_from_file
 from bunqueue_py.core.memory.persistence.eviction import file_keeps_completed
 from bunqueue_py.core.memory.persistence.look_up import load_pages, obliterate_job, tail_view
 from bunqueue_py.core.memory.persistence.marks import mark_queue
-from bunqueue_py.core.memory.persistence.tail import TailView
 from bunqueue_py.core.memory.shard.queue_state import QueueState
+from bunqueue_py.core.memory.shard.tail import TailView
 from bunqueue_py.core.memory.state import State
 from bunqueue_py.core.model.job_record import links_of
 from bunqueue_py.core.model.links import continues_parent

@@ -20,7 +20,6 @@ from bunqueue_py.core.memory.ops.overviews import chosen_queues
 from bunqueue_py.core.memory.ops.query import snapshots, with_load
 from bunqueue_py.core.memory.persistence.look_up import load_pages, tail_view
 from bunqueue_py.core.memory.persistence.payloads import matching, page_with_payloads
-from bunqueue_py.core.memory.persistence.tail import TailView
 from bunqueue_py.core.memory.persistence.tail_search import searched_view
 from bunqueue_py.core.memory.shard.queue_state import QueueState
 from bunqueue_py.core.memory.shard.ready_queue import Stamped, merged
@@ -31,6 +30,7 @@ from bunqueue_py.core.memory.shard.record_copies import (
     copy_soonest,
 )
 from bunqueue_py.core.memory.shard.records import JobRecord
+from bunqueue_py.core.memory.shard.tail import TailView
 from bunqueue_py.core.memory.state import State
 from bunqueue_py.core.model import bulk_order
 from bunqueue_py.core.model.job_record import PENDING, UNSUCCESSFUL

@@ -12,10 +12,10 @@ from enum import Enum, auto
 from bunqueue_py.core.job import Job, not_found_error
 from bunqueue_py.core.memory.ops.locking import DEFER, transact
 from bunqueue_py.core.memory.persistence.eviction import file_keeps_completed
-from bunqueue_py.core.memory.persistence.stored_times import moved_metadata
 from bunqueue_py.core.memory.shard.queue_state import QueueState
 from bunqueue_py.core.memory.shard.ready_queue import unqueued_key
 from bunqueue_py.core.memory.shard.records import JobRecord
+from bunqueue_py.core.memory.shard.stored_times import moved_metadata
 from bunqueue_py.core.memory.state import State
 from bunqueue_py.core.model.job_record import COMPLETED
 from bunqueue_py.core.model.moved_times import moved_row

@@ -6,10 +6,10 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from bunqueue_py.core.memory.persistence.marks import mark_held_key
-from bunqueue_py.core.memory.persistence.stored_times import QUEUE_KIND as QUEUE_KIND
 from bunqueue_py.core.memory.shard.queue_state import QueueState
 from bunqueue_py.core.memory.shard.ready_queue import seq_of
 from bunqueue_py.core.memory.shard.records import JobRecord
+from bunqueue_py.core.memory.shard.stored_times import QUEUE_KIND as QUEUE_KIND
 from bunqueue_py.core.memory.state import State
 from bunqueue_py.core.model.deduplication import is_held
 from bunqueue_py.core.model.rows import DEDUP, EXTRAS, Marks, row_of

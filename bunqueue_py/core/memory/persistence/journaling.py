@@ -5,7 +5,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from bunqueue_py.core.memory.persistence.dirty import Dirty
+from bunqueue_py.core.memory.shard.dirty import Dirty
 from bunqueue_py.core.memory.shard.shard import Shard
 from bunqueue_py.core.writer import Recorder
 

@@ -15,9 +15,9 @@ from typing import Any
 from bunqueue_py.core.memory.ops.locking import check_open, hold, read
 from bunqueue_py.core.memory.persistence.archive import find_result
 from bunqueue_py.core.memory.persistence.marks import log_row_name
-from bunqueue_py.core.memory.persistence.stored_times import moved_metadata
 from bunqueue_py.core.memory.shard.records import JobRecord
 from bunqueue_py.core.memory.shard.shard import Shard
+from bunqueue_py.core.memory.shard.stored_times import moved_metadata
 from bunqueue_py.core.memory.state import State
 from bunqueue_py.core.model.job_logs import LOG_KIND, LogLine, read_log_line
 from bunqueue_py.core.model.links import TOMBSTONE_KIND

@@ -17,11 +17,11 @@ from typing import TypeVar
 
 from bunqueue_py.core.memory.ops.finish import delete_record, fail_permanently, notify_watchers
 from bunqueue_py.core.memory.ops.locking import DEFER, check_open, read, transact
-from bunqueue_py.core.memory.persistence import tail as tail_module
-from bunqueue_py.core.memory.persistence.tail import Numbered, Tail, TailView
+from bunqueue_py.core.memory.shard import tail as tail_module
 from bunqueue_py.core.memory.shard.queue_state import QueueState
 from bunqueue_py.core.memory.shard.ready_queue import seq_of
 from bunqueue_py.core.memory.shard.records import JobRecord
+from bunqueue_py.core.memory.shard.tail import Numbered, Tail, TailView
 from bunqueue_py.core.memory.state import State
 from bunqueue_py.core.model.rows import QUEUE, SEQ, JobRow
 from bunqueue_py.core.session import Pager

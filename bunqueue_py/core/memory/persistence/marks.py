@@ -5,16 +5,16 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from bunqueue_py.core.memory.persistence.dirty import group_name, held_key_name
-from bunqueue_py.core.memory.persistence.stored_times import GROUP_KIND, HELD_KEY_KIND
-from bunqueue_py.core.memory.persistence.stored_times import QUEUE_KIND as QUEUE_KIND
 from bunqueue_py.core.memory.registries.results import LINES
 from bunqueue_py.core.memory.registries.schedules import Schedule
+from bunqueue_py.core.memory.shard.dirty import group_name, held_key_name
 from bunqueue_py.core.memory.shard.groups import Group
 from bunqueue_py.core.memory.shard.queue_state import QueueState, group_body, settings_body
 from bunqueue_py.core.memory.shard.ready_queue import seq_of
 from bunqueue_py.core.memory.shard.records import JobRecord
 from bunqueue_py.core.memory.shard.shard import Shard
+from bunqueue_py.core.memory.shard.stored_times import GROUP_KIND, HELD_KEY_KIND
+from bunqueue_py.core.memory.shard.stored_times import QUEUE_KIND as QUEUE_KIND
 from bunqueue_py.core.memory.state import State
 from bunqueue_py.core.model.deduplication import DedupPolicy
 from bunqueue_py.core.model.job_logs import LOG_KIND, LogLine

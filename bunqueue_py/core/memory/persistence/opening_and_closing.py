@@ -8,11 +8,11 @@ from functools import partial
 from bunqueue_py.core.memory.ops.locking import hold, hold_all, repair
 from bunqueue_py.core.memory.ops.minute_counts import mark_last_counts
 from bunqueue_py.core.memory.ops.requeue import requeue_run
-from bunqueue_py.core.memory.persistence.dirty import Dirty
 from bunqueue_py.core.memory.persistence.marks import mark, mark_prefetches_deleted
 from bunqueue_py.core.memory.persistence.payloads import drop_committed
 from bunqueue_py.core.memory.persistence.restore import restore
 from bunqueue_py.core.memory.persistence.stored_retention import open_retention
+from bunqueue_py.core.memory.shard.dirty import Dirty
 from bunqueue_py.core.memory.shard.shard import CHANGING, CLOSED, FORKED, Shard
 from bunqueue_py.core.memory.state import State
 from bunqueue_py.core.model.events import STORAGE_FAILING, STORAGE_RECOVERED

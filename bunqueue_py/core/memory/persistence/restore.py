@@ -22,7 +22,6 @@ from bunqueue_py.core.memory.persistence.dead_letter_eviction import (
     is_input_of_dead_letter,
 )
 from bunqueue_py.core.memory.persistence.dependency_results import pin_results
-from bunqueue_py.core.memory.persistence.dirty import Dirty, held_key_name
 from bunqueue_py.core.memory.persistence.eviction import stays_in_file
 from bunqueue_py.core.memory.persistence.loaded_times import (
     jobs_on_timeline,
@@ -42,12 +41,6 @@ from bunqueue_py.core.memory.persistence.stored_runs import (
 )
 from bunqueue_py.core.memory.persistence.stored_starts import StoredStarts, store_start
 from bunqueue_py.core.memory.persistence.stored_tails import named_jobs, restore_tail
-from bunqueue_py.core.memory.persistence.stored_times import (
-    GROUP_KIND,
-    HELD_KEY_KIND,
-    START_KIND,
-    moved_metadata,
-)
 from bunqueue_py.core.memory.persistence.undelivered_logs import (
     UNLOGGED_KIND,
     emit_undelivered_logs,
@@ -60,12 +53,19 @@ from bunqueue_py.core.memory.registries.outboxes import (
 )
 from bunqueue_py.core.memory.registries.reserved import RESERVED_KIND
 from bunqueue_py.core.memory.registries.tombstones import Tombstone
+from bunqueue_py.core.memory.shard.dirty import Dirty, held_key_name
 from bunqueue_py.core.memory.shard.finished import pack_history
 from bunqueue_py.core.memory.shard.overruns import OVERRUN_KIND, Overrun
 from bunqueue_py.core.memory.shard.queue_state import QueueState, restore_group, restore_settings
 from bunqueue_py.core.memory.shard.ready_queue import LIMIT, unqueued_key
 from bunqueue_py.core.memory.shard.records import Delivery, JobRecord
 from bunqueue_py.core.memory.shard.shard import Shard
+from bunqueue_py.core.memory.shard.stored_times import (
+    GROUP_KIND,
+    HELD_KEY_KIND,
+    START_KIND,
+    moved_metadata,
+)
 from bunqueue_py.core.memory.shard.unique_keys import policy_applies
 from bunqueue_py.core.memory.state import State
 from bunqueue_py.core.model import job_record

@@ -10,8 +10,8 @@ from collections import defaultdict
 from collections.abc import Iterable
 from typing import Any
 
-from bunqueue_py.core.memory.persistence.stored_times import START_KIND
 from bunqueue_py.core.memory.shard.queue_state import QueueState
+from bunqueue_py.core.memory.shard.stored_times import START_KIND
 from bunqueue_py.core.model.limits import Limits
 
 

@@ -6,8 +6,8 @@ from collections.abc import Iterable, Iterator
 from itertools import chain
 
 from bunqueue_py.core.memory.ops.rebuild import RestoredQueue, has_never_moved
-from bunqueue_py.core.memory.persistence.tail import Tail, Timing, Totals
 from bunqueue_py.core.memory.shard.ready_queue import seq_of
+from bunqueue_py.core.memory.shard.tail import Tail, Timing, Totals
 from bunqueue_py.core.memory.state import State
 from bunqueue_py.core.model.job_record import PENDING, links_of
 from bunqueue_py.core.model.rows import JobRow

@@ -8,9 +8,9 @@ from itertools import pairwise
 from typing import TypeVar
 
 from bunqueue_py.core.memory.persistence.look_up import read_file, tail_view
-from bunqueue_py.core.memory.persistence.tail import Tail, TailView, Timing
 from bunqueue_py.core.memory.shard.queue_state import QueueState
 from bunqueue_py.core.memory.shard.ready_queue import LIMIT
+from bunqueue_py.core.memory.shard.tail import Tail, TailView, Timing
 from bunqueue_py.core.memory.state import State
 from bunqueue_py.core.model.rows import JobRow
 from bunqueue_py.core.model.search import ALL_JOBS, JobFilter

@@ -12,11 +12,9 @@ from typing import TYPE_CHECKING, Any
 from bunqueue_py._arguments import MAX_DURATION_MS
 from bunqueue_py.core.engine.explain import STARVED_AFTER_MS
 from bunqueue_py.core.engine.waiters import Waiter, Waiters
-from bunqueue_py.core.memory.persistence.dirty import group_name, held_key_name
-from bunqueue_py.core.memory.persistence.stored_times import GROUP_KIND, HELD_KEY_KIND
-from bunqueue_py.core.memory.persistence.tail import Tail
 from bunqueue_py.core.memory.shard.counters import MinuteCounters
 from bunqueue_py.core.memory.shard.delayed_jobs import DelayedIndex
+from bunqueue_py.core.memory.shard.dirty import group_name, held_key_name
 from bunqueue_py.core.memory.shard.finished import DeadLetters, Finished
 from bunqueue_py.core.memory.shard.groups import Group, Groups
 from bunqueue_py.core.memory.shard.overruns import OVERRUN_KIND, Overruns, overrun_key
@@ -32,6 +30,8 @@ from bunqueue_py.core.memory.shard.ready_queue import (
 )
 from bunqueue_py.core.memory.shard.records import JobRecord
 from bunqueue_py.core.memory.shard.sequences import Sequences
+from bunqueue_py.core.memory.shard.stored_times import GROUP_KIND, HELD_KEY_KIND
+from bunqueue_py.core.memory.shard.tail import Tail
 from bunqueue_py.core.memory.shard.unique_keys import UniqueKeys
 from bunqueue_py.core.model.checks import checked_bool, checked_int, checked_name
 from bunqueue_py.core.model.job_record import ACTIVE, BLOCKED, CANCELLED, COMPLETED, FAILED, PENDING

@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING
 from bunqueue_py.core.engine.error_texts import closed_error
 from bunqueue_py.core.engine.latency import RunTimes
 from bunqueue_py.core.engine.throughput import PullCounter
-from bunqueue_py.core.memory.persistence.dirty import Dirty
 from bunqueue_py.core.memory.shard.deadlines import CONFIRM_MS, Deadlines
+from bunqueue_py.core.memory.shard.dirty import Dirty
 from bunqueue_py.core.memory.shard.queue_state import QueueState
 from bunqueue_py.core.model.failure_calls import QUEUE_SUFFIX
 from bunqueue_py.core.model.figures import Totals

@@ -6,9 +6,9 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any
 
-from bunqueue_py.core.memory.persistence.stored_times import moved_marks
 from bunqueue_py.core.memory.shard.ready_queue import seq_of
 from bunqueue_py.core.memory.shard.records import JobRecord
+from bunqueue_py.core.memory.shard.stored_times import moved_marks
 from bunqueue_py.core.model.job_record import PendingCopy
 from bunqueue_py.core.model.moved_times import moved_row
 from bunqueue_py.core.model.rows import (

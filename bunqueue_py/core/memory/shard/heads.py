@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from itertools import islice
 
-from bunqueue_py.core.memory.persistence import tail
+from bunqueue_py.core.memory.shard import tail
 from bunqueue_py.core.memory.shard.queue_state import QueueState
 from bunqueue_py.core.util.locks import LEAF, make_lock
 
