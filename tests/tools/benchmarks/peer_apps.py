@@ -111,8 +111,11 @@ ARQ = """
 import arq, functools, logging
 from arq.connections import RedisSettings
 
+async def handle(context, *arguments):
+    return await async_send(*arguments)
+
 class Settings:
-    functions = [arq.func(async_send, name="send", timeout=20, max_tries=10)]
+    functions = [arq.func(handle, name="send", timeout=20, max_tries=10)]
     redis_settings = RedisSettings(unix_socket_path=ADDRESS)
     max_jobs, poll_delay = CONCURRENCY, 0.001
 

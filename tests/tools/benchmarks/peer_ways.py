@@ -29,6 +29,13 @@ tasks = Worker(
 def add(*arguments):
     queue.add("send", arguments, attempts=10, backoff=5, timeout=20)
 """
+PROCESSES = """
+from bunqueue_py import Tasks
+
+tasks = Tasks(ADDRESS)
+send = tasks.task(attempts=10, backoff=5, timeout=20, on_failure=report, executor="process")(send)
+add = send.delay
+"""
 GROUPS = """
 import itertools
 numbers, task = itertools.count(), add.__self__
@@ -40,7 +47,7 @@ WAYS = {
     "threads": OURS,
     "async handlers": OURS.replace("(send)", "(async_send)"),
     "batches of 8": BATCHES,
-    "worker processes": OURS + "tasks.worker_options(executor='process')",
+    "worker processes": PROCESSES,
     "a queue with a limit": OURS + "tasks.limits('default', concurrency=8)",
     "1,000 groups": OURS + GROUPS,
 }
