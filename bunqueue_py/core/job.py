@@ -459,6 +459,12 @@ class Job(JobSnapshot, Generic[Data, Result]):
 
         Raises `JobFailedError`, `JobNotFoundError` if it was removed, `ResultExpiredError`,
         `WaitTimeoutError`, `ManagerClosedError`.
+
+        In a coroutine, write `await job`, and limit the wait with `asyncio.wait_for`.
+        `await asyncio.gather(*jobs, return_exceptions=True)` returns each job's result or error.
+
+        In a handler, the wait raises `JobStateError` once waiting handlers occupy all slots of the
+        worker, and can hang if several processes serve the queue. Use `steps.start` instead.
         """
         return self._manager.wait_for(self, timeout)  # type: ignore[no-any-return]
 
@@ -614,6 +620,9 @@ class Job(JobSnapshot, Generic[Data, Result]):
         If this job has not started, it waits for the child. If this job is running, it continues,
         and its handler may raise `WaitForChildren`. Raises `JobStateError` if this job is finished
         or this run has lost its lock, `JobNotFoundError`, and the errors of `FlowProducer.add`.
+
+        After a retry, add only the children that `children_ids` lacks. `steps.start` does that for
+        you. For thousands of children, start one node that has them as its `children`.
         """
         return self._manager.add_child(self, node)
 
@@ -631,8 +640,8 @@ class Job(JobSnapshot, Generic[Data, Result]):
     def child_result(self, name: str) -> Any:
         """Returns the result of the child or dependency with that name.
 
-        Raises `FlowError` unless exactly one has the name, or if one of them was deleted, as by
-        `remove_on_complete`. Raises `JobStateError` if that child has not completed.
+        Raises `FlowError` unless exactly one has the name, or if one of them was removed and its
+        name is no longer known. Raises `JobStateError` if that child has not completed.
         """
         return self._manager.child_result(self, name)
 
@@ -920,6 +929,9 @@ class Flow:
 
     Each call reads the jobs again, and raises `JobNotFoundError` if the last job no longer exists.
     No call is atomic. If `cancel` or `retry` is interrupted, call it again.
+
+    Cancelling only the last job leaves the others running. If a job that needs a retry was deleted,
+    add the flow again.
 
     >>> from bunqueue_py import QueueManager
     >>> with QueueManager() as manager:

@@ -87,6 +87,8 @@ class JsonSerializer:
     time zones of dateutil, and Arrow's decimals, lists and structs. A Series loses its `attrs` and
     the `freq` of its index. An array counts a third more than its bytes against `max_data_bytes`.
 
+    A subclass of a date or time type is decoded as the standard type.
+
     >>> serializer = JsonSerializer()
     >>> serializer.dumps({"to": "ada@example.com", "n": 3})
     b'{"to":"ada@example.com","n":3}'
@@ -115,6 +117,18 @@ class JsonSerializer:
         when it is stored. If a module defines a class again, as in a notebook, the new class
         replaces the earlier one. Raises `ValidationError` for another kind of class, or if a
         different class is already registered under the same name.
+
+        A pydantic model is stored with its private attributes and excluded fields, so let the
+        handler look secrets up. It is validated again only after its fields or validators have
+        changed, or if it holds a value that only the model itself can store, such as an object of a
+        library's class.
+
+        While jobs wait, you can add a field with a default, and delete a field that they have left
+        at its default, but a dataclass cannot do both at once. If a change would drop a value, or
+        leave a required field without one, the job becomes a dead letter with the reason
+        `undecodable`. Correct the class, and retry the job. To convert the old shape of a model,
+        give the new field the old name as an alias, or `pop` the old key in a
+        `model_validator(mode="before")`.
         """
         _check_registrable(cls)
         self._tags.redefine(cls)

@@ -69,6 +69,15 @@ class QueueManager(Manager):
     that the block's thread has pulled. Under a suite plugin or Django's test runner, a manager on
     the application's storage is a stand-in on the test's harness.
 
+    One thread fires schedules, enforces timeouts, retries stalled jobs and cleans up. With a file,
+    a second thread saves the changes.
+
+    While a manager is open, setting the system clock affects only timestamps such as `run_at`, and
+    cron expressions, which repeat no run. Delays, locks and limits use elapsed time. But a date
+    that is wrong at a start cannot be told from downtime, so delays can end and jobs can expire too
+    soon. On a device without a clock of its own, start the program after the time has been
+    synchronised.
+
     >>> with QueueManager() as manager:
     ...     job = manager.push("sums", [1, 2, 3])
     ...     held = manager.pull("sums")

@@ -31,7 +31,7 @@ def test_each_call_that_finds_or_changes_jobs_runs(h, code):
 
 @pytest.mark.parametrize(
     ("code", "added"),
-    [*zip(calls_in("Deduplication", "Deduplication("), (2, 1, 1, 3), strict=True)],
+    [*zip(calls_in("Deduplication", "Deduplication("), (1, 3), strict=True)],
 )
 def test_each_kind_of_key_drops_the_jobs_that_its_row_says(h, code, added):
     """Two adds follow each other, and the third comes after the job has completed."""

@@ -164,7 +164,7 @@ def test_the_debounced_index_ends_with_the_latest_text_after_a_slow_run(h):
 
 
 def test_a_series_stops_although_its_run_completes_right_after_the_lookup(h):
-    *_, stop = code_with("core/schedules_and_flows.md", "current.cancel()").split("\n\n")
+    *_, stop = code_with("reference/api/schedules.md", "current.cancel()").split("\n\n")
     polls, runs = h.queue("polls"), []
     h.worker(polls, runs.append)
     polls.add("poll", repeat=Repeat(every=60), custom_id="feed:7")
@@ -180,7 +180,7 @@ def test_a_series_stops_although_its_run_completes_right_after_the_lookup(h):
 
 
 def test_a_series_that_is_stopped_during_an_outage_is_not_revived_with_the_dead_letters(h):
-    *_, stop = code_with("core/schedules_and_flows.md", "current.cancel()").split("\n\n")
+    *_, stop = code_with("reference/api/schedules.md", "current.cancel()").split("\n\n")
     polls, poll = h.queue("polls"), Mock(side_effect=ConnectionError("the feed is down"))
     h.worker(polls, poll)
     polls.add("poll", repeat=Repeat(every=60), custom_id="feed:7")

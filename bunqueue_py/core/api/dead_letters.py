@@ -60,6 +60,9 @@ class DeadLetterQueue(QueuePart, Generic[Data, Result]):
           pass `None`. Expired jobs are removed after seven days unless you pass an age or `None`.
         - `max_entries` (1 to 1,000,000): if there are more, the oldest are removed (`None`: no
           limit).
+
+        Jobs that were unrecoverable or have expired are not retried automatically. A queue keeps at
+        most 10,000 cancelled jobs.
         """
         age = None if max_age is ... else max_age
         settings = dlq_settings(

@@ -128,6 +128,10 @@ class FlowProducer:
     while the id's holder is the unfinished last job of a flow, and has the same name. Any other
     `custom_id` of an unfinished job is refused.
 
+    A completed job's result is kept while an unfinished job depends on it. A waiting job's `delay`
+    and `ttl` count from its add. If you retry a dependency, the jobs that need it and have not
+    started wait for it again.
+
     >>> from bunqueue_py import FlowNode, QueueManager
     >>> with QueueManager() as manager:
     ...     flows = FlowProducer(manager)

@@ -102,7 +102,11 @@ class QueueGroup(QueuePart, Generic[Data, Result]):
 
 class QueueGroups(QueuePart, Generic[Data, Result]):
     """`queue.groups`: the groups of one queue. Iteration gives the sorted names of groups that have
-    jobs or settings. Any other name gives an empty group."""
+    jobs or settings. Any other name gives an empty group.
+
+    Jobs without a group run before all grouped jobs, so a steady stream of them starves the groups,
+    which `health()` reports after five minutes.
+    """
 
     def __getitem__(self, name: str) -> QueueGroup[Data, Result]:
         return QueueGroup(self._manager, self._queue, checked_name(name, "group"))

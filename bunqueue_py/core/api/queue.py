@@ -93,7 +93,7 @@ class AsyncQueue(Generic[Data, Result]):
     async def add_bulk(
         self, jobs: Iterable[JobSpec[Data] | tuple[str, Data]]
     ) -> list[Job[Data, Result]]:
-        """See `Queue.add_bulk`."""
+        """See `Queue.add_bulk`. Do not change the jobs' data until the call returns."""
         queue = self._queue
         # Consume `jobs` on the caller's thread. The add may run on another thread, and a generator
         # may use objects that work only on this one.
@@ -126,6 +126,10 @@ class Queue(Generic[Data, Result]):
       a scheduler or a task.
 
     `len(queue)` is the number of pending jobs; `bool(queue)` is always True.
+
+    Put the types in the call: an annotation such as `orders: Queue[Order] = Queue("orders")`
+    declares no class. For a class that the types do not name, even a subclass of a declared one,
+    call `register` on a `JsonSerializer`, and pass that as `ManagerConfig(serializer=...)`.
 
     >>> from bunqueue_py import QueueManager
     >>> with QueueManager() as manager:
@@ -336,7 +340,11 @@ class Queue(Generic[Data, Result]):
 
     def add_bulk(self, jobs: Iterable[JobSpec[Data] | tuple[str, Data]]) -> list[Job[Data, Result]]:
         """Adds up to 100,000 jobs at once, each a `JobSpec` or (name, data), and returns them in
-        order. If one is invalid, none is added; the error names it as `jobs[i]`."""
+        order. If one is invalid, none is added; the error names it as `jobs[i]`.
+
+        A full group, an unknown dependency, or a custom id that another task holds instead stops
+        the batch at that job. `BulkAddError` then lists the jobs that were added before it.
+        """
         return self._manager.push_batch(self if self._defaults else self._name, jobs)
 
     # -- reading -------------------------------------------------------------------------------
@@ -393,8 +401,8 @@ class Queue(Generic[Data, Result]):
         - `sequence`: its sequence.
         - `error`: a part of its last error.
         - `cause`: the cause of that error, as in `dlq.causes()`.
-        - `text`: a part of its id, custom id, name, last error, or of the first 64 KiB of its
-          encoded data.
+        - `text`: its id or at least the last eight characters of that, or a part of its custom id,
+          name, last error, or of the first 64 KiB of its encoded data.
 
         Case does not matter for `error` and `text`.
 
@@ -459,7 +467,8 @@ class Queue(Generic[Data, Result]):
     # -- control -------------------------------------------------------------------------------
 
     def pause(self) -> None:
-        """Pauses the queue: no more jobs start. Active jobs continue."""
+        """Pauses the queue: no more jobs start. Active jobs continue, and so do the queue's
+        schedulers. With a file or PostgreSQL, the pause survives restarts."""
         self._manager.pause(self._name)
 
     def resume(self) -> None:
@@ -497,7 +506,10 @@ class Queue(Generic[Data, Result]):
         after its stored steps, unless `fresh` is set; a completed job starts over.
 
         Raises `JobNotFoundError`, `JobStateError` for a job that is pending or active, and
-        `DuplicateJobError` if another unfinished job owns its deduplication key."""
+        `DuplicateJobError` if another unfinished job owns its deduplication key.
+
+        The job keeps its options. If it has never started, it also keeps its due time.
+        """
         return self._manager.retry(job, self._name, fresh=fresh)
 
     def signal(self, job: Job | str, name: str, value: Any = None) -> bool:

@@ -38,6 +38,22 @@ class QueueSchedulers(Generic[Data]):
     """`queue.schedulers`: the schedulers of one queue. Each scheduler adds one job at every
     scheduled time. With a file or PostgreSQL, schedulers survive restarts and crashes.
 
+    Pausing or draining a queue does not stop its schedulers. If a machine lacks a stored
+    scheduler's time zone or the extra `cron`, the scheduler does not run, and `manager.health()`
+    says why. Jobs that are due appear shortly after the manager opens, so a script that pulls them
+    should give its first `pull` a timeout.
+
+    The fields of a cron expression are second (optional), minute, hour, day of the month, month and
+    day of the week. A field is `*`, a list (`1,15`), a range (`9-17`), or has steps: `*/10`,
+    `10-40/10`, or `5/20` for 5, 25 and 45. Months and days have three-letter English names, and
+    Sunday is also 0 or 7. `L`, `LW`, `5L` and `MON#2` are the month's last day, last weekday, last
+    Friday and second Monday. The shortcuts are `@hourly`, `@daily`, `@midnight`, `@weekly`,
+    `@monthly` and `@yearly`.
+
+    If you give both a day of the month and a day of the week, either one is enough, unless one of
+    the two fields begins with `*`. A time that daylight saving time skips or repeats runs once, but
+    an expression whose hour contains `*` or `/` follows elapsed time.
+
     >>> from bunqueue_py import JobSpec, Queue, QueueManager
     >>> with QueueManager() as manager:
     ...     reports = Queue("reports", manager)
@@ -115,6 +131,9 @@ class QueueSchedulers(Generic[Data]):
         - `job`: the job to add. By default a job without data, named like the scheduler. It cannot
           have `run_at`, `repeat`, `depends_on` or `on_dependency_failure`. It gets the other
           `defaults` of the `Queue`.
+
+        An interval counts from the previous scheduled time. If the job that blocks a run has not
+        started, it makes up for that run itself.
 
         Raises `CronError`, `ValidationError` or `SerializationError`; in these cases, nothing is
         changed.

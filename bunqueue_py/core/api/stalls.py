@@ -8,7 +8,22 @@ from bunqueue_py.types import Duration, StallConfig
 
 
 class StallCheck(QueuePart):
-    """`queue.stalls`: detects jobs whose run was lost, for example because the process died."""
+    """`queue.stalls`: detects jobs whose run was lost, for example because the process died.
+
+    If its process has died, a job keeps its place in the queue, and runs again without a back-off.
+    The third stall fails a job even if it has attempts left, unless you raise `max_stalls`.
+
+    A segfault or the out-of-memory killer ends all jobs of a process, and each of them uses an
+    attempt. To find the responsible job, workers run a job alone once it has stalled twice, while
+    other jobs wait for up to two minutes. Every other job thus loses at most two attempts, provided
+    that no handler runs for longer than 60 s. Give longer jobs more `attempts` and a higher
+    `max_stalls`, or use worker processes.
+
+    A process can also be frozen, by a long C call that holds the GIL, a debugger or a sleeping
+    laptop. In memory and on a file, a frozen worker keeps its jobs for 30 minutes
+    (`worker_removed_after`), unless they have a `timeout`. On PostgreSQL, its jobs stall when their
+    locks expire.
+    """
 
     def configure(
         self,

@@ -42,6 +42,11 @@ class Cancellation:
     then returns, counts as having stopped early. Its job is requeued without using an attempt. To
     finish the job during a close, read only `reason`.
 
+    What a hook or listener reads does not count. For the other three reasons, the handler's result
+    or exception is ignored, and `job.log` and `job.update_progress` raise `LockError`. So in an
+    `except` or `finally` block, clean up first, and log with `logging`. Do not delete a job's input
+    there, because a retry needs it.
+
     >>> from bunqueue_py.testing import handler_context
     >>> job = handler_context({"id": 1})
     >>> job.cancelled.is_set(), job.cancelled.reason

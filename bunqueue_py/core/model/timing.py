@@ -74,7 +74,11 @@ class Backoff:
     @classmethod
     def custom(cls, fn: Callable[[int, BaseException | str], Duration]) -> Backoff:
         """Waits for the duration that `fn(attempt, error)` returns. `attempt` is the number of the
-        failed attempt, starting at 1."""
+        failed attempt, starting at 1.
+
+        Define `fn` at module level, because jobs store its name. After a timeout or an expired
+        lock, `error` is a string.
+        """
         if not callable(fn):
             raise ValidationError(f"backoff: custom needs a function, not {shown(fn)}")
         return cls("custom", fn=fn)
