@@ -27,7 +27,7 @@ from bunqueue_py.core.model.failure import Failure
 from bunqueue_py.core.model.job_record import PENDING, RunLock, new_delivery, previous_token
 from bunqueue_py.types import FailureReason
 
-_WORKER_LOST = Failure(FailureReason.WORKER_LOST, "the process ended while the job was active")
+PROCESS_ENDED = Failure(FailureReason.WORKER_LOST, "the process ended while the job was active")
 
 
 class Prefetched(NamedTuple):
@@ -152,7 +152,7 @@ def settle_runs(state: State, runs: Iterable[Delivery], *, clean: bool) -> int:
         if clean:
             requeue_run(state, record.queue, record, now, 0, started=run.begun)
         else:
-            fail_lost_run(state, run, _WORKER_LOST, 0, now)
+            fail_lost_run(state, run, PROCESS_ENDED, 0, now)
         return True
 
     ended = sum(transact(state, r.record.queue.shard, partial(settle, r), DEFER) for r in runs)
