@@ -1015,7 +1015,12 @@ class Manager:
         left_ms = DueSchedulers(self._engine, queue, timeout_to_ms(timeout)).wait()
         with awaiting(queue=queue), self._missing_worker.naming_file():
             engine = self._engine
-            wait_in_parts(engine, partial(engine.wait_until_empty, queue), left_ms)
+            wait = partial(engine.wait_until_empty, queue)
+            if timeout is None and engine.runs_threads:
+                with suppress(WaitTimeoutError, StorageError):  # As in `_wait_for`.
+                    return wait_in_parts(engine, wait, WARN_AFTER_MS)
+                self._missing_worker.check_queue_soon(queue)
+            wait_in_parts(engine, wait, left_ms)
 
     # -- changing one job: called by `Job` and `Queue` -----------------------------------------
     # If `queue` is given, these methods treat a job of any other queue as not found.
@@ -1257,8 +1262,13 @@ class Manager:
             schedulers.poll()
             return schedulers.is_over and self._engine.is_empty(queue)
 
+        poll = partial(poll_async, lambda: self._call_async(is_empty))
         with awaiting(queue=queue):
-            return await poll_async(lambda: self._call_async(is_empty), timeout_ms)
+            if timeout_ms is None:
+                if await poll(WARN_AFTER_MS):
+                    return True
+                self._missing_worker.check_queue_soon(queue)
+            return await poll(timeout_ms)
 
     async def _outlast_hold(self, job_id: str, error: Exception, pause_s: float) -> None:
         """Pauses the watcher of a job that a dead letter holds. A `Harness` instead waits for the

@@ -59,18 +59,30 @@ class MissingWorker:
             raise
 
     def check_soon(self, job: Job | str) -> None:
-        """Starts a check that warns, once for each queue, if no worker runs for that job.
-
-        The check runs on another thread, because the caller may be an event loop. One check stands
-        for the others of its queue, because `asyncio.gather` can cause thousands of calls at once.
-        """
+        """Starts a check that warns, once for each queue, if no worker runs for that job."""
         queue = job.queue if isinstance(job, Job) else None
+        self._start(queue, lambda: self._check(id_of_job(job)))
+
+    def check_queue_soon(self, queue: str) -> None:
+        """Starts a check that warns, once, if the queue has jobs and no worker."""
+        self._start(queue, lambda: self._check_queue(queue))
+
+    def _start(self, queue: str | None, check: Callable[[], None]) -> None:
+        """The check runs on another thread, because the caller may be an event loop. One check
+        stands for the others of its queue, because `asyncio.gather` can cause thousands at once."""
         now = self._engine().clock.timeline_ms()
         if queue in self._warned_queues or now < self._next_check_ms.get(queue, now):
             return
         self._next_check_ms[queue] = now + _PAUSE_MS
         with suppress(RuntimeError):  # The wait must go on if no thread can be started.
-            spawn("missing-worker", lambda: self._check(id_of_job(job)))
+            spawn("missing-worker", check)
+
+    def _check_queue(self, queue: str) -> None:
+        try:
+            self._engine().wait_until_empty(queue, 0)
+        except BunqueueError as error:
+            if NO_WORKER in str(error):
+                self._warn(queue, f"until queue {queue!r} is empty")
 
     def _check(self, job_id: str) -> None:
         engine = self._engine()
@@ -81,14 +93,16 @@ class MissingWorker:
             return
         if job is None or job.state is JobState.ACTIVE or job.finished_at is not None:
             return
-        is_served = any(job.queue in worker.queues and not worker.stale for worker in workers)
-        if is_served or job.queue in self._warned_queues:
+        if not any(job.queue in worker.queues and not worker.stale for worker in workers):
+            self._warn(job.queue, f"for the result of job {job.name!r} ({job.id})")
+
+    def _warn(self, queue: str, awaited: str) -> None:
+        if queue in self._warned_queues:
             return
-        self._warned_queues.add(job.queue)
+        self._warned_queues.add(queue)
         _log.warning(
-            "a caller waits for the result of job %r (%s) without a timeout, but %s. Start "
-            "one with `bunqueue-py run` or `with tasks.workers():`",
-            job.name,
-            job.id,
-            self.with_file(f"{NO_WORKER} {job.queue!r}"),
+            "a caller waits %s without a timeout, but %s. Start one with `with worker:`, "
+            "`with tasks.workers():` or `bunqueue-py run`",
+            awaited,
+            self.with_file(f"{NO_WORKER} {queue!r}"),
         )

@@ -8,7 +8,9 @@ from contextvars import Context, ContextVar, copy_context
 
 from bunqueue_py._arguments import timeout_to_ms
 from bunqueue_py.core.clock import Clock
+from bunqueue_py.core.util.cpython import running_loop
 from bunqueue_py.core.util.locks import LEAF, make_lock
+from bunqueue_py.core.util.logs import warn_once
 from bunqueue_py.errors import JobInterrupted
 from bunqueue_py.types import Duration
 
@@ -91,8 +93,17 @@ class Cancellation:
         return True
 
     def wait(self, timeout: Duration | None = None) -> bool:
-        """Blocks until the event is set or the timeout has passed; returns whether it is set."""
+        """Blocks until the event is set or the timeout has passed; returns whether it is set. An
+        async handler awaits `asyncio.sleep` instead, since its worker cancels it."""
         timeout_ms = timeout_to_ms(timeout)
+        if timeout_ms != 0 and running_loop() is not None:
+            warn_once(
+                "job.cancelled.wait() blocks the event loop, and cannot be awaited. In an async "
+                "handler, await asyncio.sleep(): the worker cancels a handler that must stop"
+            )
+        return self._wait(timeout_ms)
+
+    def _wait(self, timeout_ms: int | None) -> bool:
         now = self._clock.timeline_ms
         deadline = None if timeout_ms is None else now() + timeout_ms
         wakeup = threading.Lock()

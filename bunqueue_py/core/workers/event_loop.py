@@ -21,6 +21,9 @@ SPARE_THREADS = 32
 """How many threads a loop's default executor may have, in addition to the sum of its workers'
 `concurrency`. asyncio's own default executor has at most this many."""
 
+_OF_ANOTHER_LOOP = ("different loop", "different event loop", "should be used inside a task")
+"""What asyncio's futures, its locks and aiohttp say when they are used on another event loop."""
+
 
 class SharedLoop(Protocol):
     """The event loop of all workers of a `TaskWorkers`."""
@@ -152,6 +155,8 @@ class ExecutorLoop:
         self._name = name
         self.event_loop: asyncio.AbstractEventLoop | None = None
         self.own_thread: LoopThread | None = None
+        #: Whether the loop is one that the workers have started, and not the application's.
+        self._is_separate = False
         #: When the heartbeat thread scheduled a callback to test whether the event loop is blocked.
         #: It is `None` once the loop has run that callback.
         self._pinged_ms: int | None = None
@@ -164,6 +169,18 @@ class ExecutorLoop:
         # other callback of this executor can run before `first`.
         shared.loop.call_soon_threadsafe(first)
         self.event_loop = shared.loop
+        self._is_separate = isinstance(shared, LoopThread)
+
+    def explain(self, error: BaseException) -> None:
+        """Warns if a handler has raised this error because it is not on the application's loop."""
+        if not self._is_separate or type(error) is not RuntimeError:
+            return
+        if any(text in str(error) for text in _OF_ANOTHER_LOOP):
+            self._throttle.warning(
+                f"worker {self._name!r} has a handler that uses an object of another event loop: "
+                "start() and `with` run async handlers on a loop of their own. Start the worker "
+                "with `async with` instead, or with AsyncExitStack.enter_async_context()"
+            )
 
     def use_running(self) -> asyncio.AbstractEventLoop:
         self.event_loop = asyncio.get_running_loop()

@@ -1,4 +1,4 @@
-"""A caller that waits for a result without a timeout is warned if no worker runs."""
+"""A caller that waits without a timeout is warned if no worker runs."""
 
 import asyncio
 import threading
@@ -62,6 +62,37 @@ def test_a_busy_worker_causes_no_warning(queue, wait, checks, caplog):
         until(lambda: checks, "the wait has checked")
         go.set()
         assert second.result(TIMEOUT) is True
+    assert warnings_of(caplog) == []
+
+
+each_wait_for_the_queue = pytest.mark.parametrize(
+    "wait",
+    [Queue.wait_until_empty, lambda queue: asyncio.run(queue.aio.wait_until_empty())],
+    ids=["sync", "async"],
+)
+
+
+@each_wait_for_the_queue
+def test_a_wait_for_an_empty_queue_warns_and_goes_on(queue, wait, caplog):
+    queue.add("job")
+    with ThreadPoolExecutor(1) as pool:
+        waiting = pool.submit(wait, queue)
+        try:
+            until(lambda: warnings_of(caplog), "the wait has warned")
+        finally:
+            with Worker(queue, lambda job: None):
+                waiting.result(TIMEOUT)
+    (warning,) = warnings_of(caplog)
+    assert "no worker runs for queue 'q'" in warning
+
+
+def test_a_queue_with_a_busy_worker_causes_no_warning(queue, caplog):
+    go = threading.Event()
+    with Worker(queue, lambda job: go.wait(TIMEOUT)):
+        queue.add_bulk([("first", None), ("second", None)])
+        until(lambda: queue.counts().active, "the first job runs")
+        queue.manager._missing_worker._check_queue(queue.name)
+        go.set()
     assert warnings_of(caplog) == []
 
 
