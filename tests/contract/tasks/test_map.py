@@ -302,8 +302,9 @@ def test_map_reads_lines_that_its_loop_appends_to_the_source(tasks, tmp_path):
 
 
 @pytest.mark.engine_independent
-def test_a_map_is_a_generator_that_adds_nothing_until_it_is_read(divide, caplog):
+def test_a_map_is_a_generator_that_adds_nothing_until_it_is_read(manager, divide, caplog):
     assert list(divide.map([])) == collect(divide.amap([])) == []
+    assert caplog.messages == []
     kinds = inspect.isgenerator(divide.map([1])), inspect.isasyncgen(divide.amap([1]))
     assert kinds == (True, True)
-    assert caplog.messages == []
+    assert manager.counts().total == 0
