@@ -33,7 +33,9 @@ def text_of(source: str) -> str:
 
 def sources_with_tests() -> list[str]:
     examples = (path.relative_to(ROOT).as_posix() for path in ROOT.glob("examples/**/*.py"))
-    return [source for source in (*pages(), *sorted(examples)) if TEST.search(text_of(source))]
+    # The guide only quotes the tests of examples/ledger.
+    manual = (page for page in pages() if page != "docs/multi_tenant_service.md")
+    return [source for source in (*manual, *sorted(examples)) if TEST.search(text_of(source))]
 
 
 def files_of_page(page: str) -> dict[str, str]:
