@@ -390,7 +390,7 @@ def test_a_record_names_the_line_that_logs(manager, caplog, request, has_factory
     this_test = "test_a_record_names_the_line_that_logs"
     places = [(record.module, record.funcName) for record in caplog.records]
     assert places == [
-        ("context", "failed"),
+        ("failure_log", "failed"),
         ("logs", "warn_once"),
         ("test_logging", this_test),
         ("test_logging", this_test),
