@@ -32,6 +32,7 @@ def server() -> Iterator[HookServer]:
 @pytest.fixture
 def manager(monkeypatch: pytest.MonkeyPatch) -> Iterator[QueueManager]:
     monkeypatch.setattr("bunqueue_py.webhooks.deliveries.FIRST_PAUSE_MS", 1)
+    monkeypatch.setattr("bunqueue_py.webhooks.requests.TIMEOUT", TIMEOUT)
     monkeypatch.setattr("bunqueue_py.webhooks.sender.TIMEOUT", TIMEOUT)
     with QueueManager(config=PRIVATE) as manager:
         yield manager
@@ -325,7 +326,7 @@ def test_a_server_without_a_known_certificate_is_refused(
     manager: QueueManager, server: HookServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # This server never answers the handshake.
-    monkeypatch.setattr("bunqueue_py.webhooks.sender.TIMEOUT", 0.15)
+    monkeypatch.setattr("bunqueue_py.webhooks.requests.TIMEOUT", 0.15)
     hook = manager.webhooks.add(f"https://127.0.0.1:{server.port}/ok", "job.pushed")
     assert not manager.webhooks.test(hook).ok
 
