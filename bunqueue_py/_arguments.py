@@ -1,7 +1,7 @@
-"""Converts the values that public calls take, such as durations.
+"""Converts the values that public calls take, such as durations, and shows them in error messages.
 
-Conversions between the times of public calls (seconds, `timedelta`, aware `datetime`) and the
-integer milliseconds used inside.
+Public calls take seconds, `timedelta` and aware `datetime`, while the package counts in integer
+milliseconds. Nearly every module needs this one, so it imports only `errors` and `types`.
 """
 
 from __future__ import annotations
@@ -16,10 +16,6 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError, available_timezones
 
 from bunqueue_py.errors import ValidationError
 from bunqueue_py.types import Duration
-
-# How a value appears in an error message. Nearly every module needs this, so it imports nothing of
-# the package.
-
 
 _MAX_PATH = 512
 """The longest path that SQLite opens."""

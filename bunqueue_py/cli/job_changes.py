@@ -1,4 +1,4 @@
-"""The commands that change jobs."""
+"""The commands that change jobs. Each takes the parsed arguments and returns an exit code."""
 
 from __future__ import annotations
 
@@ -53,10 +53,6 @@ from bunqueue_py.reports.flow_status import FirstFailures
 from bunqueue_py.reports.hung_jobs import RETRY_WARNING, HungJob, hung_jobs, hung_of_tasks
 from bunqueue_py.reports.seen import Seen, is_as_seen
 from bunqueue_py.types import DlqCause, JobState
-
-# The commands that show and change jobs and queues. Each takes the parsed arguments and returns an
-# exit code.
-
 
 _DEAD = (JobState.FAILED,)
 MAX_CAUSES = 10

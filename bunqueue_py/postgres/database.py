@@ -309,8 +309,8 @@ class Database:
         return None if text is None else json.loads(text)
 
     def table(self, query: str, *values: Any, by_index: bool = False) -> list[Any]:
-        """Returns the rows of a query as dicts. `rows.py` has types for the rows that are passed
-        between functions."""
+        """Returns the rows of a query as dicts. `replies.py` has types for the rows that are
+        passed between functions."""
         rows = f"select json_agg(found) from ({query}) found"
         return self.value(rows, *values, by_index=by_index) or []
 

@@ -1,7 +1,7 @@
 """What the PostgreSQL engine reports in `stats()` and to Prometheus.
 
-Metrics. The metrics of jobs and workers cover all processes. Timings, listeners and maintenance
-tasks cover only this process.
+The metrics of jobs and workers cover all processes. Timings, listeners and maintenance tasks cover
+only this process.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The owner's handlers for the requests of one connected process.
 
-`Peer` has one object of each `Peer...` class. Their `state` is the copy
-of the owner's `State` that `Peer.__init__` adapts to the process.
+`Peer` has one object of each `Peer...` class. Their `state` is the copy of the owner's `State` that
+`Peer.__init__` adapts to the process.
 """
 
 from __future__ import annotations
@@ -70,7 +70,7 @@ class PeerChanges:
         return stored_retention.change_retention(self._state, named)
 
     def add(self, job_id: str, queue: str, name: str, data: bytes, options: dict[str, Any]) -> Job:
-        """Adds one job with the given id, and journals it. See `codec.py`."""
+        """Adds one job with the given id, and journals it. See `add_request.py`."""
         self._check_ids((job_id,))
         return push.push(self._state, queue, None, name, options, data, job_id)
 

@@ -6,7 +6,7 @@ is left over blocks no one. It contains the process id of the owner, for error m
 Because people delete lock files that look stale, the owner also locks SQLite's write-ahead log,
 which exists while the database is open. SQLite itself never locks that file. The lock is made
 with `flock`, so closing its descriptor does not free SQLite's own locks. A third lock, on the
-database itself, refuses a manager that reaches the file by another path; see "file locks".
+database itself, refuses a manager that reaches the file by another path; see `file_locks.py`.
 """
 
 from __future__ import annotations
@@ -30,13 +30,11 @@ from bunqueue_py.sqlite.connection import explained
 from bunqueue_py.sqlite.file_locks import CONNECTED_BYTES, INDEX_BYTE, OWNER_BYTE, FileLock
 from bunqueue_py.sqlite.fork_safety import check_not_inherited, outdated_error, uses_deleted_log
 
-# Refuses a database file that is mounted without its folder, as a container can do. The log and the
-# journal would then be in the container, and be lost with it.
-
 
 def refuse_mounted_file(path: str) -> None:
-    """Raises `StorageError` if the file is itself a mount point. `path` must have no symbolic
-    links."""
+    """Raises `StorageError` if the file is itself a mount point, as in a container that mounts it
+    without its folder. The log and the journal would then be lost with the container. `path` must
+    have no symbolic links."""
     escaped = re.sub(rb"[ \t\n\\]", lambda match: b"\\%03o" % match[0][0], os.fsencode(path))
     with suppress(OSError), open("/proc/self/mountinfo", "rb") as mounts:
         if any(line.split(b" ")[4:5] == [escaped] for line in mounts):

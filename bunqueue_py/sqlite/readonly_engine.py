@@ -142,9 +142,6 @@ from bunqueue_py.sqlite.reader import (
 from bunqueue_py.sqlite.rows import RowDecoder, UndecodableRowError, text_of
 from bunqueue_py.types import FailureReason, JobCounts, JobState
 
-# -- the engine ------------------------------------------------------------------------------------
-
-
 P = ParamSpec("P")
 T = TypeVar("T")
 

@@ -1,7 +1,7 @@
 """Finds and applies the changes that a dead process has left in the journal.
 
 The last record may be incomplete after a kill, and its call has then not returned. So a missing
-record proves a loss only if a valid record with a higher number follows; see "journal salvage".
+record proves a loss only if a valid record with a higher number follows; see `journal_salvage.py`.
 """
 
 from __future__ import annotations

@@ -517,7 +517,7 @@ class StorageSession(Session):
         self._ownership.disown()
         self.journal.disown()
 
-    # -- forks; see "fork safety" in `connection.py` -----------------------------------------
+    # -- forks; see `fork_safety.py` ---------------------------------------------------------
 
     def _disconnect(self) -> None:
         """Closes the connections before a fork. The lock file keeps other managers out."""

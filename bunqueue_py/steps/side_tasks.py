@@ -2,7 +2,7 @@
 
 A step that waits ends the run by raising an exception, but that exception ends only the step's
 own task. `asyncio.wait` and `gather(..., return_exceptions=True)` do not pass it on, so the
-handler would continue as if the wait were over. This section cancels the handler in that case.
+handler would continue as if the wait were over. This module cancels the handler in that case.
 """
 
 from __future__ import annotations

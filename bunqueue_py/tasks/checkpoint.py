@@ -42,7 +42,7 @@ _CODE_TABLE = "CREATE TABLE IF NOT EXISTS code (task INTEGER PRIMARY KEY, checks
 class Code(NamedTuple):
     """The code of a task, for which the file has or will have results. It holds only digests.
 
-    - `fingerprint`: see `tasks/map_digests.py`.
+    - `fingerprint`: see `tasks/code_fingerprint.py`.
     - `defaults`: for each parameter, its default's part in the keys of the calls.
     - `versions`: the values of `version` that were given so far.
     """
@@ -88,7 +88,7 @@ class Checkpoint:
         self._serializer = serializer
         self._real_path = os.path.realpath(path)
         self._is_connected = self._is_closed = False
-        #: A fork waits for this lock, and closes the connection; see `sqlite/connection.py`.
+        #: A fork waits for this lock, and closes the connection; see `sqlite/fork_safety.py`.
         self._in_use = threading.RLock()
         forks.wait_for(self, self._in_use)
         forks.pause_for(self, Checkpoint._disconnect_if_idle, lambda _: None)

@@ -1,7 +1,4 @@
-"""What the dashboard's buttons do.
-
-Each posts to `?do=<name>&...`.
-"""
+"""What the dashboard's buttons do. Each posts to `?do=<name>&...`."""
 
 from __future__ import annotations
 

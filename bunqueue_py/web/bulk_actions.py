@@ -1,8 +1,5 @@
-"""The buttons that act on many jobs.
-
-Run now, Retry, Cancel and Remove for many jobs: for the selected ones (`do=cancel-selected`), or
-for all that match the filters of the Jobs page (`do=cancel-matching`).
-"""
+"""The buttons that act on many jobs: on the selected ones (`do=cancel-selected`), or on all that
+match the filters of the Jobs page (`do=cancel-matching`)."""
 
 from __future__ import annotations
 

@@ -1,4 +1,8 @@
-"""The jobs that the filters of the Jobs page choose."""
+"""The jobs that the filters of the Jobs page choose, now or when a confirmation page was shown.
+
+The dashboard keeps nothing between requests, and an address cannot hold the ids of all matching
+jobs. So an action on all matches finds the jobs that have moved on since by their timelines.
+"""
 
 from __future__ import annotations
 
@@ -20,12 +24,6 @@ from bunqueue_py.reports.delayed_jobs import LATER, find_later
 from bunqueue_py.types import JobState
 from bunqueue_py.web.hiding import Hider
 from bunqueue_py.web.redaction import RedactedJob
-
-# The state that an unfinished job had when a confirmation page was shown.
-#
-# The dashboard keeps nothing between requests, and an address cannot hold the ids of all matching
-# jobs. So an action on all matches finds the jobs that have moved on since by their timelines.
-
 
 _STATES = (JobState.ACTIVE, JobState.WAITING_CHILDREN, *FINISHED)
 

@@ -1,11 +1,10 @@
 """The deliveries of webhooks, and the rules for their retries.
 
-A delivery is one event for one webhook. This section has its stored form, the state of its
-webhook, and the rules for retries and health, which are the same for all engines.
+A delivery is one event for one webhook. Its stored form, the state of its webhook, and the rules
+for retries and health are the same for all engines.
 
-Each webhook has a reserved queue, and a delivery is a job of that queue. The names of these
-queues and the ids of their jobs begin with `RESERVED`, which no name or id of the application
-can.
+Each webhook has a reserved queue, and a delivery is a job of that queue. The names of these queues
+and the ids of their jobs begin with `RESERVED`, which no name or id of the application can.
 """
 
 from __future__ import annotations

@@ -1,7 +1,5 @@
-"""`MemoryWebhooks`: turns events into deliveries, and changes the webhooks in transactions.
-
-Their deliveries are jobs of reserved queues.
-"""
+"""`MemoryWebhooks`: turns events into deliveries, which are jobs of reserved queues, and changes
+the webhooks in transactions."""
 
 from __future__ import annotations
 

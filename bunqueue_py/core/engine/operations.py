@@ -1,8 +1,8 @@
 """Every operation on jobs and queues, as an abstract method. This is their only documentation.
 
-The memory and PostgreSQL engines fill them in with one table of their own, and
-mypy checks that table. The methods of a shared file's engine, and the refusals of a read-only
-view, are derived from the declarations here.
+The memory and PostgreSQL engines each fill them in with one table, which mypy checks. The methods
+of a shared file's engine, and the refusals of a read-only view, are derived from the declarations
+here.
 
 The client has checked the arguments, except for a new job's name, data and options. Durations and
 timestamps are milliseconds. Results, and data that replaces a job's data, are encoded already. If

@@ -1,7 +1,4 @@
-"""How long the calls of this context may wait for a storage.
-
-`fail_fast`: makes calls fail at once instead of retrying while the database is down.
-"""
+"""How long the calls of this context may wait for a storage."""
 
 from __future__ import annotations
 

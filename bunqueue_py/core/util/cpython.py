@@ -183,8 +183,7 @@ def multiprocessing_exit_function() -> Callable[[], None] | None:
     return None if util is None else util._exit_function
 
 
-# Pauses Python's garbage collector, so that it does not examine very many new objects again and
-# again.
+# -- the garbage collector -------------------------------------------------------------------------
 
 
 _T = TypeVar("_T")

@@ -15,6 +15,7 @@ from contextvars import ContextVar
 from typing import Any
 
 JOB: ContextVar[Any] = ContextVar("bunqueue_py current job", default=None)
+"""The variable behind the model's `CURRENT_JOB`. It is here so that the log format can read it."""
 
 
 #: The `stacklevel` with which `findCaller` skips two frames. Python 3.10 always skips two.

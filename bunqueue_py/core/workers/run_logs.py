@@ -65,11 +65,10 @@ class StackLog(RunObserver):
             return True
 
 
-# Logs a worker's failed runs in the worker's own process, in cases where the engine's log line
-# about the failure appears only in another process.
-
-
 class WorkerFailureLog(RunObserver):
+    """Logs a worker's failed runs in the worker's own process, if the engine's line about the
+    failure appears only in another process."""
+
     wants_completed = False
 
     def __init__(self, engine: Callable[[], Engine]) -> None:
@@ -114,10 +113,6 @@ class WorkerFailureLog(RunObserver):
         self._log.sum_up()
 
 
-# Logs completed jobs at INFO, and every start and end of a run at DEBUG. Job data, results and the
-# texts of errors are never logged here.
-
-
 _log = get_logger("bunqueue_py.runs")
 
 SUMMARY_PERIOD_MS = 1_000
@@ -143,6 +138,9 @@ _Durations = dict[str, list[int]]
 
 
 class RunLog(RunObserver):
+    """Logs completed jobs at INFO, and every start and end of a run at DEBUG. Job data, results
+    and the texts of errors are never logged here."""
+
     def __init__(self, queue: str, engine: Callable[[], Engine]) -> None:
         self._queue = queue
         self._engine = engine

@@ -3,7 +3,7 @@
 Every call of a connected process needs the owner's interpreter, which handlers and views would keep
 busy. The keeper runs none of the application's code, so it is always free to answer.
 
-In the parent, `to_keeper.py` decides when to start a keeper, starts it and talks to it. In the
-keeper, `program.py` is the script, and `service.py` opens the file and talks to the parent.
-`messages.py` is what the two send each other.
+In the parent, `choice.py` decides when to start a keeper, and `to_keeper.py` starts it and talks to
+it. In the keeper, `program.py` is the script, `service.py` opens the file, and `to_parent.py` talks
+to the parent. `messages.py` is what the two send each other.
 """

@@ -1,5 +1,4 @@
-"""Adds a new job to its queue ("admits" it), unless it duplicates an existing job. This section
-also manages deduplication keys, and adds the next run of a repeating job."""
+"""Adds a new job to its queue ("admits" it), unless it duplicates an existing job."""
 
 from __future__ import annotations
 

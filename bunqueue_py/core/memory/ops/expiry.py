@@ -1,4 +1,4 @@
-"""Acts on the deadlines of jobs and runs that have passed."""
+"""Acts on the deadlines of jobs and runs that have passed, such as a timeout or a ttl."""
 
 from __future__ import annotations
 

@@ -1,6 +1,8 @@
-"""How a job ends, and what that does to the jobs that depend on it. Called under its shard's lock.
+"""How a job ends, and what that does to the jobs that depend on it.
 
-How a job ends: completed, failed permanently, or deleted. Called under its shard's lock.
+A job ends as completed, failed permanently, or deleted. The effects on its dependents are recorded
+under its shard's lock, and applied by `dependencies.apply_effects` after the lock is released. All
+functions are called under that lock.
 """
 
 from __future__ import annotations
@@ -73,10 +75,6 @@ from bunqueue_py.core.model.options import Keep
 from bunqueue_py.core.model.tracebacks import trimmed
 from bunqueue_py.core.storage import longest_in_json
 from bunqueue_py.types import JobState
-
-# The effects of a job's end on its dependents. They are recorded under the shard's lock, and
-# applied by `dependencies.apply_effects` after the lock is released.
-
 
 _effect = Effect._make
 _MOST_AT_ONCE = 16

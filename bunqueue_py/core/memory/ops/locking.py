@@ -1,12 +1,13 @@
-"""The only code that takes a shard's lock. Also the waits for the storage.
+"""The only code that takes a shard's lock, and that waits for the storage afterwards.
+
+`transact` makes every change and journals it, and `transact_all` does so for several shards. `read`
+is for reads, and `hold` for bookkeeping.
 
 Ctrl-C or `MemoryError` can interrupt a change between any two steps. `transact` therefore sets
 the shard's status to `CHANGING` during the change. If the status is still set when the lock is
 next taken, `rebuild` repairs the shard from its job records. The work under a lock is passed in
 as a function, because Ctrl-C could make a context manager that is written in Python keep the
 lock.
-
-`transact` makes every change, and journals it.
 """
 
 from __future__ import annotations

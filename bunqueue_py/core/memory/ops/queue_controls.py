@@ -1,4 +1,4 @@
-"""Pauses or obliterates a whole queue."""
+"""Changes a whole queue, as by pausing or obliterating it."""
 
 from __future__ import annotations
 

@@ -1,8 +1,5 @@
 """`select` and the other reads of many jobs. A search holds the lock only to copy lists of records,
-because running Python code for each of a million jobs would make adds wait.
-
-They hold a lock only to copy lists of records.
-"""
+because running Python code for each of a million jobs would make adds wait."""
 
 from __future__ import annotations
 

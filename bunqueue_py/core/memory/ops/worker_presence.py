@@ -14,10 +14,6 @@ from bunqueue_py.core.memory.shard.queue_state import QueueState
 from bunqueue_py.core.memory.state import State
 from bunqueue_py.errors import ManagerClosedError
 
-# What workers report apart from outcomes: starting and leaving, released jobs and progress. Also
-# the cancellation of jobs.
-
-
 WORKER_STALE, WORKER_BACK = "worker_stale", "worker_back"
 """The reasons of `health` events about workers."""
 

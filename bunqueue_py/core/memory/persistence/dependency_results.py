@@ -3,7 +3,7 @@
 A dependent needs a job's result even after the job is deleted. The deletion holds the shard's
 lock and so must not read the disk. The result must therefore be *pinned* beforehand: held in
 memory and protected from eviction. A job that completes pins its result for the dependents that
-it has then. This section does so for later dependents: new jobs, retried jobs, and jobs restored
+it has then. This module does so for later dependents: new jobs, retried jobs, and jobs restored
 at a restart.
 
 If a job is only in the file, its result is not pinned until the job's deletion, which reads the

@@ -1,4 +1,4 @@
-"""Finds jobs by id, also in the tails of long queues.
+"""Finds jobs by id, and loads jobs from the tails of long queues; see `core/memory/shard/tail.py`.
 
 A job that is not in `state.index` may still exist in a tail. So an id that comes from a caller is
 looked up here. Unless a function says otherwise, it may read the disk and is called without a

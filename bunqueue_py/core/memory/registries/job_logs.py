@@ -1,4 +1,4 @@
-"""The logs of jobs."""
+"""`LogStore`: a bounded store for the logs of jobs."""
 
 from __future__ import annotations
 

@@ -1,8 +1,4 @@
-"""The results of completed jobs.
-
-All three are
-bounded.
-"""
+"""`ResultStore`: a bounded store for the results of completed jobs."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What is remembered of deleted jobs."""
+"""`TombstoneStore`: a bounded store for what is remembered of deleted jobs."""
 
 from __future__ import annotations
 

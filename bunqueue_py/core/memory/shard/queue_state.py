@@ -145,7 +145,7 @@ class QueueState:
         self.last_pull: tuple[object, ClaimSpec, Callable[[int], list[Job]]] | None = None
         self.seq = 0
         #: Gives a rising number to each job that enters a heap of ready jobs. `clear` keeps this
-        #: counter, because paged listings (`shard.py`) use the numbers to remember their position.
+        #: counter, because paged listings (`pages.py`) use the numbers to remember their position.
         self.arrivals = Arrivals()
         self.event_seq = 0
         #: when a job was last handed out

@@ -176,7 +176,7 @@ begin
   end if;
 end $$;
 
--- Ends the current run, and notifies its handler. `why` is a reason from `model/cancel.py`.
+-- Ends the current run, and notifies its handler. `why` is a reason from `model/cancellation.py`.
 create or replace function _retire(j job, why text, lost boolean default false) returns job language plpgsql as $$
 begin
   j.retired := _last(coalesce(j.retired, '[]') || jsonb_build_array(jsonb_build_array(j.token, lost, why)), 8);

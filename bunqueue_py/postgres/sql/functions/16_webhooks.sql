@@ -1,4 +1,4 @@
--- Webhooks. A delivery is a job of its webhook's queue; see `webhooks/model.py`. That queue has no
+-- Webhooks. A delivery is a job of its webhook's queue; see `webhooks/deliveries.py`. That queue has no
 -- row in the table `queue`, and its jobs have no deadline, so no other function meets them. An untried
 -- delivery is 'waiting', and one that has failed stays 'delayed' even when it is due.
 -- Whoever changes a delivery first locks the row of its webhook.

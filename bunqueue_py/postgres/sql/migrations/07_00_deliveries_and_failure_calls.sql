@@ -1,7 +1,7 @@
 -- A webhook's deliveries are jobs of a reserved queue; see `16_webhooks.sql`.
 drop function if exists add_webhook, remove_webhook, claim_delivery, next_delivery, end_delivery;
 
--- `Hook` in `model/deliveries.py` explains these columns.
+-- `Hook` in `webhooks/deliveries.py` explains these columns.
 alter table webhook
   add column undelivered int not null default 0,
   add column dead int not null default 0,
