@@ -39,12 +39,12 @@ from bunqueue_py.core.util.locks import unranked_lock
 from bunqueue_py.core.util.logs import get_logger
 from bunqueue_py.core.util.thread_pool import ThreadPool
 from bunqueue_py.errors import SchemaVersionError, StorageError, ValidationError
-from bunqueue_py.postgres import statistics, wait
+from bunqueue_py.postgres import wait
 from bunqueue_py.postgres.acks import Acks
 from bunqueue_py.postgres.changes import read_steps
 from bunqueue_py.postgres.connection import drop_inherited_connections
 from bunqueue_py.postgres.database import Database, Note
-from bunqueue_py.postgres.health import DatabaseChecks, read_health
+from bunqueue_py.postgres.health import DatabaseChecks, read_health, verify
 from bunqueue_py.postgres.maintenance import Maintenance, ServerClock
 from bunqueue_py.postgres.operations import PostgresOperations
 from bunqueue_py.postgres.push import MAX_CALL_BYTES, PoolAdder, TransactionAdder
@@ -302,7 +302,7 @@ class PostgresEngine(EngineBase, PostgresOperations):
 
     def verify(self) -> Report:
         self.check_open()
-        return statistics.verify(self)
+        return verify(self)
 
     def has_other_processes(self) -> bool:
         self.check_open()

@@ -12,6 +12,7 @@ from bunqueue_py.core.engine.rate_limited import LONG_STREAK_MS, LONG_STREAK_RUN
 from bunqueue_py.errors import JobNotFoundError
 from bunqueue_py.postgres import (
     acks,
+    health,
     query,
     runs,
     schedules,
@@ -237,5 +238,5 @@ class PostgresOperations(JobCalls):
     # metrics
     manager_stats = if_open(statistics.manager_stats)
     read_metrics = if_open(statistics.read_metrics)
-    worker_infos = if_open(statistics.worker_infos)
-    hung_runs = if_open(statistics.hung_runs)
+    worker_infos = if_open(health.worker_infos)
+    hung_runs = if_open(health.hung_runs)

@@ -15,7 +15,6 @@ from bunqueue_py.core.engine.statistics import latency_of, listener_stats, summe
 from bunqueue_py.core.engine.throughput import RATE_WEIGHT
 from bunqueue_py.core.model.figures import (
     MAX_PAUSED_GROUPS,
-    HungRun,
     ManagerStats,
     MinuteCount,
     QueueOverview,
@@ -23,16 +22,14 @@ from bunqueue_py.core.model.figures import (
     StorageStats,
     Throughput,
     Totals,
-    WorkerInfo,
     queue_overview,
 )
 from bunqueue_py.core.model.minute_counts import HOUR_MS, MINUTE_MS, sum_by_hour
 from bunqueue_py.postgres import wait_reasons
-from bunqueue_py.postgres.database import call_timeout
-from bunqueue_py.postgres.query import counts, counts_from
-from bunqueue_py.postgres.replies import OverviewRow, WorkerRow
+from bunqueue_py.postgres.query import counts_from
+from bunqueue_py.postgres.replies import OverviewRow
 from bunqueue_py.postgres.webhooks import count_webhooks
-from bunqueue_py.types import JobCounts, Report
+from bunqueue_py.types import JobCounts
 
 if TYPE_CHECKING:
     from bunqueue_py.postgres.engine import PostgresEngine
@@ -134,52 +131,3 @@ def overview(engine: PostgresEngine) -> list[QueueOverview]:
             )
         )
     return queues
-
-
-def worker_infos(engine: PostgresEngine) -> list[WorkerInfo]:
-    return infos_from(engine.session.workers())
-
-
-def hung_runs(engine: PostgresEngine) -> list[HungRun]:
-    """Returns the overdue handlers of all processes. Leaves out stale workers, whose processes have
-    probably died."""
-    return [
-        HungRun(job_id, worker["queue"], worker["id"], worker["name"], started_ms, is_replaced)
-        for worker in engine.session.workers()
-        if not worker["stale"]
-        for job_id, started_ms, is_replaced in worker["hung"]
-    ]
-
-
-def infos_from(workers: list[WorkerRow]) -> list[WorkerInfo]:
-    return [
-        WorkerInfo(
-            id=worker["id"],
-            name=worker["name"],
-            concurrency=worker["concurrency"],
-            host=worker["host"],
-            pid=worker["pid"],
-            active=worker["active"],
-            processed=worker["processed"],
-            failed=worker["failed"],
-            stale=worker["stale"],
-            queues=(worker["queue"],),
-            started_at=ms_to_datetime(worker["started_ms"]),
-            last_seen=ms_to_datetime(worker["seen_ms"]),
-            job_ids=tuple(worker["job_ids"]),
-            overdue=worker["overdue"],
-            declarations=tuple(declared) if (declared := worker["declarations"]) else None,
-        )
-        for worker in workers
-    ]
-
-
-def verify(engine: PostgresEngine) -> Report:
-    with call_timeout(3_600):
-        problems = tuple(engine.db.read("find_problems"))
-    size = engine.db.value(
-        "select sum(pg_total_relation_size(oid)) from pg_class "
-        "where relnamespace = quote_ident($1)::regnamespace and relkind = 'r'",
-        engine.storage.schema,
-    )
-    return Report(not problems, problems, counts(engine), size, 0, engine.server.version)

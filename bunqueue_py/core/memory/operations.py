@@ -25,6 +25,7 @@ from bunqueue_py.core.memory.ops import (
     overviews,
     query,
     queue_controls,
+    queues,
     rate_limited,
     removing_dependencies,
     repeating_jobs,
@@ -94,7 +95,7 @@ class MemoryOperations(JobCalls, OutboxOperations):
     recent_flows = with_state(overviews.recent_flows)
 
     # queues
-    make_queue = with_state(query.make_queue)
+    make_queue = with_state(queues.make_queue)
     queue_names = if_open(query.queue_names)
     counts = if_open(query.counts)
     total_counts = if_open(query.total_counts)

@@ -73,3 +73,7 @@ def replace_deleted_queue(state: State, record: JobRecord) -> None:
     queue = record.queue
     if queue.deleted:
         record.queue = ensure_queue(state, queue.shard, queue.name)
+
+
+def make_queue(state: State, name: str) -> None:
+    get_or_create_queue(state, name)
