@@ -1,6 +1,8 @@
 """Memory that stands in for the application's file keeps its jobs in a crash, as the file does."""
 
-from bunqueue_py import Queue, Tasks
+import pytest
+
+from bunqueue_py import Queue, Tasks, Worker
 from bunqueue_py.testing import Harness, hang
 
 
@@ -34,3 +36,32 @@ def test_an_application_in_memory_loses_its_jobs():
     with Harness() as h, Tasks().on(h.manager):
         job = Queue("q", h.manager).add("job")
         assert h.crash_and_restart().lost == [job.id]
+
+
+@pytest.fixture(params=["file", "stand-in"])
+def h(request, tmp_path):
+    if request.param == "file":
+        with Harness(tmp_path / "real.db") as harness:
+            yield harness
+    else:
+        with Harness() as harness, Tasks(tmp_path / "replaced.db").on(harness.manager):
+            yield harness
+
+
+def test_a_retry_does_not_wait_for_a_handler_that_has_died(h):
+    h.worker("q", lambda job: hang() if job.attempt == 1 else "done")
+    job = h.queue("q").add("job", timeout=1, backoff=0.1)
+    h.advance(seconds=2)
+    h.crash_and_restart()
+    h.run_until_idle()
+    assert job.result() == "done"
+
+
+def test_the_group_concurrency_of_a_worker_dies_with_it(h):
+    queue = h.queue("q")
+    Worker(queue, lambda job: None, group_concurrency=1).start()
+    h.crash_and_restart()
+    h.worker(queue, lambda job: hang(), concurrency=2)
+    jobs = [queue.add("job", group="acme") for _ in range(2)]
+    h.run_until_idle()
+    assert [job.refresh().state for job in jobs] == ["active", "active"]
