@@ -48,6 +48,12 @@ def test_a_map_that_nobody_reads(queue, method, caplog):
     assert "a map of task 'double' has added no job" in caplog.text
 
 
+def test_a_map_of_nothing_causes_no_warning(queue, caplog):
+    task = Tasks(queue=queue).task(double)
+    assert dict(zip([], task.map([]), strict=False)) == {}
+    assert "has added no job" not in caplog.text
+
+
 def test_a_map_that_is_read_in_part_causes_no_warning(queue, caplog):
     tasks = Tasks(queue=queue)
     task = tasks.task(double)

@@ -440,6 +440,7 @@ class Manager:
         if len(pulled.runs) > pulled.max_size:
             pulled.prune(engine)
         for job in engine.pull(queue, 1, timeout_ms, lease_ms, owner, group):
+            pulled.has_pulled = True
             # This line repeats `PulledJobs.note`, to save a function call for every job.
             pulled.runs[job.token] = job._id, get_ident()
             return job
@@ -1019,8 +1020,12 @@ class Manager:
             if timeout is None and engine.runs_threads:
                 with suppress(WaitTimeoutError, StorageError):  # As in `_wait_for`.
                     return wait_in_parts(engine, wait, WARN_AFTER_MS)
-                self._missing_worker.check_queue_soon(queue)
+                self._check_for_worker(queue)
             wait_in_parts(engine, wait, left_ms)
+
+    def _check_for_worker(self, queue: str) -> None:
+        if not self._pulled.has_pulled:  # A program with a pull loop needs no worker.
+            self._missing_worker.check_queue_soon(queue)
 
     # -- changing one job: called by `Job` and `Queue` -----------------------------------------
     # If `queue` is given, these methods treat a job of any other queue as not found.
@@ -1267,7 +1272,7 @@ class Manager:
             if timeout_ms is None:
                 if await poll(WARN_AFTER_MS):
                     return True
-                self._missing_worker.check_queue_soon(queue)
+                self._check_for_worker(queue)
             return await poll(timeout_ms)
 
     async def _outlast_hold(self, job_id: str, error: Exception, pause_s: float) -> None:

@@ -78,8 +78,10 @@ class MissingWorker:
             spawn("missing-worker", check)
 
     def _check_queue(self, queue: str) -> None:
+        engine = self._engine()
         try:
-            self._engine().wait_until_empty(queue, 0)
+            if not engine.counts(queue).active:  # Otherwise another process may pull the jobs.
+                engine.wait_until_empty(queue, 0)
         except BunqueueError as error:
             if NO_WORKER in str(error):
                 self._warn(queue, f"until queue {queue!r} is empty")

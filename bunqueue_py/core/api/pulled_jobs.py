@@ -25,12 +25,14 @@ class PulledJobs:
     first calls `prune` if there are more than `max_size` entries.
     """
 
-    __slots__ = ("max_size", "runs")
+    __slots__ = ("has_pulled", "max_size", "runs")
 
     def __init__(self) -> None:
         #: By token, in the order of the pulls: the job's id, and the thread that has pulled it.
         self.runs: dict[str | None, tuple[str, int]] = {}
         self.max_size = _SPARE
+        #: Whether the manager has ever pulled a job.
+        self.has_pulled = False
 
     def __len__(self) -> int:
         return len(self.runs)
@@ -40,6 +42,7 @@ class PulledJobs:
         thread = get_ident()
         for job in jobs:
             self.runs[job.token] = job._id, thread
+            self.has_pulled = True
 
     def prune(self, engine: Engine) -> None:
         """Forgets all runs but the latest of each job that is active."""

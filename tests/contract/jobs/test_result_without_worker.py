@@ -96,6 +96,23 @@ def test_a_queue_with_a_busy_worker_causes_no_warning(queue, caplog):
     assert warnings_of(caplog) == []
 
 
+def test_a_queue_with_a_pulled_job_causes_no_warning(queue, caplog):
+    queue.add_bulk([("first", None), ("second", None)])
+    queue.manager.pull(queue)
+    queue.manager._missing_worker._check_queue(queue.name)
+    assert warnings_of(caplog) == []
+
+
+@pytest.mark.parametrize("in_batches", [False, True])
+def test_a_pull_loop_that_pauses_is_not_checked(queue, manager, in_batches, monkeypatch):
+    checked = []
+    monkeypatch.setattr(manager._missing_worker, "check_queue_soon", checked.append)
+    queue.add_bulk([("first", None), ("second", None)])
+    manager.ack(manager.pull_batch(queue, 1)[0] if in_batches else manager.pull(queue))
+    manager._check_for_worker(queue.name)
+    assert checked == []
+
+
 async def gathered(jobs):
     return await asyncio.gather(*jobs)
 
