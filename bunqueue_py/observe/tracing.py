@@ -22,7 +22,7 @@ from bunqueue_py.core.model.cancellation import TIMEOUT
 from bunqueue_py.core.model.checks import is_function
 from bunqueue_py.core.model.failure import members_of
 from bunqueue_py.core.model.flow_node import FlowNode, FlowPlan
-from bunqueue_py.core.model.import_paths import Tracing
+from bunqueue_py.core.model.handlers import Tracing
 from bunqueue_py.core.model.options import MAX_TRACE, TRACE, JobSpec
 from bunqueue_py.core.model.rows import current_snapshot
 from bunqueue_py.core.model.run import ON_TIMEOUT

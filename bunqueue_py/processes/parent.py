@@ -21,7 +21,8 @@ from bunqueue_py.core.engine.interface import Engine
 from bunqueue_py.core.job import Job, RunManager
 from bunqueue_py.core.model.cancellation import CANCELLED, CLOSING, TIMEOUT
 from bunqueue_py.core.model.failure import HandlerError, RemoteError, remote_of
-from bunqueue_py.core.model.import_paths import Handler, path_for_process
+from bunqueue_py.core.model.handlers import Handler
+from bunqueue_py.core.model.import_paths import path_for_process
 from bunqueue_py.core.model.rows import CURRENT_JOB
 from bunqueue_py.core.model.steps import read_key
 from bunqueue_py.core.util.locks import CONNECTION, make_lock

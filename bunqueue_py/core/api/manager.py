@@ -84,7 +84,7 @@ from bunqueue_py.core.model.failure import (
 )
 from bunqueue_py.core.model.figures import HealthReport, ManagerStats, QueueOverview, TaskOverview
 from bunqueue_py.core.model.flow_node import FlowNode, FlowPlan, Hooks, plan_flow
-from bunqueue_py.core.model.import_paths import Tracing
+from bunqueue_py.core.model.handlers import Tracing
 from bunqueue_py.core.model.options import (
     MAX_BATCH,
     MAX_PRIORITY,

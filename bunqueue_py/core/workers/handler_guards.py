@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, cast
 
 from bunqueue_py.core.job import Job
 from bunqueue_py.core.model.checks import is_function
-from bunqueue_py.core.model.import_paths import Handler, Tracing
+from bunqueue_py.core.model.handlers import Handler, Tracing
 from bunqueue_py.core.model.rows import current_snapshot
 from bunqueue_py.core.util import reloaded_classes
 from bunqueue_py.core.workers.extensions import Extensions

@@ -9,7 +9,7 @@ from functools import partial
 from typing import Any
 
 from bunqueue_py.core.job import Job
-from bunqueue_py.core.model.import_paths import Handler
+from bunqueue_py.core.model.handlers import Handler
 from bunqueue_py.core.util.thread_pool import ThreadPool
 from bunqueue_py.core.util.threads import ExitForkedChild
 

@@ -11,7 +11,7 @@ from typing import Any
 from bunqueue_py.core.job import Job
 from bunqueue_py.core.model.cancellation import IS_OBSERVING
 from bunqueue_py.core.model.checks import is_function
-from bunqueue_py.core.model.import_paths import Handler
+from bunqueue_py.core.model.handlers import Handler
 from bunqueue_py.core.model.worker_options import (
     Hook,
     check_async_hooks,

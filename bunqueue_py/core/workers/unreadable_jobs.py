@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 
 from bunqueue_py.core.job import Job
 from bunqueue_py.core.model.failure import describe, unreadable_of
-from bunqueue_py.core.model.import_paths import Handler
+from bunqueue_py.core.model.handlers import Handler
 from bunqueue_py.core.model.rows import DATA
 from bunqueue_py.core.serializers import Serializer, may_have_classes
 from bunqueue_py.core.util.locks import LEAF, make_lock
