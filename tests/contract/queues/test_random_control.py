@@ -27,6 +27,7 @@ from bunqueue_py import (
     KeepJobs,
     Queue,
     QueueManager,
+    ValidationError,
 )
 from bunqueue_py.core.memory.ops import iteration
 from bunqueue_py.testing import SeededIds, VirtualClock
@@ -161,9 +162,15 @@ class ControlMachine(RuleBasedStateMachine):
     def change_delay(self, data: st.DataObject, delay: float) -> None:
         job_id = self.pick(data)
         if self.state(job_id) in WAITS:
-            if self.queue.change_delay(job_id, delay):
-                self.moved(job_id)
-            assert (self.state(job_id) == "delayed") is (delay > 0)
+            before = self.state(job_id)
+            try:
+                if self.queue.change_delay(job_id, delay):
+                    self.moved(job_id)
+            except ValidationError:  # The job would expire before it is due.
+                assert self.manager.get_job(job_id).options["ttl"]
+                assert self.state(job_id) == before
+            else:
+                assert (self.state(job_id) == "delayed") is (delay > 0)
 
     @rule(limit=st.sampled_from([0, 2, None]))
     def promote_all(self, limit: int | None) -> None:
@@ -174,7 +181,8 @@ class ControlMachine(RuleBasedStateMachine):
 
     @rule(state=st.sampled_from(ENDS), limit=st.sampled_from([1, None]))
     def retry_all(self, state: str, limit: int | None) -> None:
-        there = [job.id for job in self.queue.get_jobs(state)]
+        jobs = self.queue.get_jobs(state)
+        there = [job.id for job in jobs if job.failed_reason != "ttl_expired"]
         self.moved(*there)
         assert self.queue.retry_all(state, limit) == len(there[:limit])
 

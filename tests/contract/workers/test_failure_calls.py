@@ -2,6 +2,7 @@
 
 import signal
 import threading
+from functools import partialmethod
 from itertools import count
 from math import inf
 
@@ -109,7 +110,7 @@ def test_a_close_runs_the_call_although_the_notice_of_the_cancellation_is_late(
         executor._acks.hold(slot, (job, data))
         until(lambda: executor._engine.beat_at(0) or is_taken.is_set(), "the heartbeat")
 
-    def slow_ack(executor, batch):
+    def slow_ack(executor, batch, send_acks):
         is_taken.set()
         assert gate.open.wait(TIMEOUT)
         return send_acks(executor, batch)
@@ -117,12 +118,13 @@ def test_a_close_runs_the_call_although_the_notice_of_the_cancellation_is_late(
     gate, called, looks = Gate(), [], count()
     has_looked, is_taken = threading.Event(), threading.Event()
     serve_handlers, report_completed = Closing._serve_handlers, ThreadExecutor._report_completed
-    send_acks = ThreadExecutor._send_acks
     monkeypatch.setattr(Closing, "_serve_handlers", look)
     monkeypatch.setattr(ThreadExecutor, "_note_run_end", lambda *args: None)
     if end == "ack of another thread":
         monkeypatch.setattr(ThreadExecutor, "_report_completed", leave_ack_to_heartbeat)
-        monkeypatch.setattr(ThreadExecutor, "_send_acks", slow_ack)
+        for name in "_send_acks", "_ack_unless_locked":  # PostgreSQL's heartbeat uses the second.
+            slow = partialmethod(slow_ack, send_acks=getattr(ThreadExecutor, name))
+            monkeypatch.setattr(ThreadExecutor, name, slow)
     worker, add = serve(manager, handler, called.append, lock_duration=3_600)
     with worker:
         job = add()

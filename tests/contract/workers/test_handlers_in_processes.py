@@ -316,8 +316,9 @@ def test_the_later_of_two_quick_progress_reports_arrives_during_the_run(
 @pytest.mark.parametrize("handler", ["load_table", "load_table_async", "load_table_in_step"])
 def test_a_process_frees_the_locals_of_a_failed_attempt_at_once(queue: Queue, handler: str) -> None:
     with Worker(queue, getattr(data_handlers, handler), executor="process", concurrency=1):
-        for failure in ("raise", "return what cannot be stored"):
-            with pytest.raises(JobFailedError):
+        unstored = JobFailedError if handler == "load_table_in_step" else ResultNotStoredError
+        for failure, error in ("raise", JobFailedError), ("return what cannot be stored", unstored):
+            with pytest.raises(error):
                 queue.add(failure, attempts=1).result(timeout=TIMEOUT)
             assert queue.add("count").result(timeout=TIMEOUT) == 0, failure
 
