@@ -47,8 +47,8 @@ def packages(tmp_path_factory):
     shutil.copytree(ROOT / "bunqueue_py", later / "bunqueue_py")
     engine = later / "bunqueue_py/postgres"
     (engine / f"sql/migrations/{NEXT.version:02}_{NEXT.revision:02}_audit.sql").write_text(REVISION)
-    schema = engine / "schema.py"
-    schema.write_text(re.sub(r"(?m)^CURRENT = .*", f"CURRENT = {NEXT!r}", schema.read_text()))
+    files = engine / "sql_files.py"
+    files.write_text(re.sub(r"(?m)^CURRENT = .*", f"CURRENT = {NEXT!r}", files.read_text()))
     # Compile the package now. Otherwise its first process would do that slowly, while the other
     # processes keep the cores busy.
     compileall.compile_dir(later, quiet=1)
