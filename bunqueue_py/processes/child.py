@@ -158,11 +158,11 @@ class ProcessSettings(NamedTuple):
     is_shared: bool = False
 
 
-def run_process(pipe: Connection, settings: ProcessSettings) -> None:
+def run_process(pipe: Connection, work_pipe: Connection, settings: ProcessSettings) -> None:
     """The main function of a worker process."""
     leave_stopping_to_parent()
     with own_process_group():
-        _load_and_serve(pipe, settings)
+        _load_and_serve(pipe, work_pipe, settings)
         _shut_down_pools()
         unlock_killed_pools()
 
@@ -178,7 +178,7 @@ def _shut_down_pools() -> None:
     cpython.run_threading_exits()
 
 
-def _load_and_serve(pipe: Connection, settings: ProcessSettings) -> None:
+def _load_and_serve(pipe: Connection, work_pipe: Connection, settings: ProcessSettings) -> None:
     # Flush the output after each line. A kill would lose the buffered lines, which often say why a
     # job hangs.
     if isinstance(sys.stdout, io.TextIOWrapper):
@@ -220,7 +220,7 @@ def _load_and_serve(pipe: Connection, settings: ProcessSettings) -> None:
     except BaseException as error:  # The application's function may raise anything.
         _report_unusable(pipe, SETUP_STEP, error)
         return
-    HandlerProcess(pipe, call, serializer, settings, retry_rules).serve()
+    HandlerProcess(pipe, call, serializer, settings, retry_rules).serve(work_pipe)
 
 
 def _report_unusable(pipe: Connection, step: str, error: BaseException) -> None:  # pragma: no cover
@@ -355,14 +355,13 @@ class HandlerProcess:
         #: and the time at which to send it
         self._held_progress: SimpleQueue[tuple[str, int]] = SimpleQueue()
         self._request_lock = make_lock("requests to the parent", MANAGER)
-        self._jobs: SimpleQueue[Message] = SimpleQueue()
         self._replies: SimpleQueue[Message] = SimpleQueue()
         self._loop: asyncio.AbstractEventLoop | None = None
         self.clock: Clock = SystemClock()
         throttle = LogThrottle("bunqueue_py.worker", self.clock.timeline_ms)
         self._report = partial(throttle.error, "an observer in a worker process")
         self._reporter = RunReporter([ATTACHED], self.clock, self._report)
-        #: the runs by token. The thread of `_read` adds them, and the main thread removes them
+        #: the runs by token. Only the main thread removes them
         self.runs: dict[str, ChildRun] = {}
 
     def _make_send_locks(self) -> None:
@@ -371,7 +370,7 @@ class HandlerProcess:
         # or after the outcome of its run.
         self._progress_lock = make_lock("progress of the runs", MANAGER)
 
-    def serve(self) -> None:
+    def serve(self, work_pipe: Connection) -> None:
         """Runs jobs until the parent ends this process."""
         spawn("child-reader", self._read)
         spawn("child-watch", self._watch_parent)
@@ -381,7 +380,7 @@ class HandlerProcess:
             # new locks, because it may report progress too.
             os.register_at_fork(after_in_child=self._make_send_locks)
         self.send("ready", [])
-        while (message := self._jobs.get()).kind == "jobs":
+        while (message := _receive_from_parent(work_pipe)).kind == "jobs":
             self._run(message)
 
     def send(
@@ -464,31 +463,25 @@ class HandlerProcess:
 
     def _read(self) -> None:
         while True:
-            try:
-                message = receive(self._pipe)
-            except (EOFError, OSError):
-                # The parent has ended or has closed the pipe, so nobody would receive the results.
-                exit_as_orphan()
+            message = _receive_from_parent(self._pipe)
             if message.kind == "cancel":
                 token, reason = message.values
-                run = self.runs.get(token)
-                if run is not None:
-                    run.cancellation.set(reason)
-                    _cancel_coroutine(run)
+                run = self._run_of(token)  # The message may have overtaken its job.
+                run.cancellation.set(reason)
+                _cancel_coroutine(run)
             elif message.kind == "stack":
                 self.send("stack", list(stack_of_thread(threading.main_thread().ident)))
-            elif message.kind == "reply":
-                self._replies.put(message)
             else:
-                if message.kind == "jobs":
-                    # Register the runs now instead of on the main thread, because the next message
-                    # may cancel one of them.
-                    for _, token, *_ in message.values:  # `pack_jobs` defines this layout.
-                        self.runs[token] = ChildRun(token, Cancellation(self.clock))
-                self._jobs.put(message)
+                self._replies.put(message)
+
+    def _run_of(self, token: str) -> ChildRun:
+        return self.runs.setdefault(token, ChildRun(token, Cancellation(self.clock)))
 
     def _run(self, message: Message) -> None:
         jobs = unpack_jobs(self._manager, message)
+        tokens = {self._run_of(str(job.token)).token for job in jobs}
+        for token in self.runs.copy().keys() - tokens:  # A cancellation has come after their end.
+            del self.runs[token]
         argument = list(jobs) if self._takes_batches else jobs[0]  # A handler may change its list.
         # Each run gets a new context, so that it does not see the variables of earlier runs.
         context = Context()
@@ -582,6 +575,14 @@ class HandlerProcess:
         if len(data) > self._max_bytes:
             raise too_large_error(what, len(data), self._max_bytes)
         return data
+
+
+def _receive_from_parent(pipe: Connection) -> Message:
+    try:
+        return receive(pipe)
+    except (EOFError, OSError):
+        # The parent has ended or has closed the pipe, so nobody would receive the results.
+        exit_as_orphan()
 
 
 def _without_repeated_error(outcomes: list[RunOutcome]) -> list[RunOutcome]:

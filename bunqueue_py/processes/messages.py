@@ -41,6 +41,9 @@ NO_BLOB = b""
 _to_json = _make_encode(any_value=True)
 _from_json = json.JSONDecoder().raw_decode
 
+WORK_KINDS = ("jobs", "stop")
+"""The messages for an idle process, which have a pipe of their own."""
+
 Notification = Literal["update_progress", "add_log", "note_wait"]
 """The calls of `RunManager` that a worker process sends to its parent without awaiting a reply."""
 Request = Literal[

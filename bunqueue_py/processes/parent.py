@@ -50,6 +50,7 @@ from bunqueue_py.processes.host_programs import (
 )
 from bunqueue_py.processes.messages import (
     NO_BLOB,
+    WORK_KINDS,
     Message,
     Notification,
     Request,
@@ -90,6 +91,13 @@ class ChildProcess:
         start_tracker_if_stderr_is_captured()
         context = multiprocessing.get_context("spawn")
         self._pipe, child_end = context.Pipe()
+        try:
+            #: The child's main thread reads this pipe itself, which saves a wake-up for each job.
+            self._work_pipe, child_work_end = context.Pipe()
+        except OSError:
+            self._pipe.close()
+            child_end.close()
+            raise
         self._lock = make_lock("pipe to a child", CONNECTION)
         self.killed_for: str | None = None
         self.is_ready = False
@@ -103,16 +111,17 @@ class ChildProcess:
         self.stacks: SimpleQueue[Stack] = SimpleQueue()
         # The process is not a daemon, because a daemon's handlers could not start processes.
         self._process = context.Process(
-            target=run_process, args=(child_end, settings), name=name, daemon=False
+            target=run_process, args=(child_end, child_work_end, settings), name=name, daemon=False
         )
         try:
             self._process.start()
         except BaseException:
-            self._pipe.close()
+            self._close_pipes()
             raise
         finally:
-            # Close our copy of the child's end, or the child's death would cause no EOF.
+            # Close our copies of the child's ends, or the child's death would cause no EOF.
             child_end.close()
+            child_work_end.close()
 
     @property
     def is_alive(self) -> bool:
@@ -140,7 +149,7 @@ class ChildProcess:
         raises."""
         try:
             with self._lock:
-                send(self._pipe, kind, values, blob)
+                send(self._work_pipe if kind in WORK_KINDS else self._pipe, kind, values, blob)
         except (OSError, ValueError):
             return False
         return True
@@ -183,15 +192,16 @@ class ChildProcess:
             return ()
 
     def shut_pipe(self) -> None:
-        """Shuts down the pipe of a child that has died. If a fork of the child keeps the other end
-        open, our thread would otherwise wait for ever for the rest of a message."""
+        """Shuts down the pipes of a child that has died. If a fork of the child keeps the other
+        ends open, our thread would otherwise wait for ever to read or write a whole message."""
         if sys.platform == "win32":
             return  # Windows has no forks, and its pipes are not sockets.
-        try:
-            with socket.socket(fileno=os.dup(self._pipe.fileno())) as end:
+        for pipe in self._pipe, self._work_pipe:
+            with (
+                contextlib.suppress(OSError, ValueError),  # The pipe is closed already.
+                socket.socket(fileno=os.dup(pipe.fileno())) as end,
+            ):
                 end.shutdown(socket.SHUT_RDWR)
-        except (OSError, ValueError):
-            pass  # The pipe is closed already.
 
     def kill(self, reason: str) -> None:
         """Kills the process and the subprocesses that its handlers have started."""
@@ -213,10 +223,14 @@ class ChildProcess:
     def _close_process(self) -> None:
         self._process.kill()
         self._join(KILL_S)
-        with self._lock:
-            self._pipe.close()
+        self._close_pipes()
         if self._process.exitcode is not None:
             self._process.close()
+
+    def _close_pipes(self) -> None:
+        with self._lock:
+            self._pipe.close()
+            self._work_pipe.close()
 
     def stop(self) -> None:
         """Asks the idle process to exit, and kills it after `_STOP_S`. Subprocesses that its

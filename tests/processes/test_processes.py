@@ -472,6 +472,27 @@ def test_a_job_is_retried_if_its_process_dies_within_a_message(queue) -> None:
         assert queue.add("n").result(TIMEOUT) == 2
 
 
+def is_cancelled_soon(job):
+    return job.cancelled.wait(TIMEOUT) if job.name == "early" else len(job._manager._process.runs)
+
+
+@pytest.mark.slow
+def test_a_cancellation_may_overtake_its_job_or_come_after_its_end(queue, monkeypatch) -> None:
+    def send_after_cancellations(child, kind, values, blob=b"", send=parent.ChildProcess.send):
+        if kind == "jobs":
+            child.notify("cancel", ["the token of an earlier run", "cancelled"])
+            if b"early" in blob:
+                child.notify("cancel", [values[0][1], "cancelled"])
+            child.notify("stack", [])
+            assert child.receive().kind == "stack"  # The process has read the cancellations.
+        return send(child, kind, values, blob)
+
+    monkeypatch.setattr(parent.ChildProcess, "send", send_after_cancellations)
+    with Worker(queue, is_cancelled_soon, executor="process", concurrency=1):
+        assert queue.add("early", "early").result(2 * TIMEOUT) is True
+        assert queue.add("count the runs").result(TIMEOUT) == 1
+
+
 def tell_the_time(job):
     return job.now
 
