@@ -119,5 +119,5 @@ def with_job_name(*args, **kwargs):
 logging.setLogRecordFactory(with_job_name)
 logging.basicConfig(format="[%(job_name)s] %(filename)s:%(lineno)d %(message)s")
 """
-    line = r"\[charge\] context\.py:[1-9]\d* queue 'q': job 'charge' .* failed permanently"
+    line = r"\[charge\] failure_log\.py:[1-9]\d* queue 'q': job 'charge' .* failed permanently"
     assert re.search(line, output_of(on_import=on_import))
