@@ -186,6 +186,8 @@ def mark_rewritten(state: State, queue: QueueState, record: JobRecord) -> None:
     if dirty is not None:
         result = state.results.get(record.id) if record.state == COMPLETED else None
         dirty.rewrite(stored_row(record, seq_of(record) or 0, result), result)
+        if record.id in dirty.inline:  # A short result is written with the next change of its job.
+            dirty.mark(record)
         if isinstance(record.data, PendingCopy):
             dirty.mark_payload(record)
         if record.extras is not None and (steps := record.extras.steps) is not None:
