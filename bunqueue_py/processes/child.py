@@ -1,8 +1,9 @@
 """The code that runs in a worker process.
 
-The main thread of the process runs the handler, while another thread reads messages. The process
-ends when its parent has ended. `parent.py` is the parent's side, and `messages.py` has what the
-two send to each other.
+The main thread of the process reads jobs from one pipe and runs the handler. Another thread reads
+cancellations, replies and requests for the stack from a second pipe. The process ends when its
+parent has ended. `parent.py` is the parent's side, and `messages.py` has what the two send to each
+other.
 """
 
 from __future__ import annotations
@@ -580,6 +581,8 @@ class HandlerProcess:
 def _receive_from_parent(pipe: Connection) -> Message:
     try:
         return receive(pipe)
+    except TimeoutError:  # Pipes have no timeout: the application's signal handler has raised it.
+        raise
     except (EOFError, OSError):
         # The parent has ended or has closed the pipe, so nobody would receive the results.
         exit_as_orphan()

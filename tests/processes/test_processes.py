@@ -3,7 +3,9 @@ slow."""
 
 from __future__ import annotations
 
+import multiprocessing
 import os
+import signal
 import subprocess
 import sys
 import textwrap
@@ -491,6 +493,25 @@ def test_a_cancellation_may_overtake_its_job_or_come_after_its_end(queue, monkey
     with Worker(queue, is_cancelled_soon, executor="process", concurrency=1):
         assert queue.add("early", "early").result(2 * TIMEOUT) is True
         assert queue.add("count the runs").result(TIMEOUT) == 1
+
+
+def leave_an_alarm(job):
+    def time_out(number, frame):
+        if frame.f_code.co_name == "_recv":  # The process waits for its next job.
+            raise TimeoutError("a forgotten alarm")
+
+    signal.signal(signal.SIGALRM, time_out)
+    signal.setitimer(signal.ITIMER_REAL, 0.01, 0.01)
+    return os.getpid()
+
+
+@pytest.mark.slow
+@pytest.mark.posix
+def test_an_alarm_that_ends_an_idle_process_leaves_a_traceback(queue, capfd) -> None:
+    with Worker(queue, leave_an_alarm, executor="process", concurrency=1):
+        pid = queue.add("n").result(TIMEOUT)
+        until(lambda: pid not in [p.pid for p in multiprocessing.active_children()], "it has ended")
+    assert "TimeoutError: a forgotten alarm" in capfd.readouterr().err
 
 
 def tell_the_time(job):
