@@ -44,6 +44,7 @@ def _possible_homes(former_module: str) -> Iterator[str]:
     parts = former_module.split(".")
     yield from (".".join(parts[:length]) for length in range(1, len(parts)))
     yield "bunqueue_py.types"
+    yield "bunqueue_py.core.api.joined_transactions"  # `django.ignoring_atomic`
     with forks.barrier:
         from pkgutil import iter_modules
 

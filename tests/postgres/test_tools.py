@@ -269,7 +269,7 @@ with transaction.atomic(), manager.joining(connection):
     results.append(divide.enqueue(2))
 with transaction.atomic():
     held_id = divide.enqueue(4).id
-    assert manager.get_job(held_id) is None
+    assert manager.get_job(held_id).id == held_id
 assert manager.wait_for(held_id) == 2
 for result in results:
     with suppress(JobFailedError):
