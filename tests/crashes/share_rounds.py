@@ -118,8 +118,7 @@ def end_some(
             end(child, "close", books, ended)
     with QueueManager(path, share=True) as manager:
         jobs = Queue("jobs", manager)
-        # Postpone the schedule's next run by 300 days, so that its count of runs is final.
-        jobs.schedulers.upsert("tick", every=86_400 * 300)
+        jobs.schedulers.pause("tick")  # Its count of runs is then final.
         schedule = jobs.schedulers.get("tick")
         assert schedule is not None
         # The schedule can name its last job before that job is on disk and visible, so wait.
