@@ -82,7 +82,7 @@ class DeadlyRows:
                     f"other row. To run it again, pass a new version, or delete {self._path}"
                 )
             # A handler may go on for ever after its timeout.
-            others = [each for each in self._running.values() if each.cancelled.reason is None]
+            others = list(each for each in self._running.values() if each.cancelled.reason is None)
             if not self.is_suspect(job):
                 if self._now_ms() < self._turn_until_ms or any(map(self.is_suspect, others)):
                     return False
@@ -105,7 +105,7 @@ class DeadlyRows:
         """Deletes the file, unless it has a suspect."""
         with self._lock:
             self._running = {}
-            self._kills = {row: kills for row, kills in self._kills.items() if kills >= SUSPECT}
+            self._kills = dict(item for item in self._kills.items() if item[1] >= SUSPECT)
             self._write()
             self._is_closed = True
             if not self._kills:

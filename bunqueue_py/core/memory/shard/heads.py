@@ -43,7 +43,8 @@ class Heads:
         if self._take_room(queue.name, group, data_size):
             return False
         with self._lock:
-            others = [other for name, other in self._shares if name == queue.name]
+            lanes = list(self._shares)
+        others = [other for name, other in lanes if name == queue.name]
         length = _length(queue, group)
         return all(_length(queue, other) <= length for other in others)
 
