@@ -2,10 +2,12 @@
 
 import asyncio
 from contextlib import ExitStack
+from unittest.mock import Mock
 
 import pytest
 
 from bunqueue_py import JobFailedError, Queue, QueueManager, Tasks, Worker
+from bunqueue_py.core.workers.event_loop import ExecutorLoop, LoopThread
 from tests.support.waiting import TIMEOUT
 
 
@@ -81,6 +83,13 @@ def test_an_async_handler_on_another_loop_than_its_starter(queue, kind, caplog):
             await asyncio.wait_for(job, TIMEOUT)
 
     asyncio.run(main())
+    assert "Start the worker with `async with`" in caplog.text
+
+
+def test_the_wrong_loop_is_reported_for_a_job_that_fails_during_the_start(caplog):
+    loop, shared = ExecutorLoop("worker", lambda: 0), Mock(LoopThread, loop=Mock())
+    shared.loop.call_soon_threadsafe = lambda first: first()
+    loop.start(shared, lambda: loop.explain(RuntimeError("attached to a different loop")))
     assert "Start the worker with `async with`" in caplog.text
 
 

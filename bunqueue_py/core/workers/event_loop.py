@@ -164,12 +164,12 @@ class ExecutorLoop:
         self._throttle = LogThrottle("bunqueue_py.worker", now)
 
     def start(self, shared: SharedLoop, first: Callable[[], None]) -> None:
+        self._is_separate = isinstance(shared, LoopThread)
         # Schedule `first` without waiting for it, because another worker's handler may be blocking
         # the loop. Set `event_loop` only afterwards: `call_soon` does nothing until then, so no
         # other callback of this executor can run before `first`.
         shared.loop.call_soon_threadsafe(first)
         self.event_loop = shared.loop
-        self._is_separate = isinstance(shared, LoopThread)
 
     def explain(self, error: BaseException) -> None:
         """Warns if a handler has raised this error because it is not on the application's loop."""
