@@ -10,6 +10,7 @@ import logging
 import os
 import re
 import sys
+import time
 import traceback
 from contextlib import ExitStack, suppress
 from contextvars import ContextVar
@@ -317,6 +318,10 @@ def run_cases(executor, task, printed):
             worker.on("progress", cancel_when_asked)
         with workers:
             runs = {name: run_case(task, name, printed) for name in CASES}
+            # The manager's own thread emits a timeout, possibly after the job's waiters have woken.
+            deadline = time.monotonic() + WAIT_S
+            while runs["timeout"][0].id not in errors and time.monotonic() < deadline:
+                time.sleep(0.01)
         seen = {
             name: {
                 "outcome": [job.state, job.failed_reason, job.attempts_made],
