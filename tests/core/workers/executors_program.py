@@ -10,7 +10,6 @@ import logging
 import os
 import re
 import sys
-import time
 import traceback
 from contextlib import ExitStack, suppress
 from contextvars import ContextVar
@@ -27,6 +26,7 @@ from bunqueue_py import (
     current_job,
 )
 from bunqueue_py.testing import Harness
+from tests.support.waiting import until
 
 WAIT_S = 30
 
@@ -319,9 +319,8 @@ def run_cases(executor, task, printed):
         with workers:
             runs = {name: run_case(task, name, printed) for name in CASES}
             # The manager's own thread emits a timeout, possibly after the job's waiters have woken.
-            deadline = time.monotonic() + WAIT_S
-            while runs["timeout"][0].id not in errors and time.monotonic() < deadline:
-                time.sleep(0.01)
+            timed_out, _ = runs["timeout"]
+            until(lambda: timed_out.id in errors, "the listener has heard of the timeout")
         seen = {
             name: {
                 "outcome": [job.state, job.failed_reason, job.attempts_made],
