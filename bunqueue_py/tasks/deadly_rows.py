@@ -105,7 +105,9 @@ class DeadlyRows:
         """Deletes the file, unless it has a suspect."""
         with self._lock:
             self._running = {}
-            self._kills = dict(item for item in self._kills.items() if item[1] >= SUSPECT)
+            # Ctrl-C in a comprehension with a filter could leave the lock held (see locking.md).
+            suspects = ((row, kills) for row, kills in self._kills.items() if kills >= SUSPECT)
+            self._kills = dict(suspects)
             self._write()
             self._is_closed = True
             if not self._kills:
