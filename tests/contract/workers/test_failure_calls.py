@@ -206,12 +206,19 @@ def test_a_close_finds_the_calls_in_order_without_a_search_of_the_backlog(
         gate.begun.release()
         until(lambda: job.cancelled.reason, "the close has begun")
 
+    def on_failure(job):
+        called.append(job)
+        if len(called) == 1:
+            work(current_job())
+
     gate, called, searches, unwatched = Gate(), [], [], manager.backend.select
-    worker, add = serve(manager, work, called.append, prefetch=1)
+    worker, add = serve(manager, work, on_failure, prefetch=1)
     with worker:
-        add()
+        # The first call keeps its thread until the close, which then finds all the others. A call
+        # that is claimed just as a close begins is given back, and may run after a later one.
+        jobs = [add(delay=3_600)]
+        jobs[0].cancel()
         gate.await_begun()
-        jobs = []
         for priority in 5, MAX_PRIORITY, 0, 7, 1:
             add(priority=priority)
             jobs.append(add(delay=3_600))
