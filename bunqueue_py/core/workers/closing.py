@@ -221,7 +221,7 @@ class Closing:
             self.begin()
             for worker in workers or self._workers:
                 worker._executor.end_on_blocked_loop()
-            while self._engine.runs_threads and self._must_wait():
+            while self._engine.runs_threads and (self._must_wait() or self._awaits_report()):
                 threading.Event().wait(POLL_S)
         finally:
             self.stop_lingering(workers)
@@ -261,7 +261,9 @@ class Closing:
                 self._has_time(each) and not _awaited_by(each) for each in handlers
             )
             if not (is_quiet or await self._engine.off_loop_if_possible(self._must_wait)):
-                return
+                break
+            await asyncio.sleep(POLL_S)
+        while self._awaits_report():
             await asyncio.sleep(POLL_S)
 
     def stop_lingering(self, workers: Sequence[Worker] | None = None) -> None:
@@ -299,6 +301,13 @@ class Closing:
             map(handler.worker._executor.was_ended, handler.jobs)
         )
         return self._now() < self._deadline_of(handler) and not (self._at_exit and runs_have_ended)
+
+    def _awaits_report(self) -> bool:
+        """Whether listeners have yet to hear of a timeout. This leaves time for the last step."""
+        return any(
+            worker._executor.late_timeouts.is_reporting and self._now() < deadline - LAST_STEP_MS
+            for worker, deadline in self._deadlines.items()
+        )
 
     def _must_wait(self) -> bool:
         """Offers the awaited jobs to their workers, and gives up the handlers whose time is over.

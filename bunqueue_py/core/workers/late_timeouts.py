@@ -5,16 +5,22 @@ engine's notice of the timeout arrives. The worker then needs two events, which 
 order. The notice says that a run has timed out, but the worker no longer finds the `Job` for it.
 When the engine refuses the handler's outcome, the worker has the `Job`, but not the reason. The
 timeout is reported at the second of these events.
+
+On any engine, the thread that reports a timeout may be slower than the handler. A close waits for
+that report, or the worker's listeners would be gone.
 """
 
 from __future__ import annotations
 
 from cachetools import FIFOCache
 
+from bunqueue_py.core.clock import elapsed
 from bunqueue_py.core.job import Job
 from bunqueue_py.core.util.locks import LEAF, make_lock
 
 MAX_RUNS = 256
+REPORT_WAIT_S = 1.0
+"""How long a report may hold up a close. It calls the application's log handlers and observers."""
 
 
 class LateTimeouts:
@@ -26,6 +32,8 @@ class LateTimeouts:
         #: for the token of each run that the engine has ended: True if the run timed out, but the
         #: timeout could not be reported yet because the worker no longer had the job
         self._noticed: FIFOCache[str | None, bool] = FIFOCache(MAX_RUNS)
+        #: by token, since when a caller of `note_end` has had a timeout to report
+        self._unreported: dict[str | None, float] = {}
 
     def note_end(self, token: str, running: Job | None, *, timed_out: bool) -> Job | None:
         """Records that the engine has ended the run with `token`. Returns the job whose end the
@@ -39,7 +47,19 @@ class LateTimeouts:
             refused = self._refused.pop(token, None)
             job = refused if running is None and timed_out else running
             self._noticed[token] = timed_out and job is None
+            if timed_out and job is not None:
+                self._unreported[token] = elapsed.monotonic()
         return job
+
+    def note_report(self, job: Job) -> None:
+        """Records that the end of a job that `note_end` has returned is reported."""
+        self._unreported.pop(job.token, None)
+
+    @property
+    def is_reporting(self) -> bool:
+        """Whether the report of a recent timeout is under way."""
+        recent = elapsed.monotonic() - REPORT_WAIT_S
+        return any(since > recent for since in self._unreported.copy().values())
 
     def note_refusal(self, job: Job) -> bool:
         """Records that the engine has refused the job's outcome. Returns True if the run is known

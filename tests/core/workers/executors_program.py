@@ -26,7 +26,6 @@ from bunqueue_py import (
     current_job,
 )
 from bunqueue_py.testing import Harness
-from tests.support.waiting import until
 
 WAIT_S = 30
 
@@ -318,9 +317,6 @@ def run_cases(executor, task, printed):
             worker.on("progress", cancel_when_asked)
         with workers:
             runs = {name: run_case(task, name, printed) for name in CASES}
-            # The manager's own thread emits a timeout, possibly after the job's waiters have woken.
-            timed_out, _ = runs["timeout"]
-            until(lambda: timed_out.id in errors, "the listener has heard of the timeout")
         seen = {
             name: {
                 "outcome": [job.state, job.failed_reason, job.attempts_made],
