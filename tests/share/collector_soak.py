@@ -14,7 +14,7 @@ from contextlib import suppress
 
 from bunqueue_py import BunqueueError, JobSpec, ManagerConfig, Queue, QueueManager
 from bunqueue_py.core.memory.maintenance import Cleanup
-from bunqueue_py.core.memory.ops import minute_counts
+from bunqueue_py.core.memory.ops import cleanup, minute_counts
 from bunqueue_py.share.keeper import garbage_collection
 from tests.support.internals import memory_engine
 
@@ -51,6 +51,8 @@ def soak(rounds):
     garbage_collection.SPARE_JOBS = 500
     # The counters of deleted queues would otherwise take thousands of rounds to reach their limit.
     minute_counts.MAX_DELETED_COUNTERS = 10
+    # Stale entries in a shard's heaps would keep deleted queues alive, and hide their cycles.
+    cleanup.SWEEP_AT = 0
     tested = garbage_collection.Collector()
     config = ManagerConfig(completed_metrics_days=0)
     blocks = []
@@ -59,6 +61,7 @@ def soak(rounds):
         for n in range(rounds):
             with QueueManager("jobs.db", share="join", config=config) as manager:
                 use_queue(manager, f"queue-{n}", lambda: tested.tick(owner.backend))
+            assert owner.pull(f"queue-{n}") is None
             delete_empty_queues(owner)
             blocks.append(sys.getallocatedblocks())
         gc.unfreeze()

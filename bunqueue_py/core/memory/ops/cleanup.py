@@ -228,9 +228,10 @@ def delete_unused_queue(
         queue.deleted = True
         del shard.queues[name]
         keep_counters(queue)
-        # Stale index entries refer back to the queue. Without `clear`, only the garbage collector
-        # could free this cycle.
+        # Stale index entries and the last pull refer back to the queue. Only the garbage collector
+        # could free those cycles.
         queue.clear()
+        queue.last_pull = None
         return True, None
 
     return transact(state, shard, delete, DEFER)

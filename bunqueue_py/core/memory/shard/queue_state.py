@@ -5,6 +5,7 @@ from __future__ import annotations
 
 from collections import OrderedDict, defaultdict
 from datetime import timedelta
+from functools import partial
 from itertools import chain, islice
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any
@@ -65,6 +66,20 @@ _STATES = {
     FAILED: JobState.FAILED,
     CANCELLED: JobState.CANCELLED,
 }
+
+
+# These two callbacks are no methods of `QueueState`, or a deleted queue would be a reference cycle.
+def _key_freed(shard: Shard, queue: str, key: str) -> None:
+    """Marks a deduplication key for deletion from the file. Called when a key that has outlived its
+    job is released."""
+    if shard.dirty is not None:
+        shard.dirty.mark_metadata(HELD_KEY_KIND, held_key_name(queue, key), None)
+
+
+def _group_deleted(shard: Shard, queue: str, group: str) -> None:
+    """Deletes the stored settings of a group."""
+    if shard.dirty is not None:
+        shard.dirty.mark_metadata(GROUP_KIND, group_name(queue, group), None)
 
 
 class QueueState:
@@ -171,7 +186,8 @@ class QueueState:
         self.empty_waiters: list[Waiter] = []
         # The deduplication keys are set here so that `clear` does not reset them. Some keys outlive
         # their jobs, and so cannot be rebuilt from the job records.
-        self.unique_keys = UniqueKeys(None if shard.dirty is None else self._key_freed)
+        key_freed = None if shard.dirty is None else partial(_key_freed, shard, name)
+        self.unique_keys = UniqueKeys(key_freed)
         self.overruns = Overruns()
         self.stalls = StallSettings()
         self.takes_failure_calls = False
@@ -238,17 +254,6 @@ class QueueState:
         """Returns the queue that now has this name. That is `self`, unless this queue was deleted
         and then created again."""
         return self.shard.queues.get(self.name, self)
-
-    def _key_freed(self, key: str) -> None:
-        """Marks a deduplication key for deletion from the file. Called when a key that has outlived
-        its job is released."""
-        if self.shard.dirty is not None:
-            self.shard.dirty.mark_metadata(HELD_KEY_KIND, held_key_name(self.name, key), None)
-
-    def _group_deleted(self, name: str) -> None:
-        """Deletes the stored settings of a group."""
-        if self.shard.dirty is not None:
-            self.shard.dirty.mark_metadata(GROUP_KIND, group_name(self.name, name), None)
 
     # -- pending jobs ------------------------------------------------------------------------
 
@@ -346,10 +351,9 @@ class QueueState:
     def ensure_groups(self) -> Groups:
         """Returns the groups; creates them if there are none yet."""
         if self.groups is None:
-            marked = self.shard.dirty is not None
-            self.groups = Groups(
-                self.arrivals, self._group_deleted if marked else None, self.overruns
-            )
+            shard = self.shard
+            deleted = None if shard.dirty is None else partial(_group_deleted, shard, self.name)
+            self.groups = Groups(self.arrivals, deleted, self.overruns)
         return self.groups
 
     # -- what may start ----------------------------------------------------------------------
