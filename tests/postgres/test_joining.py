@@ -18,6 +18,7 @@ from bunqueue_py import (
     JobNotFoundError,
     JobSpec,
     Queue,
+    Repeat,
     StorageError,
     ValidationError,
 )
@@ -44,6 +45,20 @@ def test_jobs_of_every_kind_commit_or_roll_back_with_the_transaction(
     getattr(connection, end)()
     assert manager.counts().total == manager.stats().totals.added == left
     assert not left or job.refresh().data == "100% \0"
+
+
+@pytest.mark.slow
+def test_a_series_that_adds_itself_again_in_a_transaction_keeps_its_pace(manager, connection):
+    queue = Queue("q", manager)
+    options = {"repeat": Repeat(every=60), "deduplication": Deduplication("féed'", mode="replace")}
+    queue.add("poll", **options)
+    run = manager.pull(queue)
+    with manager.joining(connection):
+        again = queue.add("poll", **options)
+    connection.commit()
+    manager.ack(run)
+    assert queue.get_jobs("delayed") == [again]
+    assert manager.pull(queue) is None
 
 
 @pytest.mark.slow

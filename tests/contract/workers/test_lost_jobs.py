@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from bunqueue_py import BatchOptions, ManagerConfig, Queue, StorageError, Worker
+from bunqueue_py import BatchOptions, ManagerConfig, Queue, StorageError, Worker, WorkerPool
 from bunqueue_py.core.model.cancellation import Holder
 from bunqueue_py.core.workers import isolation
 from bunqueue_py.core.workers.batches import ThreadBatchExecutor
@@ -171,6 +171,33 @@ def test_a_job_that_was_lost_twice_runs_alone_among_the_workers_of_all_queues(ma
         running += 1 if event == "begins" else -1
     assert [(job.refresh().state, job.attempts_made) for job in lost] == [("completed", 2)] * 2
     assert [job.attempts_made for job in other.get_jobs("completed")] == [0, 0, 0]
+
+
+@pytest.mark.slow
+@pytest.mark.threads
+@ONLY_IN_THE_WORKER
+@pytest.mark.parametrize("kind", KINDS)
+@pytest.mark.parametrize("slots", [1, 3])
+def test_jobs_that_run_alone_take_and_return_the_slots_of_a_pool(manager, kind, slots):
+    queue, other = Queue("q", manager), Queue("other", manager)
+    lost, pool, gate, began = stalled_twice(queue, 2), WorkerPool(slots), Gate(), []
+
+    def handle(job):
+        began.append(job.name)
+        if job.name == "earlier":
+            gate(job)
+
+    other.add("earlier")
+    with worker_of(kind, other, handle, pool=pool):
+        gate.await_begun()
+        with worker_of(kind, queue, handle, pool=pool):
+            if slots > 1:
+                await_claim(queue)
+            gate.open.set()
+            queue.wait_until_empty(TIMEOUT)
+            other.add("later").result(TIMEOUT)
+    assert began == ["earlier", "lost", "lost", "later"]
+    assert [(job.refresh().state, job.attempts_made) for job in lost] == [("completed", 2)] * 2
 
 
 @pytest.mark.slow

@@ -1,5 +1,6 @@
 """A stored model or dataclass, when it is read with the same class and with a changed one."""
 
+import json
 import sys
 from datetime import datetime, timezone
 from textwrap import dedent
@@ -325,3 +326,19 @@ def test_many_models_share_one_shape(release):
     shop = release(model("customer_number: int", "created_at: datetime"))
     values = [shop.M(customer_number=1, created_at=datetime.now(timezone.utc))] * 50
     assert shop.serializer.dumps(values).count(b"customer_number") == 2
+
+
+def test_a_changed_strict_model_reads_the_old_values_as_json(read):
+    old = model("at: str", "stock: dict[int, list[int]]")
+    strict = "model_config = ConfigDict(strict=True)"
+    new = model(strict, "at: date", "stock: dict[int, tuple[int, ...]]")
+    value, _ = read(old, "M(at='2030-01-02', stock={7: [1, 2]})", new)
+    assert (value.at.isoformat(), value.stock) == ("2030-01-02", {7: (1, 2)})
+
+
+def test_tools_learn_the_private_fields_of_a_model_that_0_20_has_stored():
+    whole, public = '{"cards":[{"n":1,"pin":"8642"}]}', '{"cards":[{"n":1}]}'
+    stored = b" " + json.dumps(["model", "shop.M", whole, {}, public]).encode()
+    with for_display() as private:
+        shown = JsonSerializer().loads(stored)
+    assert (shown, private) == ({"cards": [{"n": 1}]}, [{"pin": "8642"}])
