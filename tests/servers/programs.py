@@ -37,7 +37,7 @@ def use_backport(project: Path) -> None:
         path.write_text(re.sub(r"InvalidTask\b", "InvalidTaskError", code), "utf-8")
 
 
-def python(folder: Path, *arguments: str) -> str:
+def python(folder: Path, *arguments: str, timeout: float = TIMEOUT) -> str:
     """Runs Python there, without the user's settings of Sentry and others. Returns its stdout."""
     foreign = ("SENTRY_", "OTEL_", "DJANGO_")
     environment = {key: value for key, value in os.environ.items() if not key.startswith(foreign)}
@@ -48,7 +48,7 @@ def python(folder: Path, *arguments: str) -> str:
         stdin=subprocess.DEVNULL,
         capture_output=True,
         encoding="utf-8",
-        timeout=TIMEOUT,
+        timeout=timeout,
     )
     assert run.returncode == 0, run.stdout + run.stderr
     return run.stdout

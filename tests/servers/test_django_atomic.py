@@ -9,6 +9,7 @@ from urllib.parse import quote, urlencode
 import pytest
 
 from tests.servers.programs import needs, python
+from tests.support.waiting import TIMEOUT
 
 pytestmark = [pytest.mark.slow, needs("django", "django_tasks")]
 
@@ -23,7 +24,8 @@ def run_cases(folder, storage, database, address=None):
     shutil.copy(Path(__file__).with_name("django_atomic.py"), folder)
     setup = {"storage": storage, "database": database, "address": address}
     (folder / "setup.json").write_text(json.dumps(setup))
-    python(folder, "-m", "unittest", "django_atomic")
+    # This is a whole suite, which takes half a minute on PostgreSQL.
+    python(folder, "-m", "unittest", "django_atomic", timeout=5 * TIMEOUT)
 
 
 @pytest.mark.parametrize("storage", ["memory", "file", "shared", "harness"])
