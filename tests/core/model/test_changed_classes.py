@@ -338,6 +338,7 @@ def test_a_changed_strict_model_reads_the_old_values_as_json(read):
 
 def test_tools_learn_the_private_fields_of_a_model_that_0_20_has_stored():
     whole, public = '{"cards":[{"n":1,"pin":"8642"}]}', '{"cards":[{"n":1}]}'
+    # The leading space marks a payload that has tags.
     stored = b" " + json.dumps(["model", "shop.M", whole, {}, public]).encode()
     with for_display() as private:
         shown = JsonSerializer().loads(stored)
