@@ -153,9 +153,15 @@ def test_the_wait_ends_although_a_listener_causes_its_next_event():
     assert next(remaining, None) is not None
 
 
-def test_a_worker_that_a_listener_starts_during_the_close_is_closed():
-    began = threading.Event()
+def test_a_worker_that_a_listener_starts_during_the_close_is_closed(monkeypatch):
+    workers_closed, began = threading.Event(), threading.Event()
     finished = []
+
+    def wait_for_listeners(inboxes, seconds):
+        workers_closed.set()
+        last_events.wait_for_listeners(inboxes, seconds)
+
+    monkeypatch.setattr("bunqueue_py.core.api.closing.wait_for_listeners", wait_for_listeners)
 
     def send(job):
         began.set()
@@ -163,7 +169,8 @@ def test_a_worker_that_a_listener_starts_during_the_close_is_closed():
         finished.append(job.refresh().state)
 
     def start_worker(event):
-        time.sleep(0.05)
+        # A worker that starts earlier is closed with the others, perhaps before it takes the job.
+        workers_closed.wait(TIMEOUT)
         Worker("mail", send, manager=manager).start()
         began.wait(TIMEOUT)
 
