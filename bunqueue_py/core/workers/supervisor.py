@@ -51,7 +51,7 @@ def close_listeners(workers: Sequence[Worker], began: int) -> None:
     for worker in workers:
         if worker._ended.is_set():
             deadline = max(earliest, min(latest, _deadline_of_close(worker, began)))
-            worker._listeners.close(max(0, deadline - now()) / 1000)
+            worker._close_listeners(deadline)
     if now() - shutdown_began >= least_ms:  # A quick close must not shorten a later one.
         _shutdowns[workers[0]._manager] = shutdown_began, now()
 
