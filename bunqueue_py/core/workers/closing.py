@@ -3,7 +3,8 @@
 1. All workers stop claiming, and then the running handlers are told.
 2. Each handler has until its deadline. The workers *linger* meanwhile: they start the jobs that
    those handlers wait for, the ready calls of `on_failure`, and no others. A handler that is
-   still running at its deadline is given up, and its job is requeued.
+   still running at its deadline is given up, and its job is requeued. A timeout whose report
+   has begun gets a moment to reach the listeners.
 3. The workers end their threads, listeners and lifespans.
 
 A caller that this sequence would wait for does only the first step. Another thread does the rest.

@@ -20,7 +20,8 @@ from bunqueue_py.core.util.locks import LEAF, make_lock
 
 MAX_RUNS = 256
 REPORT_WAIT_S = 1.0
-"""How long a report may hold up a close. It calls the application's log handlers and observers."""
+"""How long a close waits for the report of a timeout. The wait has a limit because the report calls
+the application's log handlers and observers, which may hang."""
 
 
 class LateTimeouts:

@@ -68,7 +68,7 @@ _STATES = {
 }
 
 
-# These two callbacks are no methods of `QueueState`, or a deleted queue would be a reference cycle.
+# As methods of `QueueState`, these two callbacks would keep a deleted queue in a reference cycle.
 def _key_freed(shard: Shard, queue: str, key: str) -> None:
     """Marks a deduplication key for deletion from the file. Called when a key that has outlived its
     job is released."""
