@@ -9,7 +9,8 @@ from types import SimpleNamespace
 import pytest
 
 from bunqueue_py import QueueManager, Worker
-from bunqueue_py.core.workers import supervisor
+from bunqueue_py.core.workers import run_logs, supervisor
+from bunqueue_py.testing import Harness
 from tests.support.waiting import TIMEOUT
 
 
@@ -18,22 +19,22 @@ async def handle(job):
 
 
 @pytest.fixture
-def ending(caplog, monkeypatch):
-    """The thread that ends a worker stops at its last log line, which comes before the event
-    `closed`. It sets `has_stopped` there, and waits for `may_go_on`."""
-    ending = SimpleNamespace(has_stopped=threading.Event(), may_go_on=threading.Event())
-    ending.go_on_soon = threading.Timer(0.05, ending.may_go_on.set).start
+def ending(monkeypatch):
+    """The thread that ends a worker stops just before the event `closed`. It sets `has_stopped`
+    there, and goes on shortly after a call of `go_on_soon`."""
+    has_stopped, may_go_on = threading.Event(), threading.Event()
 
-    def stop(record):
-        if "is closed" in record.msg:
-            ending.has_stopped.set()
-            ending.may_go_on.wait(TIMEOUT)
-        return True
+    def emit(worker, event, *values):
+        if event == "closed":
+            has_stopped.set()
+            may_go_on.wait(TIMEOUT)
+        at_once(worker, event, *values)
 
-    caplog.set_level(logging.INFO, "bunqueue_py.worker")
-    monkeypatch.setattr(logging.getLogger("bunqueue_py.worker"), "filters", [stop])
+    at_once = Worker._emit
+    monkeypatch.setattr(Worker, "_emit", emit)
     monkeypatch.setattr(supervisor, "LISTENERS_S", TIMEOUT)
-    return ending
+    timer = threading.Timer(0.05, may_go_on.set)
+    return SimpleNamespace(has_stopped=has_stopped, go_on_soon=timer.start)
 
 
 @pytest.fixture
@@ -86,3 +87,45 @@ def test_a_block_is_left_once_the_worker_is_gone(manager, ending, listens):
 
     with ThreadPoolExecutor() as threads:
         asyncio.run(main())
+
+
+@pytest.mark.parametrize(
+    ("logger", "text"), [("bunqueue_py.worker", "is closed"), ("bunqueue_py.runs", "completed: ")]
+)
+def test_a_close_does_not_wait_for_the_last_log_lines(manager, caplog, monkeypatch, logger, text):
+    """A signal handler that closes the worker may have interrupted a log handler."""
+    worker = Worker("mail", handle, manager=manager, close_timeout=None)
+    has_run, is_logging, has_closed = (threading.Event() for _ in range(3))
+    in_time = []
+    worker.on("completed", lambda job, result: has_run.set())
+    manager.push("mail")
+
+    def block(record):
+        if text in record.msg:
+            is_logging.set()
+            in_time.append(has_closed.wait(TIMEOUT))
+
+    # Leave the job to the summary at the close.
+    monkeypatch.setattr(run_logs, "LINES_IN_PERIOD", 0)
+    monkeypatch.setattr(run_logs, "SUMMARY_PERIOD_MS", TIMEOUT * 2000)
+    caplog.set_level(logging.INFO, logger)
+    monkeypatch.setattr(logging.getLogger(logger), "filters", [block])
+    with ThreadPoolExecutor() as threads:
+        threads.submit(asyncio.run, worker.serve())
+        assert has_run.wait(TIMEOUT)
+        threads.submit(worker.close)
+        assert is_logging.wait(TIMEOUT)
+        worker.close()
+        has_closed.set()
+    assert in_time == [True]
+
+
+@pytest.mark.parametrize("closes_manager", [False, True])
+def test_a_listener_of_closed_may_close_again_under_the_harness(closes_manager):
+    with Harness() as harness:
+        worker = harness.worker("mail", handle, close_timeout=None)
+        closed = harness.manager if closes_manager else worker
+        returned = []
+        worker.on("closed", lambda: returned.append(closed.close()))
+        worker.close()
+        assert len(returned) == 1
