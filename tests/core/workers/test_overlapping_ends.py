@@ -129,3 +129,14 @@ def test_a_listener_of_closed_may_close_again_under_the_harness(closes_manager):
         worker.on("closed", lambda: returned.append(closed.close()))
         worker.close()
         assert len(returned) == 1
+
+
+def test_the_last_log_line_comes_before_the_event(caplog):
+    """A listener of `closed` may end or replace the process."""
+    caplog.set_level(logging.INFO, "bunqueue_py.worker")
+    with Harness() as harness:
+        worker = harness.worker("mail", handle)
+        logged = []
+        worker.on("closed", lambda: logged.append(caplog.text))
+        worker.close()
+    assert logged[0].count("is closed") == caplog.text.count("is closed") == 1
